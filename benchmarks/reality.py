@@ -33,7 +33,7 @@ from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 
-from gossamer.cli.bench.cost import measure_costs
+from gossamer.cli.bench.cost import NoisyMeasurement, measure_costs
 from gossamer.cli.bench.peer_processes import PeerPlace, PeerProcess, real_mesh
 from gossamer.simulations import simulate
 from gossamer.simulations.mesh import Costs
@@ -240,7 +240,11 @@ def main() -> None:
     clean_up_at_sigterm()
     if why := unavailable():
         log(f"there will be no partition, and no calls: {why}")
-    costs = measure_costs(lambda progress: log(f"costs: {progress.note}"))
+    try:
+        costs = measure_costs(lambda progress: log(f"costs: {progress.note}"))
+    except NoisyMeasurement as error:
+        sys.stdout.write(f"Simulated with the built-in costs, since {error}.\n\n")
+        costs = Costs.builtin()
     found = {peers: (Figures(list), Figures(list)) for peers in given.peers}
     with ProcessPoolExecutor(CORES) as pool:
         for trial in range(given.trials):

@@ -6,6 +6,7 @@ and the deadline. `Runner` carries that out, in the same order for every driver.
 
 from typing import TYPE_CHECKING
 
+from .replication import RETAINED_FOR as RETAINED_FOR
 from .state import (
     EPOCH_LIMIT as EPOCH_LIMIT,
     KEY_LIMIT as KEY_LIMIT,

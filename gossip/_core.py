@@ -502,6 +502,10 @@ class Gossip:
         """
         self._components.local_state.publish_all(records, now, bulk=bulk)
 
+    def retain_departed(self, awaits_handover: Callable[[str, float], bool]) -> None:
+        """Keep a departed owner's part beyond `part_for` while `awaits_handover(owner, now)`."""
+        self._components.replicas.departures.awaits_handover = awaits_handover
+
     def make_room_with(self, spare: Callable[[Capacity, float], object]) -> None:
         """Have `spare` remove reminders, such as tombstones, before a record is refused."""
         self._components.local_state.spare = spare

@@ -143,6 +143,8 @@ class Signals:
     """A member reported its wall clock."""
     life_over: Signal[[str, int, float]] = field(default_factory=Signal)
     """A later life of a member replaced the life with this epoch, last heard from at this time."""
+    departed: Signal[[str, float]] = field(default_factory=Signal)
+    """A member is dead or has left."""
     revived: Signal[[str, int, float]] = field(default_factory=Signal)
     """A member is alive in this epoch; before, it was dead, unknown or in an earlier one."""
     died: Signal[[Member, str, float]] = field(default_factory=Signal)

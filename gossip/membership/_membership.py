@@ -381,6 +381,7 @@ class Membership(Component):
                 self._compare_tails(row, tail)
         else:
             self._probe_order.remove(row.name)
+            self._signals.departed(row.name, now)
             if status is Status.LEFT:
                 events.append(MemberLeft(row, update.accuser))
                 if update.accuser:

@@ -58,7 +58,7 @@ class Delta:
     since: int
     operations: list[Operation]
     age: int | None = None
-    """In an exchange with the owner: the milliseconds since that life was last heard from."""
+    """From an exchange: the milliseconds since the process that wrote it is gone."""
 
     @property
     def head(self) -> tuple[int, int]:
@@ -136,7 +136,7 @@ def parse_delta(items: list[object]) -> Delta:
         raise Malformed("a delta is empty")
     # The version after these operations must fit into a head.
     since = whole(since, VERSION_LIMIT - len(operations))
-    return Delta(owner_name(owner), whole(epoch, EPOCH_LIMIT), since, operations)
+    return Delta(owner_name(owner), whole(epoch, EPOCH_LIMIT), since, operations, _age(items[5:]))
 
 
 def owner_name(value: object) -> str:
@@ -165,8 +165,8 @@ def parse_operations(flat: list[object]) -> list[Operation]:
 #     [4, owner, epoch]                                           the part was dropped, as its owner
 #                                                                 is gone
 #
-# The age is present if the life that wrote the part is over: the milliseconds since that life was
-# last heard from. The owner's next life learns from it how old the leases are.
+# The age is present if the process that wrote the part is gone: the milliseconds since then.
+# Joining peers and the owner's next process learn from it how old the leases are.
 #
 # A snapshot takes effect as a whole, when its last piece (`more` is 0) has arrived.
 # A peer reads the items that it knows of each kind.
@@ -244,9 +244,7 @@ def decode_entry(data: bytes) -> Entry:
     kind = whole(items[0] if items else None, KIND_LIMIT)
     match items:
         case _ if kind == DELTA:
-            delta = parse_delta(items)
-            delta.age = _age(items[5:])
-            return delta
+            return parse_delta(items)
         case [_, owner, epoch, version, more, flat, *further] if kind == SNAPSHOT:
             operations: list[Operation] = parse_operations(array(flat))
             records = {key: value for key, value in operations if value is not None}

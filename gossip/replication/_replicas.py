@@ -16,6 +16,7 @@ from gossamer.gossip.messages import Delta, Head, encode_dropped, encode_head, e
 from gossamer.gossip.state import Operation, OwnerState, PartChanged, PartDropped, operation_size
 from gossamer.gossip.util import BoundedMap, Metric, measured
 
+from ._departures import Departures
 from ._local_state import LocalState, rumor_limit
 from ._reorder_buffer import PendingDelta, ReorderBuffer, UnannouncedEpochs
 from ._statistics import REPLICAS
@@ -28,12 +29,12 @@ _IGNORED_WHEN_FULL = 30.0
 _DECLINED_LIMIT = 1024
 
 
-class AbsentOwners(dict[str, tuple[int, float]]):
-    """The epoch of each absent owner's part, and when the owner was lost."""
+class AbsentOwners(dict[str, int]):
+    """The epoch of each absent owner's part."""
 
     def epoch(self, owner: str) -> int:
         """Return the epoch of an absent owner's part, or -1 if there is none."""
-        return self.get(owner, (-1, 0.0))[0]
+        return self.get(owner, -1)
 
 
 class Replicas(Component):
@@ -62,10 +63,7 @@ class Replicas(Component):
         self._declined = BoundedMap[str, tuple[tuple[int, int], float]](_DECLINED_LIMIT)
         # By owner: the dropped epoch, and when.
         self._tombstones = BoundedMap[str, tuple[int, float]](_TOMBSTONE_LIMIT)
-        # By owner: the epoch of the process that wrote the replica, if a newer one has started, and
-        # when the old one was last heard.
-        self._lives = BoundedMap[str, tuple[int, float]](_TOMBSTONE_LIMIT)
-        context.signals.life_over.listen(self._note_end)
+        self.departures = Departures(context)
         context.signals.removed.listen(self._remove)
         # All peers must drop a part before the first tombstone for it expires, or it would come
         # back.
@@ -166,7 +164,7 @@ class Replicas(Component):
             return False
         part = store.open(owner, epoch)
         changes = store.replace(part, epoch, version, records)
-        self._changed(owner, changes, now)
+        self._changed(part, changes, age, now)
         self._caught_up(owner, now)
         return True
 
@@ -174,7 +172,9 @@ class Replicas(Component):
         """Drop a part that another peer has dropped, if its owner is absent here too."""
         part = self._store.get(owner)
         if part is not None and owner in self.absent_owners and part.epoch <= epoch:
-            self._drop(part, now)
+            self.departures.note_dropped_elsewhere(owner, now)
+            if self.departures.is_collectable(part, now):
+                self._drop(part, now)
 
     def lacks(self, owner: str, epoch: int, version: int) -> bool:
         """Whether a head is newer than the replica, and from a process that has the name."""
@@ -239,19 +239,14 @@ class Replicas(Component):
     ) -> list[bytes]:
         """Return the entries that bring a replica from (epoch, version) to this peer's state.
 
-        With `now`, they include how long ago the part's process was last heard, if it has been
-        replaced.
+        With `now`, they include for how long the part's process has been gone.
         """
         part = self._store.get(owner)
         if part is not None and part.version:
-            return encode_part(part, epoch, version, None if now is None else self.age(part, now))
+            age = None if now is None else self.departures.age(part, now)
+            return encode_part(part, epoch, version, age)
         dropped = self._tombstones.get(owner)
         return [] if dropped is None or epoch > dropped[0] else [encode_dropped(owner, dropped[0])]
-
-    def age(self, part: OwnerState, now: float) -> int | None:
-        """Return the milliseconds since a part's process was last heard, if it was replaced."""
-        life, heard = self._lives.get(part.owner, (-1, 0.0))
-        return max(0, round((now - heard) * 1000)) if life == part.epoch else None
 
     def weight(self, owner: str, epoch: int, version: int) -> int:
         """Estimate the size of what `entries` would return, without encoding it."""
@@ -298,7 +293,7 @@ class Replicas(Component):
             part = store.open(delta.owner, delta.epoch)
             gone = store.replace(part, delta.epoch, 0, records)
             added = store.merge(part, 0, delta.operations) or ()
-            self._changed(delta.owner, _latest((*gone, *added)), now)
+            self._changed(part, _latest((*gone, *added)), delta.age, now)
             return Outcome.CHANGED
         if not part.admits(delta.operations):
             self._counters.add("refused_part_size")
@@ -311,7 +306,7 @@ class Replicas(Component):
             return None
         if not fresh:
             return Outcome.UNCHANGED
-        self._changed(delta.owner, _latest(fresh), now)
+        self._changed(part, _latest(fresh), delta.age, now)
         return Outcome.CHANGED
 
     def _has_capacity(self, owner: str, growth: int) -> bool:
@@ -335,9 +330,12 @@ class Replicas(Component):
     def _broadcast(self, key: object, payload: bytes, owner: str, source: str, now: float) -> None:
         self._broadcaster.broadcast(REGISTRY, key, payload, owner, source, now)
 
-    def _changed(self, owner: str, changes: tuple[Operation, ...], now: float) -> None:
+    def _changed(
+        self, part: OwnerState, changes: tuple[Operation, ...], age: int | None, now: float
+    ) -> None:
+        self.departures.update(part, age, now)
         self._digest.changed_at = now
-        self._events.append(PartChanged(owner, changes))
+        self._events.append(PartChanged(part.owner, changes))
 
     def _refusal(self, owner: str, epoch: int, now: float) -> Outcome | None:
         """Return why an epoch of a part is refused; None if it is acceptable."""
@@ -374,11 +372,6 @@ class Replicas(Component):
         row = self._table.get(owner)
         return row is not None and row.status.living
 
-    def _note_end(self, owner: str, epoch: int, heard: float) -> None:
-        part = self._store.get(owner)
-        if part is not None and part.epoch == epoch and heard > float("-inf"):
-            self._lives.keep(owner, (epoch, heard))
-
     def _reap(self, now: float) -> None:
         self._timers.at(now + self._reap_interval, self._reap)
         config, own, rows = self._config, self._me.name, self._table.rows
@@ -389,11 +382,9 @@ class Replicas(Component):
                 if row is not None and part.epoch > row.epoch:
                     self._unannounced.warn_owner(part.owner, part.head)
                 continue
-            epoch, since = self.absent_owners.get(part.owner, (-1, 0.0))
-            if epoch != part.epoch:
-                since = self._gone_at(part.owner, now)
-                self.absent_owners[part.owner] = part.epoch, since
-            if now - since >= config.part_for:
+            self.absent_owners[part.owner] = part.epoch
+            self.departures.update(part, None, now)
+            if self.departures.is_collectable(part, now):
                 self._drop(part, now)
         for owner, (_, declined) in list(self._declined.items()):
             if now - declined < _IGNORED_WHEN_FULL:
@@ -409,12 +400,9 @@ class Replicas(Component):
         if part is not None:
             self._drop(part, now)
 
-    def _gone_at(self, owner: str, now: float) -> float:
-        row = self._table.get(owner)
-        return now if row is None else row.since
-
     def _drop(self, part: OwnerState, now: float) -> None:
         self._store.drop(part.owner)
+        self.departures.forget(part.owner)
         self.absent_owners.pop(part.owner, None)
         self._tombstones.keep(part.owner, (part.epoch, now))
         self._digest.changed_at = now

@@ -18,6 +18,7 @@ Among many owners the logs of small replicas are shorter, so that they do not gr
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from hashlib import blake2b
+from math import inf
 from typing import NamedTuple
 from zlib import crc32
 
@@ -82,7 +83,7 @@ class OwnerState:
 
     __slots__ = (
         "_families", "_log_bytes", "_log_keys", "_log_values", "_records", "_size", "deletions",
-        "earlier", "epoch", "fingerprint", "floor", "limit", "owner", "version",
+        "departed_at", "earlier", "epoch", "fingerprint", "floor", "limit", "owner", "version",
     )  # fmt: skip
 
     def __init__(
@@ -92,6 +93,8 @@ class OwnerState:
         self.epoch = epoch
         self.version = version
         self.floor = version
+        self.departed_at = inf
+        """Since when the process that wrote it is gone; see replication/_departures.py."""
         self.fingerprint = part_fingerprint(owner, epoch, version)
         self._records: dict[str, bytes] = {}
         self._size = 0
@@ -194,6 +197,8 @@ class OwnerState:
         self._log_keys.clear()
         self._log_values.clear()
         self._log_bytes = 0
+        if epoch != self.epoch:
+            self.departed_at = inf
         self.epoch, self.version, self.floor = epoch, version, version
         self.fingerprint = part_fingerprint(self.owner, epoch, version)
         return (*gone, *changed)

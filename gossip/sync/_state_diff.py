@@ -244,7 +244,9 @@ class PartExchange:
             return
         resumed, keys = rest_of(part, self._their_offers.get(owner))
         records = zip(keys, [part.records[key] for key in keys], strict=True)
-        pieces = encode_snapshot(owner, part.head, records, self._replicas.age(part, now))
+        pieces = encode_snapshot(
+            owner, part.head, records, self._replicas.departures.age(part, now)
+        )
         if resumed is not None:
             yield resumed
         yield from pieces

@@ -135,6 +135,7 @@ class PeerState:
         )
         self._name_instances(settings.region, now)
         gossip.answer_with(self._answer)
+        gossip.retain_departed(self._awaits_handover)
 
     def start(self, now: float, observers: Iterable[Follower] = ()) -> list[Follower]:
         """Restore the previous run from disk; return all followers, in the order of their events.
@@ -208,6 +209,15 @@ class PeerState:
         readiness = self.registry.readiness
         awaits_disk = any(reason.code == KEYS_ON_DISK for reason in self._gossip.reasons)
         return readiness.joined and not (awaits_disk or readiness.is_restoring())
+
+    def _awaits_handover(self, owner: str, now: float) -> bool:
+        store = self.kv.started
+        try:
+            has_keys = store is not None and store.awaits_handover(owner)
+            return has_keys or self.registry.awaits_handover(owner, now)
+        except Exception as error:  # noqa: BLE001 - the core calls this, and must not fail
+            self._hooks.quarantine.set_aside(error, "registry", owner)
+            return True
 
     def _answer(self, request: bytes, now: float) -> bytes | None:
         try:

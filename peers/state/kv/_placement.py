@@ -114,6 +114,16 @@ class Placement:
         part = self._history_records.part
         return any(part.taken(family).records for family in KEY_VALUES)
 
+    def awaits_handover(self, owner: str) -> bool:
+        """Whether an owner has a current value or a deletion that no live peer holds."""
+        for record in self._mesh.parts[owner].records:
+            holders = self._holders.get(record)
+            if not holders or any(map(self._is_living, holders)) or family_of(record) == CHUNKS:
+                continue  # chunks move with their writes
+            if self._keyspace.wanted(record) is not None and not self._is_earlier(record):
+                return True
+        return False
+
     def add_holder(self, owner: str, record: str, now: float, *, is_new: bool) -> None:
         """Handle a record that a peer has in its part from now on.
 
@@ -331,7 +341,9 @@ class Placement:
             if len(history) > 1:
                 return False
             written_ms = history[0].written_ms
-        return written_ms < self._mesh.clock.time(now) - _DEAD_PARTS_MS
+        # A part that awaits its handover stays for longer.
+        oldest = min(part.departed_at for part in self._mesh.parts.values())
+        return written_ms < self._mesh.clock.time(now) - max(_DEAD_PARTS_MS, (now - oldest) * 1000)
 
     def _is_deletion(self, record: str) -> bool:
         if family_of(record) != FAMILY:

@@ -202,6 +202,10 @@ class KeyValueStore:
 
     # Reading
 
+    def awaits_handover(self, owner: str) -> bool:
+        """Whether a departed owner has keys or deletions that no live peer holds."""
+        return self._placement.awaits_handover(owner)
+
     @property
     def has_own(self) -> bool:
         """Whether this peer's part has records of the store."""

@@ -54,15 +54,19 @@ class Owner:
     grace: float = 0.0
     """For how many seconds its instances stay listed after it has left to restart."""
 
-    def update_status(self, member: Member | None, now: float) -> bool:
-        """Derive the status from the member; return whether anything about it changed."""
+    def update_status(self, member: Member | None, departed_at: float, now: float) -> bool:
+        """Follow the member and the part's `departed_at`; return whether anything changed."""
         before = self.status, self.gone_at, self.is_remembered
+        if isinstance(member, MemberFromDisk) and departed_at < member.since:
+            member = None  # the mesh knows better than the disk
         self.is_remembered = isinstance(member, MemberFromDisk)
         epoch = self._epoch_as(member)
         self.status = _status_of(member, epoch)
         if self.status is OwnerStatus.HERE:
             self.gone_at = inf
-        elif self.gone_at == inf:
+        elif departed_at < inf:
+            self.gone_at = departed_at
+        elif self.gone_at == inf:  # the part is from this peer's disk
             judged = member is not None and not member.status.living and member.epoch == epoch
             self.gone_at = min(member.since, now) if member is not None and judged else now
         return before != (self.status, self.gone_at, self.is_remembered)

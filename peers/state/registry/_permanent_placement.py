@@ -118,6 +118,10 @@ class PermanentInstances:
         """Whether this peer is the keeper of an instance."""
         return bool(self._kept)
 
+    def awaits_handover(self, owner: str) -> bool:
+        """Whether a departed owner has a permanent instance that no live peer holds."""
+        return any(subject in self._vacant for subject in self._view.instances_of(owner))
+
     def counts(self) -> dict[str, int]:
         return {"taken_over": self.taken_over}
 

@@ -424,6 +424,12 @@ class Registry:
         self._advance_leases(now)
         return self._decide((service, id), None, now)
 
+    def awaits_handover(self, owner: str, now: float) -> bool:
+        """Whether a departed owner has permanent instances or remote ops that no live peer has."""
+        if self.is_reading(owner) or self.permanents.awaits_handover(owner):
+            return True
+        return any(queue.awaits_handover(owner, now) for queue in self._inside.queues)
+
     def preserved_owners(self) -> list[str]:
         """Return the dead members whose instances self-preservation keeps."""
         return self._inside.preservation.kept

@@ -57,6 +57,8 @@ from ._view import RegistryView
 _SETTLE = 10.0
 # In seconds after a writer has gone: when the first peer in the succession copies its remote ops.
 _INHERIT_AFTER = 5.0
+# In seconds, after there was no room for a departed writer's remote ops.
+_RETRY_INHERIT = 60.0
 
 
 class RemoteOpQueue:
@@ -193,13 +195,25 @@ class RemoteOpQueue:
 
     def _inherit(self, writer: str, now: float) -> None:
         """Copy the pending remote ops of a writer that is gone, as far as there is room."""
+        for subject, value in self._orphans(writer, now):
+            if len(self) < self._config.overrides:
+                with suppress(RecordTooLarge):
+                    self.resume(subject, value, now)
+        if self.awaits_handover(writer, now):
+            self._gone_writers.set(writer, now + _RETRY_INHERIT)
+
+    def awaits_handover(self, writer: str, now: float) -> bool:
+        """Whether a departed writer has a pending remote op that no live peer holds."""
+        return any(self._orphans(writer, now))
+
+    def _orphans(self, writer: str, now: float) -> Iterator[tuple[InstanceKey, bytes]]:
         gone = self._view.owner(writer)
         for key, value in [] if gone is None else list(gone.values.items()):
-            if family_of(key) == self._family and len(self) < self._config.overrides:
-                with suppress(RecordRefused, RecordUnknown, RecordTooLarge):
+            if family_of(key) == self._family:
+                with suppress(RecordRefused, RecordUnknown):
                     subject = parse_key(key, value)
                     if self._is_orphan(subject, decode_remote_op(value), now):
-                        self.resume(subject, value, now)
+                        yield subject, value
 
     def _is_orphan(self, subject: InstanceKey, remote_op: RemoteOp, now: float) -> bool:
         """Whether a remote op is pending, and no peer that is here has it or a later one."""

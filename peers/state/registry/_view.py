@@ -309,6 +309,8 @@ class RegistryView:
                 # First, or hidden records of the earlier life would show until these are read.
                 self.backlog.add(name, now)
             self._enter(name, part.epoch, now)
+        elif part is not None and owner is not None and part.departed_at != owner.gone_at:
+            self.member_changed(name, now)
         if fits and name not in self.backlog:
             self._read_keys(name, keys, now)
             self._end(name)
@@ -463,7 +465,8 @@ class RegistryView:
     def _update_owner_status(self, owner: Owner, now: float) -> bool:
         if owner.name == self._mesh.name:
             return False
-        return owner.update_status(self._mesh.members.get(owner.name), now)
+        departed_at = self._mesh.parts[owner.name].departed_at
+        return owner.update_status(self._mesh.members.get(owner.name), departed_at, now)
 
     def _refresh_all(self, owner: Owner, now: float) -> None:
         count = len(owner.stamps) + owner.packed

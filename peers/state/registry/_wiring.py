@@ -129,6 +129,7 @@ class RegistryObjects:
         view.followed = self.own.provenance
         remote_ops = RemoteOpQueue(mesh, view, remote_op_record_key, config=config)
         reports = RemoteOpQueue(mesh, view, report_key, config=config)
+        self.queues = remote_ops, reports
         self.heartbeats = ForwardedHeartbeats(mesh, view, config.instances)
         self.actions = InstanceActions(
             mesh, view, stamps, self.own,

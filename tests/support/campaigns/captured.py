@@ -200,7 +200,8 @@ def _live(mesh: Mesh) -> None:
     mesh.run_for(5.0)
     # One peer drops that part before the others, so that anti-entropy tells them.
     replicas = mesh["p2"].gossip.inside.replicas
-    replicas.absent_owners["p4"] = (mesh["p2"].gossip.parts["p4"].epoch, mesh.now - 30.0)
+    replicas.absent_owners["p4"] = mesh["p2"].gossip.parts["p4"].epoch
+    mesh["p2"].gossip.parts["p4"].departed_at = mesh.now - 30.0
     mesh.run_for(55.0)  # until the parts of ended peers are dropped
 
 

@@ -108,7 +108,7 @@ def test_equal_stamps_are_told_apart_by_name() -> None:
 def test_an_owner_stands_by_its_own_life(state: Member | None, standing: OwnerStatus) -> None:
     """An owner verifies its instances only while it is alive, in the life that wrote the part."""
     owner = Owner("a", 5)
-    owner.update_status(state, 100.0)
+    owner.update_status(state, inf, 100.0)
     assert owner.status is standing
 
 
@@ -131,9 +131,9 @@ def test_a_process_vouches_for_its_part_in_a_higher_epoch(
     Those of another process with the same name do not.
     """
     owner = Owner("a", 5)
-    owner.update_status(member(Status.ALIVE), 80.0)
+    owner.update_status(member(Status.ALIVE), inf, 80.0)
     for epoch in (6, 9):
-        owner.update_status(member(status, epoch, nonce=nonce), 100.0)
+        owner.update_status(member(status, epoch, nonce=nonce), inf, 100.0)
         assert owner.status is standing
 
 
@@ -143,15 +143,15 @@ def test_grace_is_counted_from_the_verdict() -> None:
     One without a lease ends at once.
     """
     owner = Owner("a", 5)
-    assert not owner.update_status(member(Status.ALIVE), 80.0)
+    assert not owner.update_status(member(Status.ALIVE), inf, 80.0)
     assert shown_until(owner, RECORD) == shown_until(owner, replace(RECORD, ttl_ms=None)) == inf
-    assert owner.update_status(member(Status.DEAD), 100.0)
+    assert owner.update_status(member(Status.DEAD), inf, 100.0)
     assert shown_until(owner, RECORD) == 120.0
     assert shown_until(owner, replace(RECORD, ttl_ms=None)) == 0.0
     # A leave or a new life that is reported afterwards does not extend this.
-    assert owner.update_status(member(Status.LEFT, since=110.0), 110.0)
-    assert owner.update_status(member(Status.ALIVE, epoch=6, nonce=2), 115.0) is False
+    assert owner.update_status(member(Status.LEFT, since=110.0), inf, 110.0)
+    assert owner.update_status(member(Status.ALIVE, epoch=6, nonce=2), inf, 115.0) is False
     assert shown_until(owner, RECORD) == 120.0
-    assert owner.update_status(member(Status.ALIVE), 116.0)
-    assert owner.update_status(None, 130.0)
+    assert owner.update_status(member(Status.ALIVE), inf, 116.0)
+    assert owner.update_status(None, inf, 130.0)
     assert shown_until(owner, RECORD) == 160.0

@@ -246,8 +246,8 @@ class Entry:
     def decision(self, without: Collection[str] = ()) -> Decision:
         """Return the decision with the highest stamp, apart from those of the peers in `without`.
 
-        Of equal stamps, a decision in a record wins over one in a remote op; then the writer
-        wins whose name sorts last.
+        Of equal stamps, a decision in a record wins over one in a remote op; then the expiry of an
+        override, which keeps its stamp; then the writer whose name sorts last.
         A removal also ends the override, unless another service with the same id remains.
         That of an ended lease does not: the service may send its heartbeats to another owner.
         A registration after a removal begins without an override and keeps the stamp of the
@@ -258,13 +258,13 @@ class Entry:
             record = self._held[1]
             return Decision(record.override_stamp, record.override)
         removed = self._removed()
-        best, best_rank = Decision(removed, None), (removed, True, "")
+        best, best_rank = Decision(removed, None), (removed, True, False, "")
         for owner, record in self.records.items():
-            rank = (record.override_stamp, True, owner)
+            rank = (record.override_stamp, True, record.override is None, owner)
             if rank > best_rank and not self.has_ended(record) and owner not in without:
                 best, best_rank = Decision(record.override_stamp, record.override), rank
         for writer, op in self.remote_ops.items():
-            rank = (op.stamp, False, writer)
+            rank = (op.stamp, False, op.override is None, writer)
             if op.kind is not RemoteOpKind.REMOVE and rank > best_rank and writer not in without:
                 best, best_rank = Decision(op.stamp, op.override), rank
         return best

@@ -602,6 +602,8 @@ class RegistryView:
         entry = self._entries.get(subject)  # a packed instance has no override
         if entry is None or (decision := entry.decision()).stamp != stamp:
             return False
+        if decision.override is None:
+            return True  # another owner has published the expiry
         expiry = self._expiries.of(subject, decision, now)
         return expiry is not None and expiry.at <= now
 

@@ -12,7 +12,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice, product
 
-from gossamer.gossip import STRICT, Quarantine
+from gossamer.gossip import STRICT, BoundedMap, Quarantine
 from gossamer.peers.model import KeyValue, one_name
 from gossamer.peers.state.records import Deadlines, family_of
 
@@ -24,6 +24,7 @@ from ._record_format import KEPT_CONFLICTS_MOST, Write, record_key, split_record
 
 # The latest changes, which answer whether a value has changed since an index.
 _CHANGES = 4096
+_MAX_EXPIRED = 20_000
 # How long a lost write is shown as a conflict after this peer has found it.
 CONFLICT_MS = 24 * 3600 * 1000
 
@@ -77,6 +78,8 @@ class Keyspace:
         """Called with the writes of a key when the latest one may have changed or ended."""
         # By record key: writes that do not count yet, because chunks are missing.
         self._incomplete: dict[str, Write] = {}
+        # By key: a write that had expired on arrival. It still ends older values that arrive later.
+        self._expired = BoundedMap[str, Write](_MAX_EXPIRED)
         # By prefix; dicts serve as ordered sets.
         self._subscriptions: dict[str, dict[KeySubscription, None]] = {}
         self._changes = deque[str](maxlen=_CHANGES)
@@ -252,7 +255,12 @@ class Keyspace:
         # Ids are compared faster than writes.
         if write.id in [each.id for each in before]:
             return ()
-        after = remaining(self._after_packed(key, merge(before, (write,))), time_ms)
+        merged = merge(before, (write,))
+        if (expired := self._expired.pop(key, None)) is not None:
+            merged = merge(merged, (expired,))
+        after = remaining(self._after_packed(key, merged), time_ms)
+        if not after and not merged[0].is_deletion:
+            self._expired.keep(key, merged[0])
         kept = {each.id for each in after}
         gone = tuple([each for each in (*before, write) if each.id not in kept])
         deletion = self.packed.find(key)
@@ -260,6 +268,12 @@ class Keyspace:
         self._count_dropped(key, gone, every, time_ms)
         self._put(key, before, after, time_ms)
         return list(_records(key, gone))
+
+    def discard_expired(self, record: str) -> None:
+        """Forget a write that had expired on arrival, because no peer holds its record any more."""
+        key = record.split("\n", 2)[-1]
+        if key in self._expired and record == record_key(key, self._expired[key].id):
+            del self._expired[key]
 
     def add_packed(self, record: str, data: bytes, time_ms: int) -> Iterator[str]:
         """Add a record of packed deletions; yield the records that are not needed any more."""
@@ -296,6 +310,7 @@ class Keyspace:
 
     def forget_before(self, stamp: float, time_ms: int) -> Iterator[str]:
         """Drop all writes with lower stamps; yield their records."""
+        self._expired.clear()
         for record in list(self._incomplete):
             self.discard_incomplete(record)
             yield record

@@ -14,13 +14,15 @@ deliveries do not matter: all peers end with the same list.
 The rule counts the size of the later writes, not of the whole list, so that the place of the cut
 still follows from a list that was cut.
 
-An ended key is forgotten in two steps, which depend only on the writes and the time.
-A day after the deletion, the earlier writes are dropped; after another day, the deletion itself is
-dropped with the conflicts that lost to it.
+An ended key is forgotten in steps, which depend only on the writes and the time.
+Earlier writes are dropped a day after the deletion, and the deletion itself after two days.
+Conflicts go in between, so early that no departed peer's state has them when the deletion goes.
 So a peer that was away for less than two days cannot revive a deleted key.
 """
 
 from collections.abc import Iterable
+
+from gossamer.gossip import RETAINED_FOR
 
 from ._record_format import Write
 
@@ -36,6 +38,8 @@ HISTORY_AFTER_END_MS = 24 * 3600 * 1000
 """How long earlier writes are kept after a deletion."""
 END_REMEMBERED_MS = 48 * 3600 * 1000
 """How long a deletion is kept."""
+CONFLICTS_AFTER_END_MS = END_REMEMBERED_MS - round(RETAINED_FOR + 600) * 1000
+"""How long the conflicts that lost to it are kept."""
 
 Writes = tuple[Write, ...]
 """The writes of a key, the latest first."""
@@ -84,6 +88,8 @@ def remaining(writes: Writes, time_ms: int) -> Writes:
         return writes
     if since + END_REMEMBERED_MS <= time_ms or _all_end_by_themselves(writes, time_ms):
         return ()
+    if since + CONFLICTS_AFTER_END_MS <= time_ms:
+        return writes[:1]
     if since + HISTORY_AFTER_END_MS <= time_ms:
         return writes[:1] + _lost(writes[1:], writes)
     return writes
@@ -98,6 +104,8 @@ def next_change(writes: Writes, time_ms: int) -> int | None:
         return writes[0].ends_ms
     ends = [write.ends_ms for write in writes]
     times = [since + HISTORY_AFTER_END_MS, since + END_REMEMBERED_MS]
+    if len(writes) > 1:
+        times.append(since + CONFLICTS_AFTER_END_MS)
     if None not in ends:
         times.append(max(each for each in ends if each is not None))
     return min((each for each in times if each > time_ms), default=None)

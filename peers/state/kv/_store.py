@@ -416,6 +416,7 @@ class KeyValueStore:
             self._placement.remove_holder(owner, key, now)
             if not self._placement.has_holder(key):
                 self._keyspace.discard_incomplete(key)
+                self._keyspace.discard_expired(key)
                 self._forget_chunk(key)
             return
         is_new = False
@@ -536,6 +537,10 @@ class KeyValueStore:
             self._note_decided(key, write)
         for gone in self._keyspace.add(key, write, self._mesh.clock.time(now)):
             self._drop(gone, now)
+        for latest in self._keyspace.history(key)[:1]:
+            if latest.ends_ms is not None and latest.id != write.id:
+                # It may have expired, and needs a holder only now that it covers an older value.
+                self._placement.check_soon(record_key(key, latest.id), now)
 
     def _forget(self, now: float) -> None:
         """Drop the writes of the mesh that this peer has left, including those from its disk."""

@@ -104,6 +104,7 @@ from ._stamps import (
     Stamps as Stamps,
     corrected_moment as corrected_moment,
     corrected_stamp as corrected_stamp,
+    is_same_registration as is_same_registration,
     last_superseded as last_superseded,
     removal_stamp as removal_stamp,
     seen_removal_stamp as seen_removal_stamp,

@@ -121,6 +121,11 @@ def seen_removal_stamp(highest_seen: int) -> int:
     return removal_stamp(tie_break_stamp(takeover_stamp(highest_seen, 0)))
 
 
+def is_same_registration(one: int, other: int) -> bool:
+    """Whether two stamps differ only by the offsets of this file, and not by a later call."""
+    return abs(one - other) < stamp_at(1) // 2
+
+
 def last_superseded(decision: int) -> int:
     """Return the highest stamp that a removal, or a decision on an override, makes obsolete."""
     return decision - 1

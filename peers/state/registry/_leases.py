@@ -9,7 +9,8 @@ its sockets.
 A peer with leases asks for a tick every second, so a tick that is more than a second late shows
 that the process was stopped.
 Then all leases are extended by the length of the stop, and by one second in which the process
-reads the queued heartbeats.
+reads the queued heartbeats. These are dated at the start of the stop, so that they do not outrank
+the heartbeats that another owner has received since.
 
 A heartbeat for another owner's instance is answered immediately and forwarded to the owner.
 This peer takes the instance over only if the owner is not here, or has not acknowledged for a
@@ -48,7 +49,7 @@ class Leases:
         self._renewed: dict[InstanceKey, int] = {}
         self._marks: dict[bytes, InstanceKey] = {}
         self._stopped = 0.0
-        self._seen = -inf
+        self._seen = self._stalled_at = self._caught_up_at = -inf
         self.stalls = 0
 
     def __len__(self) -> int:
@@ -68,8 +69,13 @@ class Leases:
         """Note that the process runs. At every input, the caller calls this first."""
         if self._ends and now - self._seen > _TICK_EVERY + _STALL:
             self._stopped += now - self._seen - _TICK_EVERY + _CATCH_UP
+            self._stalled_at, self._caught_up_at = self._seen, now + _CATCH_UP
             self.stalls += 1
         self._seen = max(self._seen, now)
+
+    def queued_ms(self, now: float) -> int:
+        """Return for how long a heartbeat that is read now may have waited in a socket."""
+        return round((now - self._stalled_at) * 1000) if now < self._caught_up_at else 0
 
     def renew(self, subject: InstanceKey, ttl_ms: int, now: float, time_ms: int = 0) -> None:
         """Begin a lease, or renew it; `time_ms` is the mesh's time of the heartbeat."""

@@ -180,7 +180,8 @@ class OwnRecords:
         mine = self.get(subject)
         if mine is None or mine.ttl_ms is None:
             return False
-        self.leases.renew(subject, mine.ttl_ms, now, self._mesh.clock.time(now))
+        sent_ms = self._mesh.clock.time(now) - self.leases.queued_ms(now)
+        self.leases.renew(subject, mine.ttl_ms, now, sent_ms)
         if mine.renewed_ms:
             # Remove the time of an older heartbeat, which the next life would use.
             with suppress(RecordTooLarge):

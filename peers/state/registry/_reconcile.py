@@ -10,6 +10,7 @@ If another peer ends an instance of this one, the log reports it, since the serv
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from math import ceil, inf
 from typing import NamedTuple
@@ -39,7 +40,7 @@ from ._earlier_peers import outgrown_owner
 from ._entry import Decision, Entry
 from ._own_records import OwnRecords
 from ._reconcile_decision import Action, Facts, decide
-from ._remote_op_format import RemoteOp, RemoteOpKind, removal_tail
+from ._remote_op_format import RemoteOp, RemoteOpKind, expiry_tail, removal_tail
 from ._remote_op_queue import OwnerReminders, RemoteOpQueue
 from ._tombstones import InstanceTombstones
 from ._view import RegistryView
@@ -350,9 +351,7 @@ class OwnRecordReconciler:
                 self._republish(subject, mine, facts.provenance.repeated, now)
             case Action.SURVIVE_EXPIRY:
                 assert removal is not None
-                has_heartbeat = mine.leased and self._own.is_renewed(subject)
-                stamp = survivor_stamp(removal.stamp, has_heartbeat=has_heartbeat)
-                self._amend(subject, replace(mine, stamp=stamp), now)
+                self._survive(subject, facts, removal, now)
             case Action.OBEY_REMOVAL:
                 self._own.withdraw(subject, now)
                 self._notify(Withdrawn(*subject, by=writer), now)
@@ -381,6 +380,7 @@ class OwnRecordReconciler:
             mine,
             self._own.provenance[subject],
             heartbeat_ms=self._own.leases.renewed_ms(subject),
+            has_heartbeat=mine.leased and self._own.is_renewed(subject),
             removal=removal,
             process_ended=not self._view.is_registered(subject, mine.lives_with or self._me),
             superseded_by=tuple(superseded_by),
@@ -389,6 +389,18 @@ class OwnRecordReconciler:
             has_withdrawn_twin=self._tombstones.was_withdrawn(subject, mine),
             is_tombstoned=self._tombstones.ending(subject, self._me, mine) is not None,
         )
+
+    def _survive(self, subject: InstanceKey, facts: Facts, removal: RemoteOp, now: float) -> None:
+        record, expired = facts.mine, removal.expired
+        if expired is not None and facts.has_heartbeat:
+            with suppress(TailTooLarge):
+                record = _following(record, expired, self._me)
+            if expired.override_stamp > record.override_stamp:
+                record = with_override(record, Decision(expired.override_stamp, expired.override))
+        stamp = survivor_stamp(removal.stamp, has_heartbeat=facts.has_heartbeat)
+        self._amend(subject, replace(record, stamp=stamp), now)
+        if record.ttl_ms is not None and record.ttl_ms != facts.mine.ttl_ms:
+            self._own.leases.renew(subject, record.ttl_ms, now, facts.heartbeat_ms)
 
     def _merge(self, subject: InstanceKey, entry: Entry, report: StatusReport, now: float) -> None:
         mine = entry.records[self._me]
@@ -488,7 +500,9 @@ class OwnRecordReconciler:
         self.expired += 1
         before = None if mine is None else self._owner_before(subject, mine)
         if mine is not None and before is not None:
-            tail = removal_tail(mine.place, lapsed_ms=self._own.leases.renewed_ms(subject))
+            lapsed_ms = self._own.leases.renewed_ms(subject)
+            tail = expiry_tail(subject, mine, lapsed_ms)
+            tail = tail or removal_tail(mine.place, lapsed_ms=lapsed_ms)
             try:
                 self._remote_ops.write(
                     subject, RemoteOpKind.REMOVE, mine.stamp, None, before, now, tail

@@ -7,7 +7,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from gossamer.gossip import STAMP_LIMIT
-from gossamer.peers.state.records import Record
+from gossamer.peers.state.records import Record, is_same_registration
 
 from ._provenance import Provenance
 from ._remote_op_format import RemoteOp
@@ -31,6 +31,8 @@ class Facts(NamedTuple):
     has_live_twin: bool = False
     has_withdrawn_twin: bool = False
     is_tombstoned: bool = False
+    has_heartbeat: bool = False
+    """This process has received a heartbeat; otherwise `heartbeat_ms` is an estimate."""
 
 
 class Action(Enum):
@@ -39,7 +41,7 @@ class Action(Enum):
     REPUBLISH = auto()
     """The service registered here again after the other peer's change: publish that stamp."""
     SURVIVE_EXPIRY = auto()
-    """The lease expired at another owner, but not here: take a stamp that the removal spares."""
+    """The lease expired at another owner, but not here: continue it with its last values."""
     OBEY_REMOVAL = auto()
     END_WITH_PROCESS = auto()
     BREAK_TIE = auto()
@@ -67,9 +69,15 @@ def _survives(facts: Facts, removal: RemoteOp) -> bool:
         return False  # a deregistration
     if not facts.mine.leased:
         return True
-    if facts.provenance.may_be_outdated(facts.mine.stamp):
-        return False  # its service gets `NotFound`, and registers its current values
-    return facts.heartbeat_ms > removal.lapsed_ms
+    if facts.heartbeat_ms <= removal.lapsed_ms:
+        return False
+    if not facts.provenance.may_be_outdated(facts.mine.stamp):
+        return True
+    # Without the current values, it is better that the service gets `NotFound` and registers them.
+    has_values = removal.expired is not None or is_same_registration(
+        removal.stamp, facts.mine.stamp
+    )
+    return has_values and facts.has_heartbeat
 
 
 def _must_break_tie(facts: Facts) -> bool:

@@ -4,12 +4,14 @@ A removal ends every registration with a lower stamp. If it names a place, it en
 registrations at that place, since another service may use the same id.
 """
 
+from contextlib import suppress
 from enum import StrEnum
 from functools import lru_cache
 
 from gossamer.gossip import EPOCH_LIMIT, STAMP_LIMIT, decode, encode, frozen, join_tail
 from gossamer.peers.model import (
     MOMENT_MOST,
+    TAIL_BYTES,
     BadInput,
     KnownStatus,
     Override,
@@ -19,11 +21,14 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.state.records import (
     FORM,
+    InstanceKey,
     Place,
     Record,
     RecordRefused,
     RecordUnknown,
     StatusReport,
+    decode_record,
+    encode_instance,
     flatten_override,
     is_large_value,
     read_items,
@@ -79,6 +84,16 @@ class RemoteOp:
         """In a removal: the place of the service that ends; None for all services with the id."""
         return _read_removal(self.tail)[1] if self.kind is RemoteOpKind.REMOVE else None
 
+    @property
+    def expired(self) -> Record | None:
+        """In a removal because a lease ended: its last record, for an owner that continues it."""
+        match decode(self.tail) if self.lapsed_ms is not None else None:
+            case [_, _, _, bytes(data), *_]:
+                with suppress(RecordRefused, RecordUnknown):
+                    record = decode_record(data)
+                    return record if record.leased and record.place == self.place else None
+        return None
+
     def ends(self, record: Record) -> bool:
         """Whether it is a removal that ends this registration."""
         if self.kind is not RemoteOpKind.REMOVE or record.stamp >= self.stamp:
@@ -92,6 +107,12 @@ def removal_tail(place: Place, *, lapsed_ms: int | None = None) -> bytes:
     `lapsed_ms` is the time of its last heartbeat, if it ends because its lease is over.
     """
     return encode([lapsed_ms, *place])
+
+
+def expiry_tail(subject: InstanceKey, record: Record, lapsed_ms: int) -> bytes | None:
+    """As `removal_tail`, with the record whose lease expired; None if that does not fit."""
+    tail = encode([lapsed_ms, *record.place, encode_instance(subject, record)])
+    return tail if len(tail) <= TAIL_BYTES else None
 
 
 def report_tail(status: str, output: str) -> bytes:

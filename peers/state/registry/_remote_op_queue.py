@@ -47,6 +47,7 @@ from ._remote_op_format import (
     RemoteOpKind,
     decode_remote_op,
     encode_remote_op,
+    expiry_tail,
     removal_tail,
     report_tail,
 )
@@ -423,14 +424,30 @@ class OwnerReminders:
             tail = report_tail(report.status, report.output)
             yield RemoteOpKind.REPORT, report.stamp, None, owner, tail
 
+    def _missed_values(self, subject: InstanceKey, entry: Entry, owner: str) -> _Missing | None:
+        """Return the expiry of a later registration, whose values a live owner lacks."""
+        record = entry.records[owner]
+        last = self._tombstones.missed_by(subject, record)
+        if last is None or not self._view.is_here(owner) or last.record.has_same_values(record):
+            return None
+        stamp = last.record.stamp
+        is_latest = all(other.stamp < stamp for other in entry.records.values())
+        if not is_latest or stamp < self._tombstones.highest(subject):
+            return None
+        tail = expiry_tail(subject, last.record, last.heartbeat_ms)
+        return None if tail is None else (RemoteOpKind.REMOVE, stamp, None, owner, tail)
+
     def _lacking(self, subject: InstanceKey, now: float) -> _Missing | None:
         """Return the remote op for a removal or an override that an owner has lost."""
         entry = self._view.entry(subject)
         if entry is None:
             return None
         for owner, record in entry.records.items():
-            ending = self._tombstones.ending(subject, owner, record)
-            if ending is not None and not entry.has_ended(record):
+            if entry.has_ended(record):
+                continue
+            if expiry := self._missed_values(subject, entry, owner):
+                return expiry
+            if ending := self._tombstones.ending(subject, owner, record):
                 stamp = ending.stamp if ending.is_decision else removal_stamp(record.stamp)
                 # As a deregistration, an ended lease would end the override of other records too.
                 lapsed_ms = None if ending.is_decision else self._clock.time(now)

@@ -11,7 +11,8 @@ A resumed record keeps its stamp, which is older than the life that publishes it
 A record that the service has registered again has a later one.
 
 A lease may end on one side of a partition while the service sends its heartbeats to the other side.
-So the override of a withdrawn record still counts for other records of the same registration.
+So the override of a withdrawn record still counts for other records of the same registration,
+and so do its values and its last report. Heartbeats since a restart outrank a mere withdrawal.
 
 It also applies `NoopDecisions` to instances: they count in lookups at once.
 `OwnerReminders` sends them.
@@ -30,6 +31,7 @@ from gossamer.peers.state.records import (
     Record,
     Replication,
     StatusReport,
+    is_same_registration,
     last_superseded,
     written_at,
 )
@@ -73,10 +75,21 @@ class RememberedOverride(NamedTuple):
     """When an instance with a lease was first registered: its override ends with the lease."""
 
 
-K = TypeVar("K", Tombstones, RememberedOverride)
+class LastRecord(NamedTuple):
+    """The latest leased record of an instance that its owner withdrew."""
+
+    record: Record
+    heartbeat_ms: int
+    """Its last heartbeat was no later than this, if its lease expired."""
+    kept_until: float
+
+
+K = TypeVar("K", Tombstones, RememberedOverride, LastRecord)
 
 # The remembered ends of one instance; more services seldom share an id.
 _ENDINGS = 4
+# Whole records take far more memory than their tombstones, so only the latest are kept.
+_MAX_LAST_RECORDS = 1024
 
 
 class InstanceTombstones:
@@ -86,6 +99,7 @@ class InstanceTombstones:
         self._mesh = mesh
         self._kept_for = config.override_kept_for
         self._ended = BoundedMap[InstanceKey, Tombstones](config.instances)
+        self._last = BoundedMap[InstanceKey, LastRecord](_MAX_LAST_RECORDS)
         self.noops = NoopDecisions(mesh, config)
         self._clears = self.noops.known[NoopKind.CLEAR]
         self._reports = self.noops.known[NoopKind.REPORT]
@@ -94,9 +108,20 @@ class InstanceTombstones:
     def note_end(self, subject: InstanceKey, record: Record, now: float) -> None:
         """Remember that an owner withdrew a record."""
         self._decided.pop(subject, None)
-        if record.leased:
-            ending = Tombstone(record.stamp, record.place, is_decision=False)
-            self._note(subject, ending, now, record)
+        if record.ttl_ms is None:
+            return
+        self._note(subject, Tombstone(record.stamp, record.place, is_decision=False), now, record)
+        if record.stamp >= self.highest(subject):
+            heartbeat_ms = self._mesh.clock.time(now) - record.ttl_ms
+            self._last.keep(subject, LastRecord(record, heartbeat_ms, now + self._kept_for))
+            _forget_old(self._last, now)
+
+    def missed_by(self, subject: InstanceKey, record: Record) -> LastRecord | None:
+        """Return the expired record of the service that now sends heartbeats for `record`."""
+        last = self._last.get(subject)
+        if last is None or not _has_heartbeat(record) or last.record.place != record.place:
+            return None
+        return last
 
     def note_removal(
         self, subject: InstanceKey, stamp: int, place: Place | None, now: float
@@ -173,11 +198,24 @@ class InstanceTombstones:
     def later_report(
         self, subject: InstanceKey, entry: Entry, record: Record, now: float
     ) -> StatusReport | None:
-        """Return the no-op that contradicts the last report of a record's service, if any."""
-        place = record.place
-        last = entry.report(place, record) if subject in self._reports else None
-        if last is None:
+        """Return a report that only this peer may know, if it contradicts the published one."""
+        missed = self.missed_by(subject, record)
+        if missed is None and subject not in self._reports:
+            return None  # the usual case
+        if (published := entry.report(record.place, record)) is None:
             return None
+        latest = published
+        # The results of checks end with the peer that ran them.
+        if missed and not missed.record.checks and missed.record.report_stamp > published.stamp:
+            latest = missed.record.report
+        latest = self._noop_report(subject, entry, record.place, latest, now) or latest
+        is_same = (latest.status, latest.output) == (published.status, published.output)
+        return None if is_same else latest
+
+    def _noop_report(
+        self, subject: InstanceKey, entry: Entry, place: Place, last: StatusReport, now: float
+    ) -> StatusReport | None:
+        """Return the no-op that contradicts the last report of the service at a place, if any."""
         noop = self.noops.after(NoopKind.REPORT, subject, last.stamp, now)
         if noop is None:
             return None
@@ -226,14 +264,22 @@ class InstanceTombstones:
         endings = self._ended.get(subject)
         if endings is None:
             return None  # the usual case
-        for each in endings.known:
-            if each.covers(record) and (each.is_decision or self._is_resumed(owner, record)):
-                return each
+        for tombstone in endings.known:
+            if not tombstone.covers(record):
+                continue
+            goes_on = _has_heartbeat(record) and is_same_registration(tombstone.stamp, record.stamp)
+            if tombstone.is_decision or (self._is_resumed(owner, record) and not goes_on):
+                return tombstone
         return None
 
     def _is_resumed(self, owner: str, record: Record) -> bool:
         member = self._mesh.members.get(owner)
         return record.leased and member is not None and written_at(record.stamp) < member.born
+
+
+def _has_heartbeat(record: Record) -> bool:
+    """Whether a lease was renewed in its owner's present run; a resumed one has `renewed_ms`."""
+    return record.leased and not record.renewed_ms
 
 
 def _forget_old(kept: dict[InstanceKey, K], now: float) -> None:

@@ -15,6 +15,7 @@ LEASED = Record(10, "UP", "10.0.0.5", 80, (), (), 1, None, 30_000, 1, 1, None, 0
 PLAIN = replace(LEASED, ttl_ms=None)
 REMOVAL = RemoteOp(20, RemoteOpKind.REMOVE, "a", 1, None, 1)
 EXPIRY = replace(REMOVAL, tail=removal_tail(LEASED.place, lapsed_ms=500))
+OF_NEW_VALUES = replace(EXPIRY, stamp=1 << 20)
 NEW, FROM_DISK, TAKEN = Provenance(), Provenance(resumed=10), Provenance(taken_from="b")
 
 
@@ -28,6 +29,8 @@ NEW, FROM_DISK, TAKEN = Provenance(), Provenance(resumed=10), Provenance(taken_f
         (Facts(LEASED, NEW, 500, EXPIRY), Action.OBEY_REMOVAL),
         (Facts(LEASED, NEW, 501, EXPIRY), Action.SURVIVE_EXPIRY),
         (Facts(LEASED, FROM_DISK, 501, EXPIRY), Action.OBEY_REMOVAL),
+        (Facts(LEASED, FROM_DISK, 501, EXPIRY, has_heartbeat=True), Action.SURVIVE_EXPIRY),
+        (Facts(LEASED, FROM_DISK, 501, OF_NEW_VALUES, has_heartbeat=True), Action.OBEY_REMOVAL),
         (Facts(PLAIN, FROM_DISK, 0, EXPIRY), Action.SURVIVE_EXPIRY),
         (Facts(PLAIN, NEW, process_ended=True), Action.END_WITH_PROCESS),
         (Facts(PLAIN, Provenance(repeated=20), superseded_by=(20,)), Action.MERGE),

@@ -156,7 +156,7 @@ class _FollowerGuard:
         return deadline if rest is None else max(deadline, rest[0])
 
     def _set_aside(self, error: Exception, follower: Follower, event: Event) -> None:
-        if isinstance(event, PartChanged):
+        if isinstance(event, PartChanged) and event.changes:
             part = self._gossip.parts.get(event.owner)
             version = 0 if part is None else part.version
             self._quarantine.set_aside(

@@ -145,6 +145,8 @@ class Signals:
     """A later life of a member replaced the life with this epoch, last heard from at this time."""
     departed: Signal[[str, float]] = field(default_factory=Signal)
     """A member is dead or has left."""
+    exit_reported: Signal[[MemberUpdate, float]] = field(default_factory=Signal)
+    """Another peer says that a process left, or died on evidence, no later than at this time."""
     revived: Signal[[str, int, float]] = field(default_factory=Signal)
     """A member is alive in this epoch; before, it was dead, unknown or in an earlier one."""
     died: Signal[[Member, str, float]] = field(default_factory=Signal)

@@ -14,7 +14,14 @@ from collections.abc import Collection
 from gossamer.gossip.admission import MeshAdmission, Seeds
 from gossamer.gossip.context import Component, Context, is_mass_loss
 from gossamer.gossip.membership import REPLACED_AFTER, Membership
-from gossamer.gossip.state import Address, LostMembersReplaced, Member, SeedReturned
+from gossamer.gossip.state import (
+    Address,
+    LostMembersReplaced,
+    Member,
+    MemberUpdate,
+    SeedReturned,
+    Status,
+)
 from gossamer.gossip.sync import AntiEntropy, ContactPings, Exchanges, SyncExchange
 
 from ._joining import Joining
@@ -29,6 +36,8 @@ _LONGEST_RETURN_WAIT = 3.0
 _TOGETHER = 60.0
 # In seconds.
 _REPLACEMENT_CHECK_INTERVAL = 5.0
+# In seconds: a peer that was away notices the exits that it missed within this time of its return.
+_NOTICED_WITHIN = 5.0
 
 
 class PartitionHealing(Component):
@@ -57,6 +66,10 @@ class PartitionHealing(Component):
         self._anti_entropy = anti_entropy
         self._awaiting_return = False
         self._next_replacement_check = now
+        self._store = context.store
+        self._reviews_exits = False
+        self._reviewer: Address | None = None
+        context.signals.accused.listen(self._accused)
         context.signals.contact_answered.listen(self.returned)
         exchanges.ended.listen(self._exchange_ended)
         self._arm(now)
@@ -135,6 +148,8 @@ class PartitionHealing(Component):
         is_met = self._lives(source) and not self._seeds.is_joined(address)
         if self._joining.exchanged and is_met:
             return
+        if address == self._reviewer:
+            self._reviewer = None
         if len(self._table.dead) < 2 or not self._joining.exchanged:
             self._exchanges.start_sync("heal", address, now)
         elif not self._awaiting_return:
@@ -157,6 +172,20 @@ class PartitionHealing(Component):
         window = _TOGETHER * self._config.probe_interval
         return sum(abs(rows[other].since - rows[name].since) <= window for other in dead)
 
+    def _accused(self, update: MemberUpdate, now: float) -> None:
+        if update.status is Status.DEAD and not self._reviews_exits:
+            self._reviews_exits = True
+            self._timers.at(now + _NOTICED_WITHIN, self._review_exits)
+
+    def _review_exits(self, now: float) -> None:
+        """Ask when the owners exited that this peer found gone on its return; digests omit that."""
+        self._reviews_exits = False
+        if any(0 <= now - part.departed_at <= 2 * _NOTICED_WITHIN for part in self._store):
+            alive = [row for row in self._table if row.status is Status.ALIVE]
+            if alive and not self._me.left:
+                self._reviewer = self._rng.choice(alive).address
+                self._exchanges.start_sync("heal", self._reviewer, now)
+
     def reborn(self, row: Member, now: float) -> None:
         """Exchange state with a new life of a member, which may not know any other peer."""
         self._exchanges.start_sync("heal", row.address, now)
@@ -166,6 +195,9 @@ class PartitionHealing(Component):
         return row is not None and row.status.living
 
     def _exchange_ended(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
+        if exchange.purpose == "heal" and exchange.address == self._reviewer:
+            self._reviewer = None
+            return  # that member was never lost, so no partition has ended
         if exchange.purpose == "heal" and reason is None and exchange.address in self._seeds:
             self._events.append(SeedReturned(exchange.address))
         if exchange.purpose == "heal" and reason is not None and exchange.retry_after is not None:

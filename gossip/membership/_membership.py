@@ -160,6 +160,8 @@ class Membership(Component):
         """
         accusations: list[MemberUpdate] = []
         for update, payload, age in table:
+            if age and (update.status is Status.LEFT or update.definite):
+                self._signals.exit_reported(update, now - age)
             if self._deferred.concerns(update):
                 accusations.append(update)
             elif not update.status.living and update.name not in self._table.rows:
@@ -241,6 +243,10 @@ class Membership(Component):
             return None
         over = replace(update, epoch=last, status=Status.LEFT, accuser="", definite=False)
         return over.encode()
+
+    def seconds_since_leave(self, name: str, now: float) -> int:
+        """Return the age of an `obituary`; 0 if it is unknown."""
+        return self._tombstones.seconds_since_leave(name, now)
 
     def table_updates(self, now: float) -> list[tuple[bytes, int]]:
         """Return updates about all members, with the seconds since each died or left."""

@@ -87,6 +87,11 @@ class Tombstones(Component):
         tombstone = self._tombstones.get(name)
         return tombstone is not None and tombstone[2]
 
+    def seconds_since_leave(self, name: str, now: float) -> int:
+        """Return how long ago a forgotten member left; 0 if it did not."""
+        _, forgotten_at, has_left = self._tombstones.get(name, (0, now, False))
+        return int(now - forgotten_at + self._config.left_for) if has_left else 0
+
     def reap(self, now: float) -> None:
         """Forget members that are gone for long, and drop expired tombstones; once a period."""
         config = self._config

@@ -2,7 +2,8 @@
 
 The time of a departure is `OwnerState.departed_at`. Leases count from it, and so does collection.
 It travels with the state as an age, so a joining peer continues the count, whatever its clock says.
-The owner's return cancels it.
+A peer that missed an exit learns its time from the member lists of others; a death that they only
+inferred from silence is no such proof. The owner's return cancels a departure.
 
 A state is collected `part_for` after the departure, unless it has records that live peers must
 still take over. Then it stays until `RETAINED_FOR` at the latest, so that it is gone before the
@@ -15,13 +16,15 @@ from collections.abc import Callable
 from math import inf
 
 from gossamer.gossip.context import Component, Context
-from gossamer.gossip.state import OwnerState
+from gossamer.gossip.state import MemberUpdate, OwnerState, PartChanged
 from gossamer.gossip.util import BoundedMap
 
 RETAINED_FOR = 6 * 3600.0
 """The longest time after a departure for which a state waits for its handover, in seconds."""
 # In seconds. A state that other peers have dropped makes digests differ, so it cannot wait long.
 _HANDOVER_GRACE = 120.0
+# Member lists have ages in whole seconds.
+_AGE_PRECISION = 1.0
 
 
 class Departures(Component):
@@ -36,6 +39,9 @@ class Departures(Component):
         self._replaced = BoundedMap[str, tuple[int, float]](context.config.member_limit)
         # By owner: since when another peer has dropped its state.
         self._dropped_elsewhere: dict[str, float] = {}
+        # By owner: the epoch and incarnation that exited, and when.
+        self._exits: dict[str, tuple[int, int, float]] = {}
+        context.signals.exit_reported.listen(self._on_exit_reported)
         context.signals.departed.listen(self._on_departure)
         context.signals.revived.listen(self._on_return)
         context.signals.life_over.listen(self._on_replacement)
@@ -58,6 +64,7 @@ class Departures(Component):
             part.departed_at = max(now - age / 1000, -inf if writer is None else writer.heard)
         elif part.departed_at == inf:
             part.departed_at = now if writer is None else writer.since
+        self._backdate(part)
 
     def note_dropped_elsewhere(self, owner: str, now: float) -> None:
         """Make a state due, because another peer has collected it."""
@@ -76,7 +83,25 @@ class Departures(Component):
     def forget(self, owner: str) -> None:
         """Forget an owner whose state was dropped."""
         self._replaced.pop(owner, None)
+        self._exits.pop(owner, None)
         self._dropped_elsewhere.pop(owner, None)
+
+    def _on_exit_reported(self, update: MemberUpdate, exited_at: float) -> None:
+        if (part := self._store.get(update.name)) is not None and part.epoch == update.epoch:
+            self._exits[update.name] = update.epoch, update.incarnation, exited_at
+            self._backdate(part)
+
+    def _backdate(self, part: OwnerState) -> None:
+        """Use the reported time of an exit, once this peer agrees that the owner is gone."""
+        row = self._table.get(part.owner)
+        if row is None or row.status.living or part.owner not in self._exits:
+            return
+        epoch, incarnation, exited_at = self._exits.pop(part.owner)
+        is_refuted = (row.epoch, row.incarnation) > (epoch, incarnation)
+        exited_at = max(exited_at, row.heard)
+        if not is_refuted and exited_at < part.departed_at - _AGE_PRECISION:
+            part.departed_at = exited_at
+            self._events.append(PartChanged(part.owner, ()))
 
     def _on_departure(self, owner: str, now: float) -> None:
         if (part := self._store.get(owner)) is not None:

@@ -36,6 +36,7 @@ class MemberExchange:
         put: Callable[[Members], None],
     ) -> None:
         self._table = context.table
+        self._store = context.store
         self._counters = context.counters
         self._membership = membership
         self._broadcaster = broadcaster
@@ -47,7 +48,7 @@ class MemberExchange:
         self._sent = False
         # The other side's update about itself, which counts only when it has sent its members.
         self._waiting = b""
-        self._obituaries: list[bytes] = []
+        self._obituaries: dict[bytes, int] = {}  # with their ages
 
     def meet(self, me: bytes, now: float, *, waits: bool) -> None:
         """Accept the other side's update about itself; if it `waits`, only with its members.
@@ -94,8 +95,9 @@ class MemberExchange:
         self.send(now)
         if not self.accepts:
             return []
-        # Two peers that mostly agree send mostly known updates.
-        known = {row.encoded for row in self._table}
+        # Two peers that mostly agree send mostly known updates; a departed owner's age may be new.
+        owners = self._store.parts
+        known = {row.encoded for row in self._table if row.status.living or row.name not in owners}
         received: list[_Listed] = []
         accusations: list[_Listed] = []
         nonvoters: list[MemberUpdate] = []
@@ -130,19 +132,19 @@ class MemberExchange:
         finally:
             self._broadcaster.muted = False
         for update, _, _ in received:
-            self.note_obituary(update)
+            self.note_obituary(update, now)
         self.answer()
 
-    def note_obituary(self, update: MemberUpdate) -> None:
+    def note_obituary(self, update: MemberUpdate, now: float) -> None:
         """If a life is over at this side, prepare the update that says so."""
         obituary = self._membership.obituary(update)
         if obituary is not None:
-            self._obituaries.append(obituary)
+            self._obituaries[obituary] = self._membership.seconds_since_leave(update.name, now)
 
     def answer(self) -> None:
         """Send the later updates for all lives that the other side lists and that are over here."""
         for batch in batches(self._obituaries):
-            self._put(Members([*batch], [0] * len(batch)))
+            self._put(Members([*batch], [self._obituaries[update] for update in batch]))
         self._obituaries.clear()
 
 

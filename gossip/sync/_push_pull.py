@@ -337,7 +337,7 @@ class SyncExchange(Exchange):
         self.peer = update.name
         self._to_epoch = update.epoch
         self._members.meet(self._handshake.admit(me), now, waits=self._admission.meet(self))
-        self._members.note_obituary(update)
+        self._members.note_obituary(update, now)
         return True
 
     # Request and answer

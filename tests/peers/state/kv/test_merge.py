@@ -5,6 +5,7 @@ from typing import Any
 
 from hypothesis import given, strategies as st
 
+from gossamer.gossip import RETAINED_FOR
 from gossamer.peers.state.kv._last_writer_wins import (
     CONFLICTS,
     CONFLICTS_BYTES,
@@ -142,6 +143,12 @@ def test_a_deletion_outlives_what_it_deleted() -> None:
     assert remaining(both, over) == (gone,)
     assert shown(merge(remaining(both, over), (value,)), over) is None
     assert remaining(both, T0 + 1 + END_REMEMBERED_MS) == ()
+
+
+def test_no_departed_peer_has_a_conflict_when_its_deletion_is_forgotten() -> None:
+    [lost], gone = wrote("a", 0, ()), write(1, None)
+    assert remaining((gone, lost), T0 + 1 + HISTORY_AFTER_END_MS) == (gone, lost)
+    assert remaining((gone, lost), T0 + END_REMEMBERED_MS - round(RETAINED_FOR * 1000)) == (gone,)
 
 
 def test_a_value_that_ends_by_itself_does_not_uncover_the_one_before() -> None:

@@ -5,6 +5,7 @@ from collections.abc import Iterable
 import pytest
 from virtual.instant_mesh import InstantMesh, InstantPeer
 
+from gossamer.gossip import RETAINED_FOR
 from gossamer.peers.model import BadInput, Registration, RegistryConfig
 
 
@@ -97,6 +98,9 @@ def test_it_stays_while_no_peer_has_room_and_is_taken_over_when_one_has() -> Non
     mesh["b"].register("other")
     leave(mesh, "a")
     mesh.run(150.0)
+    assert "a" in mesh["b"].gossip.parts, "a joining peer still gets it"
+    mesh["b"].gossip.parts["a"].departed_at -= RETAINED_FOR
+    mesh.run(10.0)
     assert "a" not in mesh["b"].gossip.parts
     assert not mesh["b"].registry.get("orders", "one").verified
     mesh["b"].registry.deregister("orders", "other", mesh.now)

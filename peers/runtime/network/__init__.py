@@ -13,4 +13,8 @@ from ._own_address import (
     OwnAddresses as OwnAddresses,
     refuse_loopback as refuse_loopback,
 )
-from ._seeds import SeedAddresses as SeedAddresses, read_seed_file as read_seed_file
+from ._seeds import (
+    NO_SUCH_NAME as NO_SUCH_NAME,
+    SeedAddresses as SeedAddresses,
+    read_seed_file as read_seed_file,
+)

@@ -29,11 +29,8 @@ FILES = 4 * SEED_LIMIT
 # In bytes.
 _FILE_LIMIT = 64 * 1024
 
-# Only these errors say that a name has no addresses; some systems lack the last two.
-_NO_SUCH_NAME = {
-    getattr(socket, name, socket.EAI_NONAME)
-    for name in ("EAI_NONAME", "EAI_NODATA", "EAI_ADDRFAMILY")
-}
+NO_SUCH_NAME = {socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME)}
+"""The errors of a lookup that say that a name has no addresses; some systems lack the second."""
 
 _EMPTY = Resolved((), "names no seed")
 _NOTHING = Resolved((), "does not resolve")
@@ -143,7 +140,7 @@ class SeedAddresses:
         except OSError as error:
             if none_left():  # the system then often reports an unknown name
                 return _NO_DESCRIPTOR
-            return _NOTHING if error.errno in _NO_SUCH_NAME else _NO_SERVER
+            return _NOTHING if error.errno in NO_SUCH_NAME else _NO_SERVER
         if limit.cancelled_caught:
             return _NO_SERVER
         usable = [each for each in addresses if (self._six if ":" in each[0] else self._four)]
@@ -167,7 +164,7 @@ class SeedAddresses:
             try:
                 addresses += await self._resolve(host, port)
             except OSError as error:
-                if failure is None or error.errno not in _NO_SUCH_NAME:
+                if failure is None or error.errno not in NO_SUCH_NAME:
                     failure = error
         if failure is not None and not addresses:
             raise failure

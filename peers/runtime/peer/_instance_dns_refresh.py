@@ -12,7 +12,6 @@ with the instance, so that all peers have one address that works on every host:
 The peer looks up a few names at the same time, and at most 50 a second.
 """
 
-import socket
 from collections.abc import Awaitable, Callable, Sequence
 
 import trio
@@ -23,6 +22,7 @@ from gossamer.peers.model import (
     Unavailable,
     leads_elsewhere,
 )
+from gossamer.peers.runtime.network import NO_SUCH_NAME
 from gossamer.peers.state.records import Deadlines
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.system.log import logger
@@ -40,8 +40,6 @@ _PERIOD_UNKNOWN = 5.0
 _PAUSE = 0.02
 # In lookups.
 _CONCURRENT = 4
-# `EAI_NODATA` is not on all systems.
-_ABSENT = {socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME)}
 # In instances: how many of a name the log lists.
 _LISTED = 3
 
@@ -123,7 +121,7 @@ class HostNameWatch:
             answers = await self._resolve(name)
         except OSError as error:
             # Without a free descriptor, the system often reports that the name does not exist.
-            if error.errno not in _ABSENT or none_left():
+            if error.errno not in NO_SUCH_NAME or none_left():
                 return present
             answers = ()
         ip = choose_ip(answers, present, self._gossip.address[0])

@@ -13,6 +13,9 @@ campaigns/moving.py      peers move between two meshes with their disks
 campaigns/freezing.py    processes are frozen and thawed
 campaigns/filling.py     keys come and go until limits are reached
 campaigns/visitors.py    peers join and end all the time
+
+Each campaign begins with campaigns/unattended.py: a month in which all peers are replaced again and
+again, with and without one that lasts.
 """
 
 import logging
@@ -20,8 +23,9 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Callable
-from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
+from concurrent.futures import FIRST_COMPLETED, ProcessPoolExecutor, wait
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -36,6 +40,7 @@ from campaigns.freezing import freeze_often
 from campaigns.losses import lose_most
 from campaigns.moving import move_often
 from campaigns.restarting import restart_often
+from campaigns.unattended import DAY, check_flat, run_unattended
 from campaigns.visitors import come_and_go
 from virtual.cuts import FORMS, survive
 from virtual.random_actions import live_through
@@ -118,6 +123,14 @@ def churn(seed: int) -> tuple[str, float, float, dict[str, int]]:
     return "2,000 visitors", come_and_go(seed, 2000), 0.0, {"visitors": 2000}
 
 
+def month(seed: int, *, has_lasting_peer: bool) -> tuple[str, float, float, dict[str, int]]:
+    """Peers live for minutes to hours, and leave, crash or vanish."""
+    sizes, endings = run_unattended(seed, 30, has_lasting_peer=has_lasting_peer)
+    check_flat(sizes)
+    summary = f"day 4 {sizes[3]}, day 30 {sizes[-1]}"
+    return summary, 30 * DAY, 0.0, {"peers replaced": sum(endings.values())}
+
+
 KINDS: dict[str, Callable[[int], tuple[str, float, float, dict[str, int]]]] = {
     "anything": anything,
     "cut": cut,
@@ -127,6 +140,8 @@ KINDS: dict[str, Callable[[int], tuple[str, float, float, dict[str, int]]]] = {
     "freeze": freeze,
     "fill": fill,
     "churn": churn,
+    "month": partial(month, has_lasting_peer=False),
+    "lasting": partial(month, has_lasting_peer=True),
 }
 # Equal turns would spend most of the time on visitors.
 _TURNS = ["anything"] * 20 + ["cut"] * 2 + ["loss"] * 4 + ["restart"] * 4
@@ -167,7 +182,7 @@ def main(minutes: float, seed: int | None, jobs: int, only: str | None) -> None:
     rng = Random(seed)
     with ProcessPoolExecutor(jobs) as pool:
         begun = 0
-        pending: set[Future[Outcome]] = set()
+        pending = {pool.submit(run, kind, rng.getrandbits(40)) for kind in ("month", "lasting")}
         while pending or time.monotonic() < ends:
             while len(pending) < jobs and time.monotonic() < ends:
                 turn = begun % len(_TURNS)

@@ -87,7 +87,8 @@ LOWEST := tests/gossip/messages tests/gossip/envelope tests/peers/system/http \
 	tests/peers/runtime/encryption tests/peers/fronts/dns/test_answers.py \
 	tests/peers/sdk tests/peers/balancing/balancer tests/peers/runtime/health \
 	tests/peers/test_asyncio.py tests/peers/test_thread.py \
-	tests/cli/test_usage.py tests/cli/commands/test_lookup.py
+	tests/cli/test_usage.py tests/cli/commands/test_lookup.py \
+	tests/peers/sdk/client tests/peers/sdk/test_contract.py
 
 lowest: $(VENV)-lowest/.installed
 	GOSSAMER_EXTRAS=1 $(VENV)-lowest/bin/pytest -n auto $(BY_FILE) -m "not processes" \

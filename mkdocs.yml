@@ -46,8 +46,9 @@ nav:
           - Rehearse faults: guides/run/simulate.md
       - Embed:
           - A peer in your program: guides/embed/python.md
-          - A program beside a peer: guides/embed/attach.md
-          - A peer of another process: guides/embed/remote.md
+          - Attach to a peer: guides/embed/attach.md
+          - Python HTTP client: guides/embed/remote.md
+          - One API for all handles: guides/embed/handles.md
           - HTTP clients: guides/embed/clients.md
           - Balance calls: guides/embed/balance.md
           - Test your program: guides/embed/testing.md

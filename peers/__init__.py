@@ -83,10 +83,16 @@ if TYPE_CHECKING:
         open_peer as open_peer,
     )
     from .runtime.settings import PeerConfig as PeerConfig, read_toml as read_toml
+    from .sdk.async_view import as_async as as_async
     from .sdk.embedding import (
         ThreadedPeer as ThreadedPeer,
         run_in_thread as run_in_thread,
         start_peer as start_peer,
+    )
+    from .sdk.protocols import (
+        AsyncHandle as AsyncHandle,
+        AsyncView as AsyncView,
+        Handle as Handle,
     )
     from .state.registry import Registry as Registry, Subscription as Subscription
     from .system.process import (
@@ -98,6 +104,8 @@ else:
     # modules, and short commands load no runtime.
     _HOMES = {
         "sdk.embedding": "ThreadedPeer run_in_thread start_peer",
+        "sdk.async_view": "as_async",
+        "sdk.protocols": "AsyncHandle AsyncView Handle",
         "runtime.encryption": "KeyActions ValueKeys make_key read_key_file write_key_file",
         "runtime.health": (
             "Check CheckFailed CheckWarning CommandCheck GrpcCheck HttpCheck ProcessCheck "

@@ -173,6 +173,7 @@ from ._lookup import (
     UNFILTERED as UNFILTERED,
     Filter as Filter,
     FilterFields as FilterFields,
+    KeyList as KeyList,
     KeyTuple as KeyTuple,
     Lookup as Lookup,
     LookupFields as LookupFields,

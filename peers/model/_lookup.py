@@ -321,6 +321,10 @@ class ServiceList(_ListWithReasons[ServiceSummary]):
     """All services in a peer's records, by name, and why some may be missing."""
 
 
+class KeyList(_ListWithReasons[Item]):
+    """Keys or values of an embedded peer, and why some may be missing."""
+
+
 class MemberList(_ListWithReasons[MemberInfo]):
     """All members in a peer's records, by name, and why the list may be out of date."""
 

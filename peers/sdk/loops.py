@@ -2,21 +2,37 @@
 
 import sys
 from collections.abc import Callable
+from contextvars import ContextVar
 from typing import Any, TypeVar
 
 Result = TypeVar("Result")
 
+# In a thread of `in_thread`: the loop that awaits it.
+_calling_loop = ContextVar[Any]("calling_loop", default=None)
+
 
 async def in_thread(call: Callable[[], Result], *, may_abandon: bool = False) -> Result:
     """Await a blocking call; on trio, only `may_abandon` lets a cancellation interrupt it."""
-    if hasattr(running_loop(), "run_sync_soon"):
+    loop = running_loop()
+
+    def run() -> Result:
+        _calling_loop.set(loop)
+        return call()
+
+    if hasattr(loop, "run_sync_soon"):
         import trio
 
         with trio.CancelScope(shield=not may_abandon):
-            return await trio.to_thread.run_sync(call, abandon_on_cancel=may_abandon)
+            return await trio.to_thread.run_sync(run, abandon_on_cancel=may_abandon)
     import asyncio
 
-    return await asyncio.to_thread(call)
+    return await asyncio.to_thread(run)
+
+
+async def sleep(seconds: float) -> None:
+    """Sleep on the running loop."""
+    library = "trio" if hasattr(running_loop(), "run_sync_soon") else "asyncio"
+    await sys.modules[library].sleep(seconds)
 
 
 def run_in_trio(run: Callable[[], Any], timeout: float) -> object:
@@ -44,7 +60,7 @@ def running_loop() -> Any:
 
 def awaiting(timeout: float) -> Callable[[Any], object]:
     """Return a function for other threads that awaits on this thread's loop, or on a new one."""
-    loop = running_loop()
+    loop = running_loop() or _calling_loop.get()
 
     def wait(rest: Any) -> object:
         if hasattr(loop, "run_sync_soon"):

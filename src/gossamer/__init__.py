@@ -8,6 +8,8 @@ __version__ = "0.13.0"
 
 if TYPE_CHECKING:
     from gossamer.peers import (
+        AsyncHandle as AsyncHandle,
+        AsyncView as AsyncView,
         BadInput as BadInput,
         Broadcast as Broadcast,
         BroadcastWatch as BroadcastWatch,
@@ -24,6 +26,7 @@ if TYPE_CHECKING:
         EventWatch as EventWatch,
         GossamerError as GossamerError,
         GrpcCheck as GrpcCheck,
+        Handle as Handle,
         HistoryEvent as HistoryEvent,
         HttpCheck as HttpCheck,
         Instance as Instance,
@@ -57,6 +60,7 @@ if TYPE_CHECKING:
         WaitTimeout as WaitTimeout,
         Watch as Watch,
         WeightedRandom as WeightedRandom,
+        as_async as as_async,
         open_peer as open_peer,
         run_in_thread as run_in_thread,
         start_peer as start_peer,
@@ -65,15 +69,15 @@ else:
     # Names are imported when first used: `gossamer lookup` starts faster without trio, and programs
     # that import only `gossamer.gossip` run this file too, but need no sockets.
     __all__ = (
-        "BadInput", "Broadcast", "BroadcastWatch", "Changed", "Check", "CheckFailed", "CheckRun",
-        "CheckState", "CheckWarning", "CommandCheck", "ConfigError", "Conflict", "Distances",
-        "EventWatch", "GossamerError", "GrpcCheck", "HistoryEvent", "HttpCheck", "Instance",
-        "InstanceStatus", "KeyValue", "KeyValues", "KeyWatch", "KnownStatus", "Lookup",
-        "MemberInfo", "NoInstanceError", "NotFound", "Override", "PartedMember", "Peer",
-        "PeerConfig", "PeerInfo", "ProcessCheck", "Query", "QueryResult", "Reason", "RegionInfo",
-        "RoundRobin", "TcpCheck", "ThreadedPeer", "TooLarge", "Traffic", "UdpCheck", "Unavailable",
-        "ValueKeys", "WaitTimeout", "Watch", "WeightedRandom", "open_peer", "run_in_thread",
-        "start_peer",
+        "AsyncHandle", "AsyncView", "BadInput", "Broadcast", "BroadcastWatch", "Changed", "Check",
+        "CheckFailed", "CheckRun", "CheckState", "CheckWarning", "CommandCheck", "ConfigError",
+        "Conflict", "Distances", "EventWatch", "GossamerError", "GrpcCheck", "Handle",
+        "HistoryEvent", "HttpCheck", "Instance", "InstanceStatus", "KeyValue", "KeyValues",
+        "KeyWatch", "KnownStatus", "Lookup", "MemberInfo", "NoInstanceError", "NotFound",
+        "Override", "PartedMember", "Peer", "PeerConfig", "PeerInfo", "ProcessCheck", "Query",
+        "QueryResult", "Reason", "RegionInfo", "RoundRobin", "TcpCheck", "ThreadedPeer", "TooLarge",
+        "Traffic", "UdpCheck", "Unavailable", "ValueKeys", "WaitTimeout", "Watch", "WeightedRandom",
+        "as_async", "open_peer", "run_in_thread", "start_peer",
     )  # fmt: skip
 
     def __getattr__(name):

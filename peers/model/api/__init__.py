@@ -40,6 +40,7 @@ from ._operating import (
     Source as Source,
 )
 from ._operation_rules import (
+    DIFFERENCES as DIFFERENCES,
     KEY_VALUES as KEY_VALUES,
     MESH_KEYS as MESH_KEYS,
     PEER as PEER,

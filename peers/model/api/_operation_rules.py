@@ -275,3 +275,70 @@ WATCH: Operations = {
     "skip": _reads(),
     "close": _acts(after_end=True),
 }
+
+
+@frozen
+class Difference:
+    """An intended difference between some handles and a peer in a thread."""
+
+    handles: str
+    """Of `trio`, `asyncio`, `attached` and `remote`, separated by spaces."""
+    operations: str
+    """Separated by spaces."""
+    why: str
+    is_absent: bool = False
+
+
+_absent = partial(Difference, is_absent=True)
+
+DIFFERENCES = (
+    _absent(
+        "attached remote",
+        "address addresses http_address config metrics keys reload answer coordinates"
+        " kept_broadcasts members_without_broadcasts",
+        "only a member of the mesh has them",
+    ),
+    _absent(
+        "remote",
+        "choose traffic index changed kv.index kv.changed kv.reasons kv.degraded kv.each"
+        " kv.each_conflict",
+        "a client has no copy of the registry, and indexes differ between peers",
+    ),
+    _absent(
+        "remote",
+        "name region is_running condition joined settled statistics convergence secure replicated",
+        "each request may reach another peer",
+    ),
+    _absent(
+        "remote",
+        "register_or_replace drain request_leave left abort crash",
+        "a client does not own its registrations",
+    ),
+    _absent("trio asyncio", "close", "the peer stops at the end of its block"),
+    Difference("attached", "leave request_leave abort crash", "they detach; the peer runs on"),
+    Difference("remote", "leave", "it stops the peer, and returns when that has begun"),
+    Difference(
+        "attached remote",
+        "begin_maintenance end_maintenance join",
+        "they act on the peer and all its programs, so the handle must have one address",
+    ),
+    Difference("attached", "register", "the program renews a lease, so instances end with it"),
+    Difference("remote", "register", "no `check`: a client runs nothing in the background"),
+    Difference(
+        "attached remote",
+        "set_status begin_maintenance kv.put kv.put_all kv.delete",
+        "no `by`: the peer takes the author from the token",
+    ),
+    Difference("attached remote", "kv.put_all", "values are text, since the request is JSON"),
+    Difference(
+        "attached", "kv.delete", "a bool cannot be awaited, even with `cas`: use `as_async`"
+    ),
+    Difference(
+        "trio",
+        "register kv.put kv.put_all kv.delete",
+        "no `durable` or `replicas`: await `secure` afterwards, or use `as_async`",
+    ),
+    Difference(
+        "trio", "wait_for changed joined", "no `timeout`: use a cancel scope, or `as_async`"
+    ),
+)

@@ -12,6 +12,7 @@ from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
     BadInput,
+    KeyList,
     KeyValue,
     Unavailable,
     check_arguments,
@@ -84,13 +85,13 @@ class KeyValues(KeyValueAccess):
     def stamp(self, key: str) -> str:
         return self._store.stamp(key)
 
-    def keys(self, prefix: str = "", *, region: str | None = None) -> Sequence[str]:
+    def keys(self, prefix: str = "", *, region: str | None = None) -> KeyList[str]:
         if region is not None:
-            return [each.key for each in self.each(prefix, region=region)]
-        return self._store.keys(prefix)
+            return KeyList((item.key for item in self.each(prefix, region=region)), self.reasons)
+        return KeyList(self._store.keys(prefix), self.reasons)
 
-    def items(self, prefix: str = "", *, region: str | None = None) -> Sequence[KeyValue]:
-        return list(self.each(prefix, region=region))
+    def items(self, prefix: str = "", *, region: str | None = None) -> KeyList[KeyValue]:
+        return KeyList(self.each(prefix, region=region), self.reasons)
 
     def each(self, prefix: str = "", *, region: str | None = None) -> Iterator[KeyValue]:
         if region is None:
@@ -112,11 +113,11 @@ class KeyValues(KeyValueAccess):
             return True, [each.values for each in directory.others]
         return False, [directory.other(name).values]
 
-    def history(self, key: str) -> Sequence[KeyValue]:
-        return list(map(self._doubt, self._store.history(key)))
+    def history(self, key: str) -> KeyList[KeyValue]:
+        return KeyList(map(self._doubt, self._store.history(key)), self.reasons)
 
-    def conflicts(self, prefix: str = "") -> Sequence[KeyValue]:
-        return list(self.each_conflict(prefix))
+    def conflicts(self, prefix: str = "") -> KeyList[KeyValue]:
+        return KeyList(self.each_conflict(prefix), self.reasons)
 
     def each_conflict(self, prefix: str = "") -> Iterator[KeyValue]:
         return map(self._doubt, self._store.each_conflict(prefix, self._life.now))

@@ -8,14 +8,15 @@ import atexit
 import os
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import fields as fields_of
 from datetime import datetime
-from functools import partial
+from functools import cached_property, partial
+from inspect import iscoroutinefunction
 from time import monotonic, time
 from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar, Unpack
 
-from gossamer.gossip import set_module
+from gossamer.gossip import Address, set_module
 from gossamer.peers.api_client import ApiRequest, ConnectionSettings
 from gossamer.peers.inputs import Credentials, Json, clean_token, routes
 from gossamer.peers.model import (
@@ -27,6 +28,7 @@ from gossamer.peers.model import (
     Instance,
     Lookup,
     MemberTuple,
+    PartedMember,
     Reason,
     Sample,
     ServiceTuple,
@@ -43,7 +45,16 @@ from gossamer.peers.sdk.loops import in_thread
 from . import _requests as requests
 from ._attached_kv import AttachedKeyValues, AwaitedKeyValues
 from ._attached_services import AttachedServices
-from ._attachment_state import AttachedWatch, Attachment, request_method, seconds
+from ._attachment_state import (
+    AttachedWatch,
+    Attachment,
+    converted,
+    request_method,
+    seconds,
+    too_few,
+)
+from ._awaitable_results import AwaitableTuple
+from ._environment import arguments_from_env
 from ._failover import PeerFailover
 from ._peer_connection import EarlierRelease
 from ._replica import lasting
@@ -58,6 +69,12 @@ if TYPE_CHECKING:
     from ._attached_streams import AttachedBroadcastWatch, AttachedEventWatch
 
     StrPath = str | os.PathLike[str]
+
+# A base class only for pyright, which does not match descriptors against a protocol.
+if TYPE_CHECKING:
+    from gossamer.peers.sdk.protocols import Handle
+else:
+    Handle = object
 
 Result = TypeVar("Result")
 
@@ -136,6 +153,9 @@ class AttachedMethods(AttachedServices):
             return False
         return False if self._is_joined() else None
 
+    def _loop_form(self) -> "AsyncAttachedPeer":
+        return AsyncAttachedPeer(self._attachment)
+
     def condition(self) -> Condition:
         """Return the state of this program: `joined` while it has a peer, with that one's reasons.
 
@@ -183,8 +203,6 @@ class AttachedMethods(AttachedServices):
     forget = request_method(requests.forget)
     begin_maintenance = request_method(requests.begin_maintenance)
     end_maintenance = request_method(requests.end_maintenance)
-    join = request_method(requests.join)
-    part = request_method(requests.part)
     answer = _for_members("answer", "embed a peer, or start its peer with --on query:NAME=COMMAND")
 
     def reasons_of(self, region: str | None) -> tuple[Reason, ...]:
@@ -291,25 +309,28 @@ class AttachedMethods(AttachedServices):
         return self._replica.doubt is None and (leases is None or leases.are_registered)
 
 
+# The arguments of a lookup that need nothing but the followed service.
+_LOCAL_FILTERS = {"all", "tag", "metadata", "zone", "near"}
 _NOT_JOINED = "this program has no peer"
 _STILL_ATTACHED = "this program is still attached: wait longer"
 
 
-def _too_few(service: str, count: int) -> str:
-    return f"service {service!r} has fewer than {count} instances"
-
-
-class AttachedPeer(AttachedMethods):
+class AttachedPeer(AttachedMethods, Handle):
     """A program's view of the mesh through a peer of another process; any thread may call it.
 
     Methods that wait block, take `timeout` in seconds, and raise `WaitTimeout` after it.
     `async with` gives an `AsyncAttachedPeer`, where they are awaited.
     """
 
-    def __init__(self, attachment: Attachment) -> None:
-        super().__init__(attachment)
-        self.kv = AttachedKeyValues(attachment)
+    @cached_property
+    def kv(self) -> AttachedKeyValues:
         """The key-value store."""
+        return AttachedKeyValues(self._attachment)
+
+    @staticmethod
+    def from_env(*, timeout: float = 10.0, first_wait: float = 2.0) -> "AttachedPeer":
+        """As `attach`, with `GOSSAMER_HTTP` and the variables for tokens and TLS of commands."""
+        return attach(**arguments_from_env(), timeout=timeout, first_wait=first_wait)
 
     def joined(self, timeout: float | None = None) -> None:
         """Return when this program has a peer, which has joined its mesh."""
@@ -330,11 +351,16 @@ class AttachedPeer(AttachedMethods):
         """Return the lookup of a service as soon as it has that many instances `UP`."""
         service = full_name(check_subject(service, "id")[0], namespace)
         is_in_time = self._attachment.wait(self._enough(service, count, region), seconds(timeout))
-        self._attachment.check_wait(is_in_time, timeout, _too_few(service, count))
+        self._attachment.check_wait(is_in_time, timeout, too_few(service, count))
         return self.lookup(service, region=region)
 
     def changed(
-        self, service: str, index: int, timeout: float | None = None, *, region: str | None = None
+        self,
+        service: str | None,
+        index: int,
+        timeout: float | None = None,
+        *,
+        region: str | None = None,
     ) -> int:
         """Return the index of a service as soon as it is not `index`."""
         is_in_time = self._attachment.wait(self._differs(service, index, region), seconds(timeout))
@@ -365,6 +391,8 @@ class AttachedPeer(AttachedMethods):
             pass  # the peer has waited 5 s
         return found
 
+    join = request_method(requests.join)
+    part = request_method(requests.part)
     query = request_method(requests.query)
 
     def left(self, timeout: float | None = None) -> None:
@@ -404,13 +432,23 @@ class AttachedPeer(AttachedMethods):
 class AsyncAttachedPeer(AttachedMethods):
     """As `AttachedPeer`, on asyncio or trio: methods that wait are awaited.
 
-    Changes are plain calls, which block the loop until the peer has answered.
+    Changes are plain calls, which block the loop until the peer responds; `as_async` avoids that.
     """
 
     def __init__(self, attachment: Attachment) -> None:
         super().__init__(attachment)
         self.kv = AwaitedKeyValues(attachment)
         """The key-value store, whose `changed` is awaited."""
+
+    join = request_method(converted(requests.join, AwaitableTuple[Address]))
+    part = request_method(converted(requests.part, AwaitableTuple[PartedMember]))
+
+    def _may_block(self, name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bool:
+        """For `as_async`: whether a call may wait for the peer."""
+        if name in {"lookup", "choose"} and len(args) == 1 and kwargs.keys() <= _LOCAL_FILTERS:
+            rules = self._rules.get(args[0])
+            return args[0] not in self._up or (rules is not None and bool(rules.failover))
+        return not iscoroutinefunction(getattr(self, name))
 
     async def joined(self, timeout: float | None = None) -> None:  # noqa: ASYNC109 - as in threads
         """Return when this program has a peer, which has joined its mesh."""
@@ -432,12 +470,12 @@ class AsyncAttachedPeer(AttachedMethods):
         service = full_name(check_subject(service, "id")[0], namespace)
         is_enough = self._enough(service, count, region)
         is_in_time = await self._attachment.wait_async(is_enough, seconds(timeout))
-        self._attachment.check_wait(is_in_time, timeout, _too_few(service, count))
+        self._attachment.check_wait(is_in_time, timeout, too_few(service, count))
         return self.lookup(service, region=region)
 
     async def changed(
         self,
-        service: str,
+        service: str | None,
         index: int,
         timeout: float | None = None,  # noqa: ASYNC109
         *,

@@ -1,7 +1,8 @@
 """The key-value store of an attached program: reads from memory, changes by requests."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from typing import Any
 
 from gossamer.gossip import set_module
 from gossamer.peers.model import (
@@ -15,7 +16,15 @@ from gossamer.peers.model import (
 )
 
 from . import _kv_requests as kv_requests
-from ._attachment_state import AttachedWatch, Attachment, is_name, request_method, seconds
+from ._attachment_state import (
+    AttachedWatch,
+    Attachment,
+    converted,
+    is_name,
+    request_method,
+    seconds,
+)
+from ._awaitable_results import awaitable_value
 from ._replica import Topic
 
 
@@ -106,13 +115,14 @@ class _KeyValueMethods:
 
     history = request_method(kv_requests.history)
     conflicts = request_method(kv_requests.conflicts)
-    put = request_method(kv_requests.put)
     put_all = request_method(kv_requests.put_all)
     delete = request_method(kv_requests.delete)
 
 
 class AttachedKeyValues(_KeyValueMethods):
     """The key-value store: reads follow their key or prefix, and then come from memory."""
+
+    put = request_method(kv_requests.put)
 
     def changed(
         self, prefix: str, index: int, *, exact: bool = False, timeout: float | None = None
@@ -127,6 +137,15 @@ class AttachedKeyValues(_KeyValueMethods):
 
 
 class AwaitedKeyValues(_KeyValueMethods):
+    put = request_method(converted(kv_requests.put, awaitable_value))
+
+    def _may_block(self, name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bool:
+        """For `as_async`: whether a call may wait for the peer."""
+        if name == "get" and args and not kwargs:
+            topic = self._replica.topics.get(f"key:{args[0]}")
+            return topic is None or topic.is_awaited
+        return name not in {"changed", "watch"}
+
     async def changed(
         self,
         prefix: str,

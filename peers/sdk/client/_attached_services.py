@@ -8,11 +8,11 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import fields as fields_of
-from functools import partial, wraps
+from functools import partial
 from ipaddress import ip_address
 from math import inf
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Unpack, cast, get_args
+from typing import TYPE_CHECKING, Unpack, cast, get_args
 
 from gossamer.peers.api_client import ApiRequest, Reply
 from gossamer.peers.inputs import Json, routes
@@ -51,7 +51,6 @@ from ._failover import NoAnswer
 from ._leases import TTL, Lease, read_plan, registration
 from ._peer_connection import log
 from ._replica import Topic
-from ._requests import Result
 
 if TYPE_CHECKING:
     from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName
@@ -69,12 +68,18 @@ _DISTANCES_WAIT = 0.25
 _NAMED = 5
 
 
-def _in_namespace(describe: Callable[..., ApiRequest[Result]]) -> Callable[..., ApiRequest[Result]]:
-    @wraps(describe)
-    def named(service: str, *args: Any, namespace: str | None = None, **more: Any) -> Any:
-        return describe(full_name(service, namespace), *args, **more)
+def _is_namespace(name: str | None) -> bool:
+    return not name or name.endswith("/")
 
-    return named
+
+def topic_text(name: str | None, region: str | None) -> str:
+    """Return the topic of a service, or of a namespace such as `staging/`."""
+    name = name or ""
+    if _is_namespace(name):
+        text = "namespace:" + (name[:-1] if name in {"", "*/"} else check_namespace(name[:-1]))
+    else:
+        text = "service:" + check_subject(name, "id")[0]
+    return f"{text}\n{region}" if (region := read_region(region)) else text
 
 
 class AttachedServices:
@@ -101,6 +106,9 @@ class AttachedServices:
             found = (self._every if all else self._up).get(service)
             if found is not None:
                 return found
+        if filters.pop("portless", None):  # the stream does not carry such instances
+            filters["portless"] = True
+            return self._attachment.ask(requests.lookup(service, all=all, **filters))
         if filters.pop("nearest", None):
             return self.distances().order(self.lookup(service, all=all, **filters))
         service = full_name(service, filters.pop("namespace", None))
@@ -186,7 +194,8 @@ class AttachedServices:
         try:
             return self._chooser.choose(found, policy, region)
         except NoInstanceError as error:
-            if (doubt := self._replica.doubt) is None:
+            doubt = next((reason for reason in found.reasons if reason.code == "detached"), None)
+            if doubt is None or doubt.text in str(error):
                 raise
             raise NoInstanceError(f"{error}; {doubt.text}", field=error.field) from None
 
@@ -206,9 +215,11 @@ class AttachedServices:
             service = self.lookup(service).service
         return self._rules.get(service)
 
-    def index(self, service: str, *, region: str | None = None) -> int:
+    def index(self, service: str | None = None, *, region: str | None = None) -> int:
         """Return the index of a service in this program, which grows with every change."""
-        return self.lookup(service, region=region).index
+        if _is_namespace(service):
+            return self._attachment.topic(topic_text(service, region)).index
+        return self.lookup(service or "", region=region).index
 
     def watch(
         self, service: str | None = None, *, namespace: str | None = None, region: str | None = None
@@ -217,13 +228,7 @@ class AttachedServices:
 
         Without a service, this program keeps the whole namespace in its memory.
         """
-        name = full_name(service or "", namespace)
-        if name and not name.endswith("/"):
-            text = "service:" + check_subject(name, "id")[0]
-        else:
-            text = "namespace:" + (name[:-1] if name in {"", "*/"} else check_namespace(name[:-1]))
-        if region := read_region(region):
-            text += f"\n{region}"
+        text = topic_text(full_name(service or "", namespace), region)
         return AttachedWatch(self._attachment, text, partial(self._replica.lookup, all=False))
 
     # Conditions, which threads block for and event loops await
@@ -238,7 +243,10 @@ class AttachedServices:
 
         return is_enough
 
-    def _differs(self, service: str, index: int, region: str | None) -> Callable[[], bool]:
+    def _differs(self, service: str | None, index: int, region: str | None) -> Callable[[], bool]:
+        if service is None or _is_namespace(service):
+            text = topic_text(service, region)
+            return lambda: self._attachment.topic(text, wait=False).index != index
         name, region = check_subject(service, "id")[0], read_region(region)
 
         def differs() -> bool:
@@ -249,16 +257,23 @@ class AttachedServices:
 
     # Requests
 
-    find = request_method(_in_namespace(requests.find))
-    heartbeat = request_method(_in_namespace(requests.heartbeat))
-    clear_status = request_method(_in_namespace(requests.clear_status))
-    set_status = request_method(_in_namespace(requests.set_status))
+    find = request_method(requests.find)
+    heartbeat = request_method(requests.heartbeat)
+    clear_status = request_method(requests.clear_status)
+    set_status = request_method(requests.set_status)
     report_check = request_method(requests.report_check)
     check_runs = request_method(requests.check_runs)
 
     # Registrations
 
-    def register(self, service: str, **fields: Unpack[ServiceFields]) -> Instance:
+    def register(
+        self,
+        service: str,
+        *,
+        durable: bool | None = None,
+        replicas: int | None = None,
+        **fields: Unpack[ServiceFields],
+    ) -> Instance:
         """Register an instance, as `Peer.register` does, and renew it until the program ends.
 
         If the program is killed, the instance ends after its `ttl`, 10 s by default.
@@ -266,7 +281,8 @@ class AttachedServices:
         If the program has had no peer yet, the first call waits for one, up to its `timeout`.
         Raises what `Client.register` raises.
         """
-        return self.register_or_replace(service, **fields)[0]
+        arguments: Json = {**fields, "durable": durable, "replicas": replicas}
+        return self.register_or_replace(service, **arguments)[0]
 
     @delegated
     def register_or_replace(
@@ -299,7 +315,7 @@ class AttachedServices:
         with leases.lock:
             earlier = None
             if is_change:
-                present = self.find(service, given.get("id"), namespace=given.get("namespace"))
+                present = self.find(service, given.get("id", ""), namespace=given.get("namespace"))
                 given["owner"] = present.owner
                 earlier = leases.own.get((present.service, present.id))
             else:

@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
-from functools import partial
+from functools import partial, wraps
 from time import monotonic
 from types import TracebackType
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
@@ -303,6 +303,24 @@ def request_method(
     ask.__name__ = ask.__qualname__ = describe.__name__
     ask.__doc__ = f"Ask the peer, as `{describe.__name__}` of a `Client` does."
     return ask
+
+
+def converted(
+    describe: Callable[Given, ApiRequest[Result]], convert: Callable[[Result], Found]
+) -> Callable[Given, ApiRequest[Found]]:
+    """Return a function that describes the same request, with another type of result."""
+
+    @wraps(describe)
+    def describe_converted(*args: Given.args, **kwargs: Given.kwargs) -> ApiRequest[Found]:
+        request = describe(*args, **kwargs)
+        return ApiRequest(request.line, lambda reply: convert(request.read(reply)), *request[2:])
+
+    return describe_converted
+
+
+def too_few(service: str, count: int) -> str:
+    """Return what a `wait_for` that has timed out was waiting for."""
+    return f"service {service!r} has fewer than {count} instances"
 
 
 def is_name(text: object, most: int = KV_KEY_BYTES) -> bool:

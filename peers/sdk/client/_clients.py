@@ -2,11 +2,12 @@
 
 import inspect
 import ssl
-from collections.abc import Callable, Coroutine, Iterable
+import time
+from collections.abc import Callable, Coroutine, Iterable, Iterator
 from functools import cached_property, partial, update_wrapper
 from os import PathLike
 from types import TracebackType
-from typing import Any, Generic, ParamSpec, Self, TypeVar, Unpack, get_args, overload
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar, Unpack, get_args, overload
 from weakref import WeakSet
 
 import httpx
@@ -21,14 +22,20 @@ from gossamer.peers.model import (
     HistoryEvent,
     KeyValue,
     Lookup,
+    WaitTimeout,
+    check_whole,
+    full_name,
     join_texts,
     read_region,
     spelled_out,
 )
 from gossamer.peers.model.api import Changing, KeyValueAccess, Operator, Reading
 from gossamer.peers.model.broadcasts import Broadcast
+from gossamer.peers.sdk.loops import sleep
 
 from . import _broadcasts, _kv_requests as kv_requests, _requests as requests
+from ._attachment_state import seconds, too_few
+from ._environment import arguments_from_env
 from ._failover import PeerFailover
 from ._httpx_transport import failure_of, reply_of, request_of
 from ._watches import (
@@ -44,6 +51,12 @@ from ._watches import (
     KeyChanges,
     WatchSource,
 )
+
+# Base classes only for pyright, which does not match descriptors against a protocol.
+if TYPE_CHECKING:
+    from gossamer.peers.sdk.protocols import AsyncHandle, Handle
+else:
+    AsyncHandle = Handle = object
 
 StrPath = str | PathLike[str]
 Given = ParamSpec("Given")
@@ -97,6 +110,7 @@ class _KeyMethods:
     _operations: tuple[type, ...] = (KeyValueAccess,)
 
     get = RequestMethod(kv_requests.get)
+    stamp = RequestMethod(kv_requests.stamp)
     keys = RequestMethod(kv_requests.keys)
     items = RequestMethod(kv_requests.items)
     history = RequestMethod(kv_requests.history)
@@ -136,6 +150,8 @@ class _Methods:
     _operations: tuple[type, ...] = (Reading, Changing, Operator)
 
     lookup = RequestMethod(requests.lookup)
+    knows = RequestMethod(requests.knows)
+    check_runs = RequestMethod(requests.check_runs)
     find = RequestMethod(requests.find)
     services = RequestMethod(requests.services)
     regions = RequestMethod(requests.regions)
@@ -198,6 +214,11 @@ class _Methods:
             verify=self._tls(access),
         )
 
+    @classmethod
+    def from_env(cls, *, timeout: float = 10.0) -> Self:
+        """Make a client from `GOSSAMER_HTTP`, and the variables for tokens and TLS of commands."""
+        return cls(**arguments_from_env(), timeout=timeout)
+
     def _tls(self, access: Credentials) -> ssl.SSLContext:
         if all(each.scheme == "http" for each in self._peers.in_order()):
             return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # without the system's authorities
@@ -207,11 +228,22 @@ class _Methods:
             raise BadInput("ca", str(error)) from None
 
 
-def _lookups(service: str | None, region: str | None) -> WatchSource[Lookup]:
+def _poll_pauses(service: str, count: int, timeout: float) -> Iterator[float]:
+    deadline, pause = time.monotonic() + timeout, 0.01
+    while (left := deadline - time.monotonic()) > 0:
+        yield min(pause, left)
+        pause = min(2 * pause, 0.5)
+    raise WaitTimeout(f"{too_few(service, count)} after {timeout:g} s: wait longer")
+
+
+def _lookups(service: str | None, namespace: str | None, region: str | None) -> WatchSource[Lookup]:
     def read(shown: Json, index: str) -> Lookup:
         return Lookup.from_json(shown, index=int(index or "0"))  # type: ignore[arg-type]
 
-    return WatchSource(routes.watch(service, region=read_region(region)), read)
+    line = routes.watch(service, region=read_region(region))
+    if "/" not in (service or ""):  # a full name wins
+        line = line.with_query(namespace=namespace or None)
+    return WatchSource(line, read)
 
 
 def _events(since: str | None, last: int | None, filters: EventFields) -> WatchSource[HistoryEvent]:
@@ -232,7 +264,7 @@ def _keys(prefix: str) -> WatchSource[KeyValue]:
     )
 
 
-class Client(_Methods):
+class Client(_Methods, Handle):
     """Sends requests to peers over HTTP, with the methods of a `Peer`; threads may share it.
 
         with Client(["10.0.0.5:8761", "10.0.0.6:8761"]) as client:
@@ -265,9 +297,29 @@ class Client(_Methods):
         except httpx.RequestError as error:
             return failure_of(error)
 
-    def watch(self, service: str | None = None, *, region: str | None = None) -> ClientWatch:
+    def wait_for(
+        self,
+        service: str,
+        count: int = 1,
+        timeout: float | None = None,
+        *,
+        namespace: str | None = None,
+        region: str | None = None,
+    ) -> Lookup:
+        """Poll a service until it has that many instances `UP`; raises `WaitTimeout`."""
+        service = full_name(service, namespace)
+        pauses = _poll_pauses(service, check_whole("count", count, 0, 2**63), seconds(timeout))
+        while len(lookup := self.lookup(service, region=region)) < count:
+            time.sleep(next(pauses))
+        return lookup
+
+    def watch(
+        self, service: str | None = None, *, namespace: str | None = None, region: str | None = None
+    ) -> ClientWatch:
         """Return an endless iterator of lookups of a service, or of each service that changes."""
-        return ClientWatch(self._http, self._peers, _lookups(service, region), self._timeout)
+        return ClientWatch(
+            self._http, self._peers, _lookups(service, namespace, region), self._timeout
+        )
 
     @spelled_out(EventFilter.read)
     def watch_events(
@@ -315,7 +367,7 @@ class Client(_Methods):
         self.close()
 
 
-class AsyncClient(_Methods):
+class AsyncClient(_Methods, AsyncHandle):
     """As `Client`, for programs on asyncio or trio: every method but `watch` is awaited.
 
     async with AsyncClient("10.0.0.5:8761") as client:
@@ -347,9 +399,29 @@ class AsyncClient(_Methods):
         except httpx.RequestError as error:
             return failure_of(error)
 
-    def watch(self, service: str | None = None, *, region: str | None = None) -> AsyncClientWatch:
+    async def wait_for(
+        self,
+        service: str,
+        count: int = 1,
+        timeout: float | None = None,  # noqa: ASYNC109
+        *,
+        namespace: str | None = None,
+        region: str | None = None,
+    ) -> Lookup:
+        """Poll a service until it has that many instances `UP`; raises `WaitTimeout`."""
+        service = full_name(service, namespace)
+        pauses = _poll_pauses(service, check_whole("count", count, 0, 2**63), seconds(timeout))
+        while len(lookup := await self.lookup(service, region=region)) < count:
+            await sleep(next(pauses))
+        return lookup
+
+    def watch(
+        self, service: str | None = None, *, namespace: str | None = None, region: str | None = None
+    ) -> AsyncClientWatch:
         """Return an endless iterator of lookups of a service, or of each service that changes."""
-        watch = AsyncClientWatch(self._http, self._peers, _lookups(service, region), self._timeout)
+        watch = AsyncClientWatch(
+            self._http, self._peers, _lookups(service, namespace, region), self._timeout
+        )
         self._watches.add(watch)
         return watch
 

@@ -26,6 +26,8 @@ from ._requests import if_match
 
 def get(key: str, *, region: str | None = None) -> ApiRequest[KeyValue | None]:
     """Raises `Unavailable` if no peer is ready, and the one that answers has no value."""
+    if key == "":  # no key is empty, and this path would list the whole store
+        return ApiRequest(routes.LIVE, read=lambda _: None)
 
     def read(reply: Reply) -> KeyValue | None:
         found = _values(reply)
@@ -39,6 +41,16 @@ def get(key: str, *, region: str | None = None) -> ApiRequest[KeyValue | None]:
     return ApiRequest(
         routes.kv_details(sendable(key)).with_query(region=read_region(region)), read=read
     )
+
+
+def stamp(key: str) -> ApiRequest[str]:
+    request = get(key)
+
+    def read(reply: Reply) -> str:
+        value = request.read(reply)
+        return "" if value is None else value.stamp
+
+    return ApiRequest(request.line, read=read)
 
 
 def keys(prefix: str = "", *, region: str | None = None) -> ApiRequest[KeyTuple[str]]:

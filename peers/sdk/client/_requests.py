@@ -80,7 +80,17 @@ def lookup(
     return ApiRequest(line, read=read)
 
 
-def find(service: str, id: str, *, owner: str | None = None) -> ApiRequest[Instance]:
+def knows(
+    service: str, *, namespace: str | None = None, region: str | None = None
+) -> ApiRequest[bool]:
+    request = lookup(service, all=True, namespace=namespace, region=region)
+    return ApiRequest(request.line, read=lambda reply: bool(request.read(reply)))
+
+
+def find(
+    service: str, id: str, *, owner: str | None = None, namespace: str | None = None
+) -> ApiRequest[Instance]:
+    service = full_name(service, namespace)
     return ApiRequest(routes.find(service, id, owner=owner), read=_instance)
 
 
@@ -228,13 +238,20 @@ def deregister(service: str, id: str, **fields: Unpack[DeregisterFields]) -> Api
     )
 
 
-def heartbeat(service: str, id: str) -> ApiRequest[None]:
+def heartbeat(service: str, id: str, *, namespace: str | None = None) -> ApiRequest[None]:
+    service = full_name(service, namespace)
     return ApiRequest(routes.heartbeat(service, id), read=lambda _: None)
 
 
 def report(
-    service: str, id: str, status: KnownStatus, *, output: str | None = None
+    service: str,
+    id: str,
+    status: KnownStatus,
+    *,
+    output: str | None = None,
+    namespace: str | None = None,
 ) -> ApiRequest[Instance]:
+    service = full_name(service, namespace)
     body = {"status": status, "output": output}
     return ApiRequest(routes.report(service, id), body=body, read=_instance)
 
@@ -256,14 +273,21 @@ def check_runs(service: str, id: str) -> ApiRequest[tuple[CheckRun, ...]]:
 
 @spelled_out()
 def set_status(
-    service: str, id: str, status: KnownStatus, **fields: Unpack[StatusFields]
+    service: str,
+    id: str,
+    status: KnownStatus,
+    *,
+    namespace: str | None = None,
+    **fields: Unpack[StatusFields],
 ) -> ApiRequest[Instance]:
+    service = full_name(service, namespace)
     check_arguments(fields, StatusFields.__annotations__)
     body = {"status": status, **fields}
     return ApiRequest(routes.set_status(service, id), body=body, read=_instance)
 
 
-def clear_status(service: str, id: str) -> ApiRequest[Instance]:
+def clear_status(service: str, id: str, *, namespace: str | None = None) -> ApiRequest[Instance]:
+    service = full_name(service, namespace)
     return ApiRequest(routes.clear_status(service, id), read=_instance)
 
 

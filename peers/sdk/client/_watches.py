@@ -91,6 +91,12 @@ class ClientFollowing(_ResumedStream[Found]):
         self._response: httpx.Response | None = None
         self._chunks: Generator[bytes] | None = None
 
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
     def __iter__(self) -> Self:
         return self
 
@@ -196,9 +202,6 @@ class ClientBroadcastWatch(ClientFollowing[Broadcast], _BroadcastPlace):
             self._advance()
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
 
 class AsyncClientFollowing(_ResumedStream[Found]):
     """As `ClientFollowing`, for `async for`."""
@@ -214,6 +217,12 @@ class AsyncClientFollowing(_ResumedStream[Found]):
         self._http = http
         self._response: httpx.Response | None = None
         self._chunks: AsyncGenerator[bytes] | None = None
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
 
     def __aiter__(self) -> Self:
         return self
@@ -296,9 +305,6 @@ class AsyncClientBroadcastWatch(AsyncClientFollowing[Broadcast], _BroadcastPlace
         while not (self._events.last_id or self.closed):
             await self._advance()
         return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.aclose()
 
 
 # Turns a stream of keys into changes, and continues at the next peer if one ends.

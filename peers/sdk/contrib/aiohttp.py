@@ -143,7 +143,7 @@ class _Exchange:
 
     def observe(self, connection: Connection) -> None:
         """Hook into the request, before aiohttp sends it."""
-        self._request.response_class = self._make_response  # type: ignore[assignment]
+        self._request.response_class = self._make_response
         self._protocol = connection.protocol
         connection.add_callback(self._released)
         if (left := self._attempts.seconds_left) is not None:

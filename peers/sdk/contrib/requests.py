@@ -59,7 +59,7 @@ if TYPE_CHECKING:
 
     def _with_instance(method: Callable[Given, Response]) -> Callable[Given, _ServiceResponse]: ...
 
-    class _Session(requests.Session):
+    class _SessionMethods:
         request = _with_instance(requests.Session.request)
         get = _with_instance(requests.Session.get)
         options = _with_instance(requests.Session.options)
@@ -68,6 +68,8 @@ if TYPE_CHECKING:
         put = _with_instance(requests.Session.put)
         patch = _with_instance(requests.Session.patch)
         delete = _with_instance(requests.Session.delete)
+
+    class _Session(_SessionMethods, requests.Session): ...
 
 else:
     _Session = requests.Session

@@ -1,7 +1,7 @@
 """A peer for programs with threads: methods that wait block the calling thread."""
 
 import atexit
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import wait
 from contextlib import contextmanager
 from functools import partial
@@ -14,10 +14,11 @@ from gossamer.peers.model import (
     Instance,
     KeyValue,
     Lookup,
+    ServiceFields,
     Unavailable,
     spelled_out,
 )
-from gossamer.peers.model.api import PutFields
+from gossamer.peers.model.api import PutAllFields, PutFields
 from gossamer.peers.runtime.network import Network
 from gossamer.peers.runtime.peer import Peer, refuse_trio
 from gossamer.peers.runtime.settings import PeerConfig
@@ -29,6 +30,13 @@ from ._thread_bridge import ThreadBridge
 
 if TYPE_CHECKING:
     from gossamer.peers.model.broadcasts import Broadcast  # noqa: F401 - a base class names it
+
+
+# A base class only for pyright, which does not match descriptors against a protocol.
+if TYPE_CHECKING:
+    from gossamer.peers.sdk.protocols import Handle
+else:
+    Handle = object
 
 
 class _ThreadedFollowing(WatchMethods[Found], BlockingProxy):
@@ -85,8 +93,18 @@ class ThreadedKeyValues(RemoteKeyValues, BlockingProxy):
             value: bytes | str,
             *,
             cas: str | int | None = None,
+            durable: bool | None = None,
+            replicas: int | None = None,
             **fields: Unpack[PutFields],
         ) -> KeyValue: ...
+        def put_all(
+            self,
+            values: Mapping[str, bytes | str | None],
+            *,
+            durable: bool | None = None,
+            replicas: int | None = None,
+            **fields: Unpack[PutAllFields],
+        ) -> Sequence[KeyValue]: ...
         def delete(
             self,
             key: str,
@@ -94,6 +112,8 @@ class ThreadedKeyValues(RemoteKeyValues, BlockingProxy):
             stamp: str | None = None,
             by: str | None = None,
             cas: str | int | None = None,
+            durable: bool | None = None,
+            replicas: int | None = None,
         ) -> bool: ...
 
     def watch(self, prefix: str = "") -> ThreadedKeyWatch:
@@ -105,7 +125,7 @@ class ThreadedKeyValues(RemoteKeyValues, BlockingProxy):
         return ThreadedKeyWatch(watch, self._bridge)
 
 
-class ThreadedPeer(PeerMethods, BlockingProxy):
+class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
     """A `Peer` in a thread of its own, whose methods may be called from any other.
 
     Lookups read memory directly; all other calls run in the peer's thread, which takes about a
@@ -118,7 +138,16 @@ class ThreadedPeer(PeerMethods, BlockingProxy):
         self._end = end
 
     if TYPE_CHECKING:
-        # `Waits` also takes the time-out by position, which its type cannot say.
+
+        def register(
+            self,
+            service: str,
+            *,
+            durable: bool | None = None,
+            replicas: int | None = None,
+            **fields: Unpack[ServiceFields],
+        ) -> Instance: ...
+        # `ProxiedAsyncMethod` also takes the timeout by position, which its type cannot say.
         def joined(self, timeout: float | None = None) -> None: ...  # type: ignore[override]
         def wait_for(  # type: ignore[override]
             self,
@@ -168,7 +197,7 @@ class ThreadedPeer(PeerMethods, BlockingProxy):
     @property
     def kv(self) -> ThreadedKeyValues:
         """The key-value store."""
-        return ThreadedKeyValues(self._target.kv, self._bridge)
+        return ThreadedKeyValues(self._target, self._bridge)
 
     # For the web helpers; an attached program has them too.
 

@@ -29,6 +29,7 @@ from gossamer.peers.runtime.peer import Following, KeyValues, Peer
 from gossamer.peers.runtime.settings import PeerConfig
 
 from ._proxies import ProxiedAsyncMethod, ProxiedMethod, ProxiedProperty, ProxiedWrite, ThreadProxy
+from ._thread_bridge import ThreadBridge
 
 if TYPE_CHECKING:
     from gossamer.peers.model.queries import Query
@@ -51,6 +52,10 @@ class RemoteKeyValues(ThreadProxy[KeyValues]):
 
     _operations = KEY_VALUES
 
+    def __init__(self, peer: Peer, bridge: ThreadBridge) -> None:
+        super().__init__(peer.kv, bridge)
+        self._peer = peer
+
     index = ProxiedProperty[KeyValues, int](lambda kv: kv.index)
     reasons = ProxiedProperty[KeyValues, tuple[Reason, ...]](lambda kv: kv.reasons)
     degraded = ProxiedProperty[KeyValues, bool](lambda kv: kv.degraded)
@@ -62,12 +67,12 @@ class RemoteKeyValues(ThreadProxy[KeyValues]):
     history = ProxiedMethod(KeyValues.history)
     conflicts = ProxiedMethod(KeyValues.conflicts)
     each_conflict = ProxiedMethod(KeyValues.each_conflict)
-    put_all = ProxiedMethod(KeyValues.put_all)
     changed = ProxiedAsyncMethod(KeyValues.changed)
 
     # Their types depend on `cas`, and on how the program waits; the subclasses have them.
     if not TYPE_CHECKING:
         put = ProxiedWrite(KeyValues.put)
+        put_all = ProxiedWrite(KeyValues.put_all)
         delete = ProxiedWrite(KeyValues.delete)
 
 
@@ -134,7 +139,8 @@ class PeerMethods(ThreadProxy[Peer], Finder):
     statistics = ProxiedMethod(Peer.statistics)
     reload = ProxiedMethod(Peer.reload)
 
-    _register = ProxiedMethod(Peer.register)
+    _register = ProxiedWrite(Peer.register)
+    _peer = ProxiedProperty[Peer, Peer](lambda peer: peer)
     deregister = ProxiedMethod(Peer.deregister)
     heartbeat = ProxiedMethod(Peer.heartbeat)
     report = ProxiedMethod(Peer.report)
@@ -173,7 +179,8 @@ class PeerMethods(ThreadProxy[Peer], Finder):
 
             # An asynchronous check runs on the caller's loop, if it has one.
             fields["check"] = as_check(check)
-        return self._register(service, **fields)
+        instance: Instance = self._register(service, **fields)
+        return instance
 
     register.__doc__ = Peer.register.__doc__
 

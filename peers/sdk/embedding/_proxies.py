@@ -2,9 +2,9 @@
 
 Each line of a list such as `PeerMethods` takes one member of the object:
 
-    Shows   a property, which any thread reads from memory
-    Calls   a method
-    Waits   an asynchronous method: it blocks in threads, and is awaited under asyncio
+    ProxiedProperty      a property, which any thread reads from memory
+    ProxiedMethod        a method
+    ProxiedAsyncMethod   an async method: it blocks in threads, and is awaited on an event loop
 
 In which thread a method runs, and what its errors say, is in the table of operations
 (`peers/model/api/_operation_rules.py`).
@@ -14,8 +14,9 @@ Type checkers see it through the overloads of `__get__`.
 
 import inspect
 import math
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from concurrent.futures import Future
+from contextlib import suppress
 from functools import cached_property, partial, update_wrapper, wraps
 from operator import attrgetter
 from types import MethodType
@@ -38,7 +39,6 @@ from gossamer.peers.model import BadInput, WaitTimeout, hide_self
 from gossamer.peers.model.api import Operation, Operations, Runs
 from gossamer.peers.runtime.peer import runs_trio
 from gossamer.peers.sdk.delegation import DELEGATED, Delegation
-from gossamer.peers.sdk.loops import in_thread
 
 from ._thread_bridge import RAISE, ThreadBridge
 
@@ -62,6 +62,10 @@ class ThreadProxy(Generic[Target_co]):
     @cached_property
     def _delegation(self) -> Delegation:
         return Delegation()
+
+    def _may_block(self, name: str, _args: Sequence[Any], _kwargs: Mapping[str, Any]) -> bool:
+        """For `as_async`: a delegate may wait for another process."""
+        return name in DELEGATED and bool(self._delegation.delegates)
 
     def _offer(self, name: str, method: Callable[..., Result]) -> Callable[..., Result]:
         """Return a bound method as users get it, and keep it for the next access."""
@@ -94,15 +98,26 @@ class AsyncioProxy:
 
     @staticmethod
     async def _wait(begin: Callable[[], Future[Result]]) -> Result:
-        if runs_trio():  # the handle of an ASGI application under a trio server
-            outcome = begin()
-            try:
-                return await in_thread(outcome.result, may_abandon=True)
-            finally:
-                outcome.cancel()
+        if runs_trio():  # `as_async`, or an ASGI application under a trio server
+            return await _result_on_trio(begin())
         import asyncio
 
         return await asyncio.wrap_future(begin())
+
+
+async def _result_on_trio(outcome: Future[Result]) -> Result:
+    token, done = trio.lowlevel.current_trio_token(), trio.Event()
+
+    def wake(_: object) -> None:
+        with suppress(trio.RunFinishedError):
+            token.run_sync_soon(done.set)
+
+    outcome.add_done_callback(wake)
+    try:
+        await done.wait()
+    finally:
+        outcome.cancel()
+    return outcome.result()
 
 
 class CallWithTimeout(Protocol[Given, Result_co]):
@@ -165,7 +180,7 @@ class ProxiedMethod(Generic[Target, Given, Result]):
 
 
 class ProxiedWrite(ProxiedMethod[Target, Given, Result]):
-    """A method that returns at once, or waits as a `ProxiedAsyncMethod` if it is given `cas`."""
+    """A write: it waits as a `ProxiedAsyncMethod` if given `cas`, `durable` or `replicas`."""
 
     def __get__(self, here: Any, kind: type) -> Callable[..., Any]:
         if here is None:
@@ -173,10 +188,26 @@ class ProxiedWrite(ProxiedMethod[Target, Given, Result]):
         target, bridge, method = here._target, here._bridge, self._method
         at_once: Callable[..., Any] = self._bind(target, bridge)
 
-        def write(*args: Any, **kwargs: Any) -> Any:
-            if kwargs.get("cas") is None:
+        def write(
+            *args: Any, durable: bool | None = None, replicas: int | None = None, **kwargs: Any
+        ) -> Any:
+            is_secured = durable is not None or replicas is not None
+            if not is_secured and kwargs.get("cas") is None:
                 return at_once(*args, **kwargs)
-            return here._wait(lambda: bridge.start(partial(method, target, *args, **kwargs)))
+
+            async def write_and_wait() -> Any:
+                # First, so that invalid arguments change nothing.
+                secure = (
+                    here._peer.securing(durable=durable, replicas=replicas) if is_secured else None
+                )
+                result = method(target, *args, **kwargs)
+                if inspect.isawaitable(result):
+                    result = await result
+                if secure is not None:
+                    await secure()
+                return result
+
+            return here._wait(lambda: bridge.start(write_and_wait))
 
         bound = here.__dict__[self._name] = _shown_as(write, method)
         return bound

@@ -1,7 +1,7 @@
 """A peer for programs on asyncio: methods that wait are awaited, and do not block the loop."""
 
 import asyncio
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator, Coroutine, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import asynccontextmanager
 from functools import partial
@@ -18,9 +18,9 @@ from gossamer.peers.model import (
     WrongLoop,
     spelled_out,
 )
-from gossamer.peers.model.api import PutFields
+from gossamer.peers.model.api import PutAllFields, PutFields
 from gossamer.peers.runtime.network import Network
-from gossamer.peers.runtime.peer import runs_trio
+from gossamer.peers.runtime.peer import Peer, runs_trio
 from gossamer.peers.runtime.settings import PeerConfig
 
 from ._peer_methods import EventWatchMethods, Found, PeerMethods, RemoteKeyValues, WatchMethods
@@ -88,6 +88,9 @@ class AsyncioKeyValues(RemoteKeyValues, AsyncioProxy):
             self, key: str, value: bytes | str, *, cas: str | int, **fields: Unpack[PutFields]
         ) -> Coroutine[Any, Any, KeyValue]: ...
         def put(self, *args: Any, **fields: Any) -> Any: ...
+        def put_all(
+            self, values: Mapping[str, bytes | str | None], **fields: Unpack[PutAllFields]
+        ) -> Sequence[KeyValue]: ...
         @overload
         def delete(
             self, key: str, *, stamp: str | None = None, by: str | None = None, cas: None = None
@@ -149,7 +152,16 @@ class AsyncioPeer(PeerMethods, AsyncioProxy):
     @property
     def kv(self) -> AsyncioKeyValues:
         """The key-value store."""
-        return AsyncioKeyValues(self._target.kv, self._bridge)
+        return AsyncioKeyValues(self._target, self._bridge)
+
+
+def loop_view(peer: Peer | PeerMethods) -> AsyncioPeer:
+    """Return a handle of the same peer, with the same delegates, for asyncio or trio."""
+    if isinstance(peer, Peer):
+        return AsyncioPeer(peer, ThreadBridge(peer.name))
+    view = AsyncioPeer(peer._target, peer._bridge)
+    view._delegation = peer._delegation
+    return view
 
 
 @asynccontextmanager

@@ -66,11 +66,11 @@ class PeerClient:
         self, peer: PeerAt, *, timeout: float | None = None, notes_doubt: bool = False
     ) -> None:
         """With `notes_doubt`, it tells the user if an answer about keys is degraded."""
-        self._server, self._access, self.namespace = peer
+        self.server, self._access, self.namespace = peer
         self._peer = peer
         self._date = ""
         self._notes_doubt = notes_doubt
-        self.authority = self._server.written
+        self.authority = self.server.written
         self.timeout = TIMEOUT if timeout is None else timeout
 
     def within(self, namespace: str) -> PeerClient:
@@ -145,14 +145,15 @@ class PeerClient:
         """Send a request; the block reads the body of a successful response."""
         from gossamer.peers.api_client.blocking import Connection
 
-        settings = self._settings()
+        settings, line = self.settings(), self._in_namespace(request.line)
+        headers = {**request.headers, "Connection": "close"}
         for name, value in {**settings.headers, **request.headers}.items():
             if not (value.isascii() and value.isprintable()):
                 raise UserError(f"The header {name} may have only visible ASCII characters.")
         try:
-            with closing(Connection(self._server, settings, self.timeout)) as connection:
+            with closing(Connection(self.server, settings, self.timeout)) as connection:
                 connection.socket.settimeout(timeout)
-                connection.send(request._replace(line=self._in_namespace(request.line)))
+                connection.send(request._replace(line=line, headers=headers))
                 self._await(connection, timeout)
                 status = connection.read_head()
                 self._date = connection.headers.get("date", "")
@@ -200,17 +201,18 @@ class PeerClient:
                 f" {timeout - PATIENCE:g} s more."
             )
 
-    def _settings(self) -> ConnectionSettings:
+    def settings(self) -> ConnectionSettings:
+        """Return how to connect; raises `UserError` for a TLS file."""
         try:
-            tls = self._access.tls() if self._server.scheme == "https" else None
+            tls = self._access.tls() if self.server.scheme == "https" else None
         except ValueError as error:
             raise UserError(f"{error}; see --cacert, --cert and --key.") from None
-        headers = {"Accept": "application/json", "Connection": "close", **self._access.headers()}
+        headers = {"Accept": "application/json", **self._access.headers()}
         return ConnectionSettings(headers, tls, self.timeout)
 
     def _check_encryption(self, error: OSError) -> None:
         """Raise an error that explains a failure of TLS; return if the cause is another one."""
-        if self._server.scheme == "http":
+        if self.server.scheme == "http":
             return
         from ssl import SSLCertVerificationError, SSLError
 

@@ -1,19 +1,22 @@
 """Follows services through one of several peers.
 
-Each service has an event stream, which a thread reads; one stream can also have all services. If
-a peer stops, falls silent or has not joined its mesh yet, the next peer takes over, and the known
-instances stay. A peer that is not ready is not asked at all: it would say that keys and services do
-not exist. Two changes are not in the stream: a peer becomes sure that a service has no instances,
-or the last instance ends between two streams. So services without instances are polled every
-second, as are the keys of other regions, which have no stream.
+All services and keys share one connection, that of `/v1/follow`. If a peer lacks that route, or
+refuses a topic there, a thread reads an event stream for the topic instead.
+If a peer stops, falls silent or has not joined its mesh yet, the next peer takes over, and the
+known instances stay. A peer that is not ready is not asked: it would say that nothing exists.
+Two changes are in no stream: a peer becomes sure that a service has no instances, or the last
+instance is removed between two streams. So services without instances are polled every second, as
+are the keys of other regions.
 """
 
 from __future__ import annotations
 
+import logging
 import math
 import random
 from base64 import b64decode
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any, TypeVar, cast
 
 import click
@@ -21,15 +24,17 @@ import trio
 
 from gossamer.cli.common.client import PeerAt, PeerClient, says_starting
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
+from gossamer.peers.api_client import Failover
 from gossamer.peers.inputs import Json, routes
-from gossamer.peers.model import FAILOVER, RESTART_GRACE, Lookup, LookupJson
+from gossamer.peers.model import FAILOVER, RESTART_GRACE, KeyValue, Lookup, LookupJson
+from gossamer.peers.sdk.client.follower import Follower
 
 from ._pools import Pools, PoolUnknown, UnknownKey, is_newcomer
 
 T = TypeVar("T")
 
-# The most services with a stream of their own.
-STREAMS = 100
+# The most services, and the most keys. At an old peer each of them takes a file descriptor.
+STREAMS = 400
 # Seconds until the next attempt after a failure, and between two polls.
 _AGAIN = 1.0
 # In seconds. A peer sends a comment every 15 s; a silent one has stopped, or its host is gone.
@@ -54,14 +59,16 @@ class ServiceWatch:
 
         Without `is_patient`, raise an error if no peer answers at the beginning.
         """
-        self._clients = [PeerClient(each) for each in peers]
+        self._clients = {peer.server: PeerClient(peer) for peer in peers}
+        self._failover = Failover(list(self._clients))
+        self._follower: Follower | None = None
+        self._connecting = trio.Lock()
         self.pools = pools
         self.changed = trio.Event()
         """The event of the next change; take it before you read the pools."""
         self._report = report
         self._is_patient = is_patient
-        # The peer in use, and the number of failures since the last answer.
-        self._at = 0
+        # The number of failovers since the last response.
         self._failures = 0
         self._has_begun = False
         self._early_until = -math.inf
@@ -78,14 +85,18 @@ class ServiceWatch:
 
     async def serve(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Follow services until cancelled; raises `UserError` if the first peer refuses."""
-        async with trio.open_nursery() as self._nursery:
-            task_status.started()
-            while True:
-                try:
-                    await self._ask_again()
-                except click.ClickException:
-                    pass  # the streams notice and report it
-                await trio.sleep(_AGAIN / 10 if self._unlisted else _AGAIN)
+        logging.getLogger("gossamer.client").addHandler(logging.NullHandler())  # `report` says it
+        try:
+            async with trio.open_nursery() as self._nursery:
+                task_status.started()
+                while True:
+                    try:
+                        await self._ask_again()
+                    except click.ClickException:
+                        pass  # the streams notice and report it
+                    await trio.sleep(_AGAIN / 10 if self._unlisted else _AGAIN)
+        finally:
+            self._disconnect()
 
     def supply(self, missing: PoolUnknown) -> None:
         """Follow what the pools lack; raises `UserError` above the limit."""
@@ -103,7 +114,7 @@ class ServiceWatch:
             raise UserError(f"You can follow at most {STREAMS} services by name; follow fewer.")
         assert self._nursery is not None
         self._streams.add((service, region))
-        self._nursery.start_soon(self._follow, self._read, service, region)
+        self._nursery.start_soon(self._follow, self._follow_service, service, region)
 
     def need_value(self, key: str, region: str | None = FAILOVER) -> None:
         """Follow the value of a key from now on; raises `UserError` above the limit."""
@@ -112,28 +123,70 @@ class ServiceWatch:
         assert self._nursery is not None
         if (key, region) not in self._keys:
             self._keys.add((key, region))
-            self._nursery.start_soon(self._follow, self._read_value, key, region)
+            self._nursery.start_soon(self._follow, self._follow_key, key, region)
+
+    @property
+    def _client(self) -> PeerClient:
+        return self._clients[self._failover.in_order()[0]]
 
     async def _follow(
-        self, read: Callable[..., None], what: str | None, region: str | None
+        self, follow: Callable[..., Awaitable[None]], name: str | None, region: str | None
     ) -> None:
         while True:
-            client = self._clients[self._at]
-            if what is None:
+            client, follower = await self._connect()
+            if name is None:
                 self._unlisted.add(region)
             try:
-                if not self.pools.is_trusting:
-                    await self._in_thread(_check_ready, client)
-                await self._in_thread(read, client, what, region)
+                await follow(client, follower, name, region)
             except click.ClickException as error:
-                self._leave(client, error)
+                if follower is self._follower:  # else another topic has failed over already
+                    self._leave(error)
             await trio.sleep(_AGAIN * random.uniform(0.1, 1))
 
-    def _leave(self, client: PeerClient, error: click.ClickException) -> None:
-        """Switch to the next peer."""
-        if client is not self._clients[self._at]:
-            return  # another stream has switched already
-        self._at = (self._at + 1) % len(self._clients)
+    async def _connect(self) -> tuple[PeerClient, Follower]:
+        """Return the current peer once it is ready; one task tries for all."""
+        async with self._connecting:
+            while self._follower is None:
+                client = self._client
+                try:
+                    await self._in_thread(_check_ready, client, self.pools.is_trusting)
+                    self._follower = Follower(client.server, client.settings())
+                except click.ClickException as error:
+                    self._leave(error)
+                    await trio.sleep(_AGAIN * random.uniform(0.1, 1))
+            return self._client, self._follower
+
+    def _disconnect(self) -> None:
+        if self._follower is not None:
+            self._follower.close()
+            self._follower = None
+
+    async def _follow_service(
+        self, client: PeerClient, follower: Follower, service: str | None, region: str | None
+    ) -> None:
+        receive = partial(self._receive, client, region=region)
+        if await follower.services(client.full_name(service or ""), region, receive):
+            raise _lost(client)
+        await self._in_thread(_check_ready, client, self.pools.is_trusting)
+        await self._in_thread(self._read, client, service, region)
+
+    async def _follow_key(
+        self, client: PeerClient, follower: Follower, key: str, region: str | None
+    ) -> None:
+        def receive(value: KeyValue | None) -> None:
+            self._take_value({**(value.to_json() if value else {}), "key": key}, region)
+
+        if region in {None, FAILOVER} and await follower.key(key, receive):
+            raise _lost(client)
+        await self._in_thread(_check_ready, client, self.pools.is_trusting)
+        await self._in_thread(self._read_value, client, key, region)
+
+    def _leave(self, error: click.ClickException) -> None:
+        """Fail over to the next peer."""
+        # With no other peer to try, one refused topic must not interrupt the others.
+        if len(self._clients) > 1 or self._follower is None or self._follower.is_closed:
+            self._disconnect()
+        self._failover.pass_over(self._client.server)
         self._failures += 1
         if self._failures != len(self._clients):
             return
@@ -144,7 +197,9 @@ class ServiceWatch:
     def _read(self, client: PeerClient, service: str | None, region: str | None) -> None:
         def read(line: routes.RequestLine) -> None:
             for document in client.events(line, silence=_SILENCE):
-                trio.from_thread.run_sync(self._receive, client, document, region)
+                trio.from_thread.run_sync(
+                    self._receive, client, _read_lookup(client, document), region
+                )
 
         _in_region(read, routes.watch(service, all=True), region)
 
@@ -168,8 +223,7 @@ class ServiceWatch:
             values[key] = value
             self._note_change()
 
-    def _receive(self, client: PeerClient, document: Json, region: str | None) -> None:
-        found = _read_lookup(client, document)
+    def _receive(self, client: PeerClient, found: Lookup, region: str | None) -> None:
         if self._has_begun and self._failures:
             self._early_until = trio.current_time() + RESTART_GRACE
             self._returned.clear()
@@ -198,7 +252,7 @@ class ServiceWatch:
         self.changed = trio.Event()
 
     async def _ask_again(self) -> None:
-        client = self._clients[self._at]
+        client = self._client
         for region in list(self._unlisted):
             listed = await self._in_thread(_in_region, client.ask, routes.services(), region)
             names = {each["name"] for each in listed["services"]}
@@ -220,9 +274,13 @@ class ServiceWatch:
         )
 
 
-def _check_ready(client: PeerClient) -> None:
+def _lost(client: PeerClient) -> NoPeer:
+    return NoPeer(f"The peer at {client.authority} ended the stream; check whether it still runs.")
+
+
+def _check_ready(client: PeerClient, is_trusting: bool) -> None:
     try:
-        client.ask(routes.READY)
+        client.ask(routes.LIVE if is_trusting else routes.READY)
     except NegativeAnswer as error:
         if says_starting(dict(error.document)):
             raise NegativeAnswer(

@@ -179,14 +179,14 @@ class PeerConnection:
             raise _lost()
         raise self.failure or Unreachable("no peer has answered in time: try again")
 
-    def close(self) -> None:
+    def close(self, *, wait: bool = True) -> None:
         """End the connection and the thread."""
         self._is_closed = True
         self._ring()
         if (connection := self._connection) is not None:
             with suppress(OSError):
                 socket.socket.shutdown(connection.socket, socket.SHUT_RDWR)
-        if threading.current_thread() is not self._thread and self._thread.is_alive():
+        if wait and threading.current_thread() is not self._thread and self._thread.is_alive():
             self._thread.join(_CONNECT)
 
     def abandon(self) -> None:

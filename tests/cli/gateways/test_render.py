@@ -432,8 +432,9 @@ async def test_a_pool_outlasts_the_process_of_its_template(template: Path) -> No
 
 
 @pytest.mark.processes
-async def test_a_template_cannot_ask_for_services_without_end(template: Path) -> None:
+async def test_a_template_cannot_ask_for_services_without_end(template, monkeypatch):
     """Names of services may come from instances; at the limit, the previous file stays."""
+    monkeypatch.setattr("gossamer.cli.gateways._service_watch.STREAMS", 10)
     text = "{% for each in range(200) %}{{ lookup('s%d' % each) | length }}{% endfor %}"
     await trio.Path(template).write_text(text)
     async with open_peer(PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")) as peer:
@@ -442,7 +443,7 @@ async def test_a_template_cannot_ask_for_services_without_end(template: Path) ->
         following = ServiceWatch([at], Pools(trusting=True), lambda _: None)
         async with trio.open_nursery() as nursery:
             await nursery.start(following.serve)
-            with pytest.raises(UserError, match="at most 100 services"):
+            with pytest.raises(UserError, match="at most 10 services"):
                 await RenderLoop(Template(template), following, None).once(LIMIT)
             nursery.cancel_scope.cancel()
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from types import TracebackType
 from typing import Protocol, Self, TypeVar, Unpack
 
-from gossamer.gossip import Address, Reason
+from gossamer.gossip import Address, Reason, set_module
 from gossamer.peers.balancing.policies import Policy, PolicyName
 from gossamer.peers.model import (
     CheckRun,
@@ -406,3 +406,6 @@ class AsyncView(AsyncHandle, Protocol):
     ) -> tuple[str, ...]: ...
     async def drain(self, *, grace: float = 10.0, timeout: float | None = None) -> None: ...
     async def leave(self, timeout: float | None = None) -> None: ...
+
+
+set_module("gossamer", AsyncHandle, AsyncView, Handle)

@@ -11,7 +11,7 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import fields as fields_of
 from datetime import datetime
-from functools import cached_property, partial
+from functools import partial
 from inspect import iscoroutinefunction
 from time import monotonic, time
 from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar, Unpack
@@ -322,10 +322,12 @@ class AttachedPeer(AttachedMethods, Handle):
     `async with` gives an `AsyncAttachedPeer`, where they are awaited.
     """
 
-    @cached_property
-    def kv(self) -> AttachedKeyValues:
-        """The key-value store."""
-        return AttachedKeyValues(self._attachment)
+    kv: AttachedKeyValues
+    """The key-value store."""
+
+    def __init__(self, attachment: Attachment) -> None:
+        super().__init__(attachment)
+        self.kv = AttachedKeyValues(attachment)
 
     @staticmethod
     def from_env(*, timeout: float = 10.0, first_wait: float = 2.0) -> "AttachedPeer":

@@ -3,8 +3,6 @@
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from gossamer.peers.model import AccessDenied as AccessDenied
-
     from ._attached import (
         AsyncAttachedPeer as AsyncAttachedPeer,
         AttachedPeer as AttachedPeer,
@@ -26,6 +24,7 @@ if TYPE_CHECKING:
         ClientKeyValues as ClientKeyValues,
     )
     from ._failover import (
+        AccessDenied as AccessDenied,
         NoAnswer as NoAnswer,
         Unreachable as Unreachable,
     )

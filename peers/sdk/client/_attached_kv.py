@@ -1,6 +1,6 @@
 """The key-value store of an attached program: reads from memory, changes by requests."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -19,10 +19,10 @@ from . import _kv_requests as kv_requests
 from ._attachment_state import (
     AttachedWatch,
     Attachment,
+    Wait,
     converted,
     is_name,
     request_method,
-    seconds,
 )
 from ._awaitable_results import awaitable_value
 from ._replica import Topic
@@ -49,7 +49,7 @@ class _KeyValueMethods:
         """The index of the keys that this program follows, which grows with each change."""
         return self._replica.key_index
 
-    def _differs(self, prefix: str, index: int, exact: bool) -> Callable[[], bool]:
+    def _differs(self, prefix: str, index: int, exact: bool) -> Wait[int]:
         check_whole("index", index, 0, 2**63)
         name = _prefix(prefix).removeprefix("prefix:")
 
@@ -57,7 +57,7 @@ class _KeyValueMethods:
             self._attachment.topic(f"{'key' if exact else 'prefix'}:{name}", wait=False)
             return self._replica.changed_since(name, index, exact=exact)
 
-        return differs
+        return Wait(differs, lambda: self.index, f"{prefix!r} has not changed")
 
     def get(self, key: str, *, region: str | None = None) -> KeyValue | None:
         """Return the value of a key; None if it has none.
@@ -131,9 +131,7 @@ class AttachedKeyValues(_KeyValueMethods):
 
         With `exact`, wait for that key alone. The first values of a prefix count as changes.
         """
-        is_in_time = self._attachment.wait(self._differs(prefix, index, exact), seconds(timeout))
-        self._attachment.check_wait(is_in_time, timeout, f"{prefix!r} has not changed")
-        return self.index
+        return self._attachment.block_for(self._differs(prefix, index, exact), timeout)
 
 
 class AwaitedKeyValues(_KeyValueMethods):
@@ -155,10 +153,7 @@ class AwaitedKeyValues(_KeyValueMethods):
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> int:
         """As `AttachedKeyValues.changed`."""
-        differs = self._differs(prefix, index, exact)
-        is_in_time = await self._attachment.wait_async(differs, seconds(timeout))
-        self._attachment.check_wait(is_in_time, timeout, f"{prefix!r} has not changed")
-        return self.index
+        return await self._attachment.await_for(self._differs(prefix, index, exact), timeout)
 
 
 def _prefix(prefix: str) -> str:

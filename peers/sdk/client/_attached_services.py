@@ -5,7 +5,7 @@
 
 import random
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import fields as fields_of
 from functools import partial
@@ -46,7 +46,15 @@ from gossamer.peers.model import (
 from gossamer.peers.sdk.delegation import delegated
 
 from . import _requests as requests
-from ._attachment_state import AttachedWatch, Attachment, is_name, request_method, seconds
+from ._attachment_state import (
+    AttachedWatch,
+    Attachment,
+    Wait,
+    is_name,
+    request_method,
+    seconds,
+    too_few,
+)
 from ._failover import NoAnswer
 from ._leases import TTL, Lease, read_plan, registration
 from ._peer_connection import log
@@ -233,7 +241,10 @@ class AttachedServices:
 
     # Conditions, which threads block for and event loops await
 
-    def _enough(self, service: str, count: int, region: str | None) -> Callable[[], bool]:
+    def _enough(
+        self, service: str, count: int, namespace: str | None, region: str | None
+    ) -> Wait[Lookup]:
+        service = full_name(check_subject(service, "id")[0], namespace)
         check_whole("count", count, 0, 2**63)
         name, region = check_subject(service, "id")[0], read_region(region)
 
@@ -241,19 +252,21 @@ class AttachedServices:
             topic = self._topic(name, region, wait=False)
             return topic.is_known and len(self._replica.lookup(topic, name, all=False)) >= count
 
-        return is_enough
+        return Wait(is_enough, partial(self.lookup, name, region=region), too_few(name, count))
 
-    def _differs(self, service: str | None, index: int, region: str | None) -> Callable[[], bool]:
+    def _differs(self, service: str | None, index: int, region: str | None) -> Wait[int]:
+        result = partial(self.index, service, region=region)
         if service is None or _is_namespace(service):
             text = topic_text(service, region)
-            return lambda: self._attachment.topic(text, wait=False).index != index
+            follow = partial(self._attachment.topic, text, wait=False)
+            return Wait(lambda: follow().index != index, result, "no service has changed")
         name, region = check_subject(service, "id")[0], read_region(region)
 
         def differs() -> bool:
             topic = self._topic(name, region, wait=False)
             return self._replica.lookup(topic, name, all=True).index != index
 
-        return differs
+        return Wait(differs, result, f"service {service!r} has not changed")
 
     # Requests
 

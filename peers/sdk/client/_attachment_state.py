@@ -14,7 +14,7 @@ from contextlib import closing, suppress
 from functools import partial, wraps
 from time import monotonic
 from types import TracebackType
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, Generic, NamedTuple, ParamSpec, Self, TypeVar
 from weakref import WeakSet
 
 from gossamer.gossip import set_module
@@ -47,6 +47,15 @@ _IN_LOOP = 0.25
 # For requests that wait for disks or for other peers.
 _SLOW = 30.0
 _STOPPED = Reason("stopped", "this program is no longer attached: its answers are as old as that")
+
+
+class Wait(NamedTuple, Generic[Found]):
+    """A waiting call, which threads block for and event loops await."""
+
+    is_done: Callable[[], bool]
+    result: Callable[[], Found]
+    missing: str
+    """The beginning of the error after a timeout."""
 
 
 class Attachment:
@@ -210,7 +219,17 @@ class Attachment:
         finally:
             self.replica.remove_waiter(wake)
 
-    def check_wait(self, is_in_time: bool, timeout: float | None, late: str) -> None:
+    def block_for(self, wait: Wait[Found], limit: float | None) -> Found:
+        """Return the result of a waiting call; raises `WaitTimeout` or `Unavailable`."""
+        self._check_wait(self.wait(wait.is_done, seconds(limit)), limit, wait.missing)
+        return wait.result()
+
+    async def await_for(self, wait: Wait[Found], limit: float | None) -> Found:
+        """As `block_for`, on asyncio or trio."""
+        self._check_wait(await self.wait_async(wait.is_done, seconds(limit)), limit, wait.missing)
+        return wait.result()
+
+    def _check_wait(self, is_in_time: bool, timeout: float | None, late: str) -> None:
         """Raise if a wait has ended by `close`, or by its timeout; `late` says what is missing."""
         if self.is_closed:
             raise stopped()

@@ -24,7 +24,7 @@ from gossamer.peers.api_client import (
 )
 from gossamer.peers.inputs import Server, read_server, split_addresses
 from gossamer.peers.model import (
-    AccessDenied,
+    AccessDenied as AccessDenied,  # noqa: PLC0414 - exported with the other errors of clients
     BadInput,
     Changed,
     Conflict,

@@ -78,8 +78,8 @@ def mute(answer: bytes = b"") -> Iterator[str]:
 @pytest.mark.parametrize(
     ("form", "like", "own", "most"),
     [
-        (Client, Peer, {"close", "kv"}, 12),
-        (AsyncClient, Peer, {"aclose", "kv"}, 12),
+        (Client, ThreadedPeer, {"close", "kv", "from_env"}, 12),
+        (AsyncClient, ThreadedPeer, {"aclose", "kv", "from_env"}, 12),
         (ClientKeyValues, KeyValues, set(), 7),
         (AsyncClientKeyValues, KeyValues, set(), 7),
     ],

@@ -30,6 +30,7 @@ nav:
           - Deploy with systemd: guides/run/deploy.md
           - Containers and Kubernetes: guides/run/containers.md
           - My service is missing: guides/run/missing-service.md
+          - Troubleshooting: guides/run/troubleshooting.md
           - Run peers: guides/run/peers.md
           - Register and look up instances: guides/run/instances.md
           - Health checks: guides/run/health.md
@@ -76,7 +77,8 @@ nav:
       - Limits: reference/limits.md
   - Explanation:
       - How it works: explanation/how-it-works.md
-      - When things fail: explanation/failure-model.md
+      - Failure model: explanation/failure-model.md
+      - Threat model: explanation/threat-model.md
       - Measurements: explanation/measurements.md
       - Papers: explanation/literature.md
       - A tour of the code: explanation/tour.md

@@ -3,28 +3,28 @@
 Both are in the words of that page.
 """
 
-AGREE = "Peers that reach one another agree"
+AGREE = "Every peer responds, and connected peers agree"
 KEPT = "An acknowledged registration is not lost while its owner lives"
 ENDED = "An instance that was deregistered does not come back"
-LIVES = "A living peer that others can reach does not stay dead in any view"
+LIVES = "A reachable peer does not stay dead in any view"
 APART = "Meshes merge only if you join them"
 NAME = "Only one process at a time has a name"
-REPORTED = "Every such fault is reported"
+REPORTED = "Every detected fault is reported"
 BOUNDED = "Nothing grows without bound"
-READY = "An answer that is not degraded shows what the peer has received"
+READY = "A response that is not degraded shows what the peer has received"
 LATER = "The later decision wins"
 COPIES = "Copies that exist are used"
-NEW_HOST = "A new host is a new host"
+NEW_HOST = "A peer with an empty disk revives no instance"
 BROADCAST = "A process gets each [broadcast]"
 FRESH = "A fresh peer shows the same as one that has run all along"
 # In the words of kv.md.
 ONE_WRITER = "Of all writers with one stamp, exactly one succeeds"
 
 ALL = (AGREE, KEPT, ENDED, LIVES, APART, NAME, REPORTED, BOUNDED, READY, LATER, COPIES, NEW_HOST)
-ALL += (BROADCAST,)
+ALL += (BROADCAST, FRESH)
 
 UNSHARED = "A change that only its owner has is lost with the owner's disk"
-BACKUP = "A backup brings its own time back"
+BACKUP = "A backup restores old state"
 LATER_PROCESS = "A peer can lose its stored instances to a second process with its name"
 TWO_PROCESSES = "While two processes have one name"
 NOOPS = "A decision that changed nothing is only at its peer"

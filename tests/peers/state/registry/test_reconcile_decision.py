@@ -9,7 +9,14 @@ from gossamer.peers.state.records import Record
 from gossamer.peers.state.registry._entry import Decision
 from gossamer.peers.state.registry._provenance import Provenance, Provenances
 from gossamer.peers.state.registry._reconcile_decision import Action, Facts, decide
-from gossamer.peers.state.registry._remote_op_format import RemoteOp, RemoteOpKind, removal_tail
+from gossamer.peers.state.registry._remote_op_format import (
+    RemoteOp,
+    RemoteOpKind,
+    decode_remote_op,
+    encode_remote_op,
+    expiry_tail,
+    removal_tail,
+)
 
 LEASED = Record(10, "UP", "10.0.0.5", 80, (), (), 1, None, 30_000, 1, 1, None, 0)
 PLAIN = replace(LEASED, ttl_ms=None)
@@ -56,3 +63,15 @@ def test_only_unregistered_instances_are_evicted_at_the_limit():
         provenances.set(("s", name), inherited=Decision(1, None))
     provenances.set(("s", "c"), inherited=None)
     assert [name for _, name in provenances] == ["registered", "b"]
+
+
+def test_an_expiry_carries_its_record_only_while_all_versions_can_read_it():
+    carried = []
+    for size in range(960, 1020):
+        record = replace(LEASED, metadata=(("a", "x" * 1000), ("b", "x" * size)))
+        tail = expiry_tail(("orders", "one"), record, 500)
+        carried.append(tail is not None)
+        if tail is not None:
+            removal = decode_remote_op(encode_remote_op(replace(REMOVAL, tail=tail)))
+            assert (removal.lapsed_ms, removal.expired) == (500, record)
+    assert (carried[0], carried[-1]) == (True, False)

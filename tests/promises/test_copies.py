@@ -46,6 +46,7 @@ _LIVING = {
     *("AttachedPeer", "AsyncAttachedPeer", "AttachedKeyValues", "AttachedWatch"),
     *("ClientBroadcastWatch", "AsyncClientBroadcastWatch", "AttachedBroadcastWatch"),
     *("RoundRobin", "WeightedRandom", "Distances"),
+    *("Handle", "AsyncHandle", "AsyncView"),
 }
 
 

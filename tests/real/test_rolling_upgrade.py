@@ -8,11 +8,12 @@ from random import Random
 from threading import Event
 
 import pytest
+from real.needed import outside_ci
 from real.ports import free_address
 from real.processes import GOSSAMER, RunningPeer, eventually, everywhere
 from releases.versions import earlier_version
 
-pytestmark = [pytest.mark.processes, pytest.mark.long]
+pytestmark = [pytest.mark.processes, pytest.mark.long, outside_ci]
 
 _LAST_RELEASE = "6fc8d742"
 _SOON = 60.0

@@ -51,7 +51,9 @@ class _Seed:
     def led_to(self, address: Address, member: Member, now: float) -> None:
         if self._is_outdated:
             self._is_outdated = False
-            self.sightings = {at: one for at, one in self.sightings.items() if at in self.addresses}
+            self.sightings = {
+                at: sighting for at, sighting in self.sightings.items() if at in self.addresses
+            }
         known = self.sightings.get(address)
         if known is None or member.status is Status.ALIVE:
             self.sightings[address] = _Sighting(member, member.told, member.since)
@@ -65,7 +67,7 @@ class _Seed:
             if (sighting.member.name, sighting.advertised) == (founder.name, founder.address)
         ]
         if not earlier and self.is_name and reached_at in self.addresses:
-            unnamed = (one for at, one in self.sightings.items() if at not in self.addresses)
+            unnamed = (self.sightings[at] for at in self.sightings if at not in self.addresses)
             if any(sighting.member.status is Status.ALIVE for sighting in unnamed):
                 return False  # the name has moved on, but its members are not lost
             earlier = [*self.sightings.values()]
@@ -120,10 +122,10 @@ class SeedHistory(Component):
 
     def is_successor(self, greeting: Greeting, name: str, address: Address, now: float) -> bool:
         """Whether our seeds founded the mesh of the peer that greets us from a seed's address."""
-        ours = set()
+        ours, seeds = set(), self._seeds.values()
         for founder in greeting.founders:
             reached_at = address if founder.name == name else founder.address
-            if any(one.was_succeeded_by(founder, reached_at, now) for one in self._seeds.values()):
+            if any(seed.was_succeeded_by(founder, reached_at, now) for seed in seeds):
                 ours.add(founder.mesh_id)
             elif (row := self._table.get(founder.name)) is None or row.told != founder.address:
                 return False  # our seed founded it together with a stranger

@@ -13,7 +13,7 @@ from collections.abc import Collection
 
 from gossamer.gossip.admission import MeshAdmission, Seeds
 from gossamer.gossip.context import Component, Context, is_mass_loss
-from gossamer.gossip.membership import REPLACED_AFTER, Membership
+from gossamer.gossip.membership import Membership
 from gossamer.gossip.state import (
     Address,
     LostMembersReplaced,
@@ -35,6 +35,7 @@ _LONGEST_RETURN_WAIT = 3.0
 # In probe intervals: members that died within this time were probably lost together.
 _TOGETHER = 60.0
 # In seconds.
+_REPLACED_AFTER = 900.0
 _REPLACEMENT_CHECK_INTERVAL = 5.0
 # In seconds: a peer that was away notices the exits that it missed within this time of its return.
 _NOTICED_WITHIN = 5.0
@@ -104,7 +105,7 @@ class PartitionHealing(Component):
         self._next_replacement_check = now + _REPLACEMENT_CHECK_INTERVAL
         lost = set(self._admission.lost_names)
         rows = filter(None, map(self._table.get, lost))
-        recent = {row.name for row in rows if now < row.since + REPLACED_AFTER}
+        recent = {row.name for row in rows if now < row.since + _REPLACED_AFTER}
         if is_mass_loss(len(recent), self._table.living - 1 + len(recent)):
             return  # that may be another partition
         if (seed := self._seeds.history.name_that_replaced(lost - recent)) is not None:

@@ -15,4 +15,4 @@ from ._name_conflict import NameConflictResolver as NameConflictResolver
 from ._overload import Overload as Overload
 from ._probe_order import ProbeOrder as ProbeOrder
 from ._prober import Prober as Prober
-from ._quorum import REPLACED_AFTER as REPLACED_AFTER, Quorum as Quorum
+from ._quorum import Quorum as Quorum

@@ -266,7 +266,7 @@ class Membership(Component):
         """Remove members that have been gone for long, and expired tombstones."""
         self._local_member.name_conflict.reap(now)
         self._tombstones.reap(now)
-        self.quorum.promote_learners(now)
+        self.quorum.promote_learners()
 
     def metrics(self) -> Iterator[Metric]:
         """Return the number of members by status, and the sizes of the tables."""

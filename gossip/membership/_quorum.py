@@ -8,12 +8,14 @@ with a quorum changes who they are:
   version confirm. Evidence is not enough: a firewall that rejects packets gives it to both sides.
 - A peer that joins or returns while there is no quorum is a learner, and votes once there is one.
   Otherwise a job that starts on the small side would tip the count.
-- The exception is a full replacement: learners vote if they are as many as the dead voters. Unless
-  those died on evidence, the learners must have stayed for `REPLACED_AFTER`.
+- The exception is a restart under new names, as of a server's workers: learners vote if each
+  missing voter died on evidence, and has a learner of its own on its host. No partition between
+  hosts looks like that.
 
 Member lists say who does not vote, so a joining peer counts as its mesh does.
 """
 
+from collections import Counter
 from heapq import nlargest
 from typing import NamedTuple
 
@@ -21,8 +23,6 @@ from gossamer.gossip.context import Component, Context
 from gossamer.gossip.state import Member, MemberUpdate, Status
 from gossamer.gossip.util import BoundedMap, Signal
 
-REPLACED_AFTER = 900.0
-"""The seconds until new members may count as the replacement of silent ones."""
 # In seconds: members that are lost within this time may be behind the same partition.
 _SAME_PARTITION = 120.0
 _DROPPED_LIMIT = 256
@@ -61,17 +61,17 @@ class Quorum(Component):
         self.changed = Signal[[float]]()
         """Called when a voter dies, or a member returns while others stay dead."""
         self._suspects: dict[str, float] = {}
-        # Since when each is a learner; this peer may be one.
-        self._learners: dict[str, float] = {}
+        # This peer may be one.
+        self._learners: dict[str, None] = {}
         # When each member last had the same live members as this peer.
         self._agreed_at: dict[str, float] = {}
         # Epoch and incarnation of members that are live here, but confirmed dead elsewhere.
         self._confirmed_elsewhere: dict[str, tuple[int, int]] = {}
         context.signals.joined.listen(self._joined)
 
-    def _joined(self, now: float) -> None:
+    def _joined(self, _now: float) -> None:
         self.has_joined = True
-        self.promote_learners(now)
+        self.promote_learners()
 
     def votes(self) -> Votes:
         """Count the voters; a suspect is not heard."""
@@ -124,13 +124,14 @@ class Quorum(Component):
         elif not was_live:
             was_voter = self.dead_voters.pop(name, None) is not None or was_dropped
             if self.has_joined and not was_voter:
-                self._learners[name] = now
-            self.promote_learners(now)
+                self._learners[name] = None
+            self.promote_learners()
             if before is Status.DEAD and self.dead_voters:
                 self.changed(now)
 
     def _died(self, row: Member, now: float) -> None:
-        was_learner = self._learners.pop(row.name, None) is not None
+        was_learner = row.name in self._learners
+        self._learners.pop(row.name, None)
         if self._confirmed_elsewhere.pop(row.name, None) == (row.epoch, row.incarnation):
             return
         # On a side with a quorum, other peers may have promoted it already.
@@ -146,21 +147,22 @@ class Quorum(Component):
 
     def forget(self, name: str) -> None:
         """Stop counting a member that left, or is no longer listed."""
-        for times in (self.dead_voters, self._suspects, self._learners, self._agreed_at):
+        for times in (self.dead_voters, self._suspects, self._agreed_at):
             times.pop(name, None)
+        self._learners.pop(name, None)
         self._confirmed_elsewhere.pop(name, None)
 
-    def adopt_nonvoters(self, updates: list[MemberUpdate], now: float) -> None:
+    def adopt_nonvoters(self, updates: list[MemberUpdate], _now: float) -> None:
         """Handle the members that do not vote according to another peer's member list."""
         for update in updates:
-            self._adopt_nonvoter(update, now)
-        self.promote_learners(now)
+            self._adopt_nonvoter(update)
+        self.promote_learners()
 
-    def _adopt_nonvoter(self, update: MemberUpdate, now: float) -> None:
+    def _adopt_nonvoter(self, update: MemberUpdate) -> None:
         name, life = update.name, (update.epoch, update.incarnation)
         row = self._table.get(name)
         if name == self._me.name or (row is not None and row.status.living):
-            self._learners.setdefault(name, now)
+            self._learners[name] = None
         if row is not None and not update.status.living and (row.epoch, row.incarnation) <= life:
             self.dead_voters.pop(name, None)
             if row.status.living:
@@ -168,23 +170,23 @@ class Quorum(Component):
 
     # Learners
 
-    def promote_learners(self, now: float) -> None:
+    def promote_learners(self) -> None:
         """Let the learners vote if this side has a quorum, or they replace all dead voters."""
         # Failing probes show a partition before most of its members are suspects.
         is_unsettled = self._probes.is_loss or self._isolation.isolated
         if not self._learners or not self.has_joined or is_unsettled:
             return
         heard, voters = votes = self.votes()
-        if votes.has_quorum or self._replace(voters - heard, now):
+        if votes.has_quorum or self._restarted_voters() >= voters - heard:
             self._learners.clear()
 
-    def _replace(self, missing: int, now: float) -> bool:
-        """Whether the learners are a full replacement for the missing voters."""
-        if len(self._learners) < missing:
-            return False
-        on_evidence = sum(self._table.rows[name].definite for name in self.dead_voters)
-        lasting = sum(now >= since + REPLACED_AFTER for since in self._learners.values())
-        return on_evidence + lasting >= missing
+    def _restarted_voters(self) -> int:
+        """Count the voters that died on evidence, and that a learner on their host replaces."""
+        rows = self._table.rows
+        dead = Counter(rows[name].told[0] for name in self.dead_voters if rows[name].definite)
+        started = Counter(row.told[0] for row in self.learners())
+        started[self._me.address[0]] += self._me.name in self._learners
+        return (dead & started).total()
 
     # Confirmations
 

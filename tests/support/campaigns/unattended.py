@@ -180,7 +180,7 @@ class _Fleet:
             vanish(self._network, peer)
         await peer.left()
         with trio.fail_after(100 * _PROBE_INTERVAL):
-            while any(one._gossip.others_living >= len(self._peers) for one in self._peers):  # noqa: ASYNC110
+            while any(peer._gossip.others_living >= len(self._peers) for peer in self._peers):  # noqa: ASYNC110
                 await trio.sleep(_PROBE_INTERVAL / 2)
 
     def _check(self):

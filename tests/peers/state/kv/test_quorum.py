@@ -61,12 +61,12 @@ async def test_killed_programs_stop_counting(lasting, autojump_clock):
 async def test_a_minority_refuses_even_with_jobs_that_join_it(partition, autojump_clock):
     async with memory_mesh(0) as mesh:
         peers = await start(mesh, 1, 2, 3, 4, 5)
-        with partition(mesh, ips(1, 2, 6, 7)):
+        with partition(mesh, ips(1, 2, 6, 7, 8)):
             await trio.sleep(60)
             assert peers[0]._gossip.members["peer-4"].definite == (partition is rejected)
             assert (await decided(peers[:2]), await decided(peers[2:])) == (0, 1)
-            jobs = await start(mesh, 6, 7)
-            assert alive(peers[0]) == 4
+            jobs = await start(mesh, 6, 7, 8)
+            assert alive(peers[0]) == 5
             assert await decided(peers[:2] + jobs) == 0
         await mesh.agreed()
         assert await decided(peers + jobs) == 1
@@ -106,25 +106,27 @@ async def test_a_voter_that_restarts_restores_the_quorum(autojump_clock):
         assert await decided(mesh.peers[:2]) == 1
 
 
-async def test_workers_that_are_killed_together_can_be_replaced(autojump_clock):
+async def test_workers_that_are_killed_together_can_restart_under_new_names(autojump_clock):
     async with memory_mesh(0) as mesh:
         first = await start(mesh, 1)
-        for number in (2, 5, 8):
-            workers = await start(mesh, number, number + 1, number + 2)
+        for _ in range(3):
+            workers = await start(mesh, 2, 3, 4)
             await trio.sleep(30)
             assert await decided(first + workers) == 1
             for worker in workers:
                 worker.abort()
+            await trio.sleep(20)
 
 
-async def test_replacements_of_silent_members_count_after_15_minutes(autojump_clock):
+async def test_replacements_of_silent_members_count_after_forget(autojump_clock):
     async with memory_mesh(0) as mesh:
         first, *_ = await start(mesh, 1, 2, 3)
         for number in (1, 2):
             vanish(mesh.network, mesh.peers[number])
         await trio.sleep(60)
         peers = [first, *await start(mesh, 4, 5)]
-        await trio.sleep(800)
         assert await decided(peers) == 0
-        await trio.sleep(110)
+        for name in ("peer-1", "peer-2"):
+            first.forget(name)
+        await trio.sleep(3)
         assert await decided(peers) == 1

@@ -1,0 +1,25 @@
+"""Compare-and-set across a partition that a real firewall makes with REJECT."""
+
+import pytest
+from real.namespaces import needs_namespaces, only_lab
+from real.processes import eventually, everywhere, throughout
+
+pytestmark = [*needs_namespaces(), pytest.mark.long]
+
+
+@only_lab
+def test_evidence_gives_a_minority_no_quorum(lab):
+    hosts = lab.hosts(3)
+    peers = [host.peer(f"p{n}", "--join", hosts[0].seed) for n, host in enumerate(hosts)]
+    everywhere(peers, lambda peer: peer.is_calm(3), 60)
+    throughout(lambda: all(len(peer.members("alive")) == 3 for peer in peers), 3)
+    for other in hosts[1:]:
+        for transport in ("udp", "tcp"):
+            lab.drop(hosts[0], other, transport=transport, refuse=True)
+            lab.drop(other, hosts[0], transport=transport, refuse=True)
+    eventually(lambda: len(peers[0].members("dead")) == 2, 60)
+    assert peers[0].logged("dead on evidence")
+    eventually(lambda: peers[1].ask("PUT", "/v1/kv/leader?cas=0", {})[0] == 201, 60)
+    throughout(lambda: peers[0].ask("PUT", "/v1/kv/leader?cas=0", {})[0] == 503, 10)
+    lab.heal()
+    eventually(lambda: peers[0].ask("PUT", "/v1/kv/leader?cas=0", {})[0] == 412, 60)

@@ -1,17 +1,10 @@
-"""Chooses the member to probe next: round robin over a shuffled list (SWIM, section 4.3).
+"""Chooses the member to probe next.
 
-So each member is probed within 2n - 1 periods.
-New members enter at a random position, so that peers do not all probe the same one after a mass
-join.
-Probes out of turn, mostly of suspects, take at most every second period.
-
-Most probes stay in the zone: a member of another zone keeps only a share of its turns, and the
-others go to this peer's zone, in a round robin of their own.
-The share is 2 / (s + 1) if the smaller of the two zones has s members, and at least an eighth. So
-
-- each member is still probed about once a period, since two zones give each other the same share;
-- a whole zone is probed from outside, and probes the outside, more often than a single member;
-- a member that is alone in its zone, or has none, keeps all its turns.
+1. Probes out of turn, mostly of suspects, take at most every second period.
+2. Otherwise the shared schedule names the target (_probe_schedule.py).
+3. Where it does not apply, the order is SWIM's round robin over a shuffled list (section 4.3),
+   which reaches each member within 2n - 1 periods. New members enter at a random position, so that
+   peers do not all probe the same one after a mass join.
 """
 
 from collections import Counter
@@ -128,10 +121,9 @@ class ProbeOrder:
         # Only members with a zone, and only if this peer has one.
         self._zone_of: dict[str, str] = {}
         self._sizes = Counter[str]()
-        # For each other zone, the part of a probe that its turns have earned.
-        self._earned: dict[str, float] = {}
         self._hastened: dict[str, None] = {}
         self._was_hastened = False
+        self._last_scheduled: str | None = None
 
     def __len__(self) -> int:
         """Return the length of the list, including removed members that `next` has yet to skip."""
@@ -183,24 +175,26 @@ class ProbeOrder:
         return self._home.draw(count)
 
     def stand_ins(self, name: str, count: int) -> list[str]:
-        """Return members of this peer's zone to take another one's turn; none if it keeps it."""
+        """Return members of this peer's zone to take another one's path test, if any."""
         share = self._share(name)
         return [] if share == 1 or self._rng.random() < share else self._home.draw(count)
 
-    def next(self, *, everywhere: bool = False) -> str | None:
-        """Return the name to probe now, or None if there are no members.
-
-        With `everywhere`, other zones get all their turns.
-        """
+    def next(self, scheduled: str | None = None) -> str | None:
+        """Return the name to probe now, or None if there are no members."""
         self._was_hastened = bool(self._hastened) and not self._was_hastened
         if self._was_hastened:
             name = next(iter(self._hastened))
             del self._hastened[name]
             return name
+        if scheduled in self._all.listed and self.unverified.has_turn(scheduled):
+            self._last_scheduled = scheduled
+            return scheduled
         waits: str | None = None
-        for due in self._all.turns():
-            name = due if everywhere or self._keeps_turn(due) else next(self._home.turns())
-            if self.unverified.has_turn(name):
+        for name in self._all.turns():
+            if name == self._last_scheduled:
+                # It has had its turn, and a peer in trouble learns more from other members.
+                self._last_scheduled = None
+            elif self.unverified.has_turn(name):
                 return name
             waits = name
         return waits
@@ -218,34 +212,18 @@ class ProbeOrder:
             self._sizes[before] -= 1
             if not self._sizes[before]:
                 del self._sizes[before]
-                self._earned.pop(before, None)
         if zone:
             self._zone_of[name] = zone
             self._sizes[zone] += 1
         return zone == self._zone
 
     def _share(self, name: str) -> float:
-        """Return the share of its turns that a member keeps; 1 in this peer's zone."""
+        """Return the share of its path tests that a member keeps; 1 in this peer's zone."""
         zone = self._zone_of.get(name)
         if zone is None or zone == self._zone:
             return 1.0
         smaller = min(self._sizes[zone], self._sizes[self._zone] + 1)
         return max(_LEAST_SHARE, 2 / (smaller + 1))
-
-    def _keeps_turn(self, name: str) -> bool:
-        """Whether to probe a member whose turn has come, and not the next one at home."""
-        zone = self._zone_of.get(name)
-        if zone is None:
-            return True
-        if zone == self._zone:
-            return False  # the order at home has all turns of the zone, so that they stay even
-        # A zone's first turn counts, so that its round trip is known soon. The next one is random,
-        # or peers that start together would probe abroad together.
-        share = self._share(name)
-        earned = self._earned.get(zone)
-        earned = 1 + self._rng.random() if earned is None else earned + share
-        self._earned[zone] = earned % 1
-        return earned >= 1
 
 
 def probing_zone(row: Member) -> str:

@@ -11,8 +11,8 @@ Each period has one probe, in up to three steps:
 
 On a long path each step gets the time of its round trips (_round_trips.py), and the probe may last
 beyond its period.
-Most probes stay in the zone (_probe_order.py), but not while members are missing: then probes must
-be a fair sample of the mesh.
+Most probes stay in the zone (_probe_schedule.py), but not while members are missing: then probes
+must be a fair sample of the mesh.
 
 A relay that gets no answer sends a nack after 80 % of its time.
 If relays stay silent too, the prober concludes that it is slow itself, and becomes more patient.
@@ -49,6 +49,7 @@ from ._extra_probes import RecentDeaths, UrgentProbe, UrgentProbes
 from ._membership import Membership
 from ._probe_order import ProbeOrder
 from ._probe_results import ActiveProbe, ProbeResults
+from ._probe_schedule import ProbeSchedule
 from ._statistics import ROUND_TRIP_BOUNDS, ROUND_TRIPS
 
 # In probe intervals.
@@ -167,6 +168,7 @@ class Prober(Component):
         self._membership = membership
         self._unreached = membership.unreached
         self._probe_order = probe_order
+        self._schedule = ProbeSchedule(context)
         self._relay_picker = RelayPicker(context, probe_order)
         self._deaths = RecentDeaths(context)
         self._urgent = UrgentProbes(
@@ -187,7 +189,7 @@ class Prober(Component):
 
     def start(self, now: float) -> None:
         """Start probing, at a random moment within the first period."""
-        self._arm(now + self._rng.random() * self._config.probe_interval)
+        self._arm(self._schedule.first_start(now))
 
     def stop(self) -> None:
         """Start no more probes, until `start` or `abandon` is called."""
@@ -204,7 +206,7 @@ class Prober(Component):
         self._paths.abandon()
         self._isolation.forget()
         self._answers.forget()
-        self._arm(now + self._rng.random() * self._config.probe_interval)
+        self._arm(self._schedule.first_start(now))
 
     def metrics(self) -> Iterator[Metric]:
         """Return the distribution of round-trip times."""
@@ -356,8 +358,7 @@ class Prober(Component):
             probe, self.probe = self.probe, None
             self._conclude(probe, now)
         # After the verdict, so that the new health score already applies to this period.
-        interval = self._health.scale(self._config.probe_interval)
-        self._arm(now + interval)
+        self._arm(self._schedule.next_start(now))
         self._membership.reap(now)
         if self._answers.look(now):
             self._events.append(ConditionChanged())
@@ -366,11 +367,11 @@ class Prober(Component):
         self._paths.period(now)
         suspects = len(self._membership.suspicions) / self._table.living
         everywhere = self._answers.share < 1 or suspects >= _MANY_SUSPECTS
-        name = self._probe_order.next(everywhere=everywhere)
+        name = self._probe_order.next(self._schedule.target(now, ignore_zones=everywhere))
         for _ in range(len(self._table.foreign)):
             if name not in self._table.foreign:
                 break
-            name = self._probe_order.next(everywhere=everywhere)
+            name = self._probe_order.next()
         if name is not None:
             self.probe = self._start_probe(name, now, in_turn=True, drawn=True)
 

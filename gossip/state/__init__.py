@@ -105,3 +105,4 @@ from ._owner_state import (
     bucket_of as bucket_of,
     operation_size as operation_size,
 )
+from ._zones import Zones as Zones

@@ -71,6 +71,9 @@ class GossipConfig:
     """Time between two probes, and the deadline of each probe."""
     probe_timeout: float = 0.5
     """Time for a direct answer, before the prober asks relays."""
+    probe_schedule: bool = True
+    """Whether peers share a schedule that probes each member once a period, mostly from its own
+    zone; if not, each peer probes all members in its own random order."""
     indirect_probes: int = 3
     """Number of relays that a prober asks."""
     nack_share: float = 0.8

@@ -34,6 +34,7 @@ _MEMBERLIST: dict[str, Any] = {
     "nacks": False,
     "tell_suspects": False,
     "witnesses": False,
+    "probe_schedule": False,
     "stop_guard": False,
     "isolation_limit": 0.0,
     "path_tests": False,

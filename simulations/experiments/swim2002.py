@@ -37,6 +37,7 @@ SWIM_2002: dict[str, Any] = {
     "stream_probes": False,
     "tell_suspects": False,
     "witnesses": False,
+    "probe_schedule": False,
     "stop_guard": False,
     "awareness_limit": 1,
     "suspicion_max_multiplier": 1,

@@ -1,7 +1,7 @@
 """Computes the detection of a crash: the first suspicion, its confirmations, and the death.
 
 Probes and suspicions follow the rules of gossip/membership. A running peer probes one member per
-interval, in a round robin over a list that it shuffles each time. One interval after a probe
+interval, by the shared schedule or in a shuffled round robin. One interval after a probe
 without an answer, it suspects the member.
 """
 
@@ -22,6 +22,8 @@ _DRAWN_EACH = 20_000
 _URGENT = 7
 # More accusers than any suspicion needs.
 _ACCUSERS = 64
+# The share of a period in which probes start, as in gossip/membership/_probe_schedule.py.
+_PROBE_WINDOW = 0.4
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,7 +55,8 @@ def detect(
     if not len(observers):
         return CrashTimes(suspected=inf, first=inf, everybody=inf)
     interval = config.probe_interval
-    accused, accusers = _accusations(rng, observers, n, interval)
+    accusations = _scheduled_accusations if config.probe_schedule else _accusations
+    accused, accusers = accusations(rng, observers, n, interval)
     urgent = crowd < _URGENT or rng.random() * crowd < _URGENT
     rule = membership_rule(config, n, urgent=urgent)
     suspected = spread(rng, rule, journey, int(accusers[0]), reached=living, n=n).times
@@ -69,6 +72,16 @@ def detect(
         first=first,
         everybody=first + float(updated[living].max()),
     )
+
+
+def _scheduled_accusations(
+    rng: np.random.Generator, observers: NDArray[np.int64], n: int, interval: float
+) -> tuple[Seconds, NDArray[np.int64]]:
+    """As `_accusations`, if each period has one prober, which may have crashed too."""
+    count = min(_ACCUSERS, len(observers))
+    periods = np.cumsum(rng.geometric(min(1.0, len(observers) / (n - 1)), count)) - 1
+    starts = (periods + _PROBE_WINDOW * rng.random(count) - rng.random()) % (n - 1)
+    return (np.sort(starts) + 1) * interval, rng.choice(observers, count, replace=False)
 
 
 def _accusations(

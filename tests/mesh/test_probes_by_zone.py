@@ -9,6 +9,7 @@ from virtual.cores import Bench, about, address_of
 
 from gossamer.gossip import MemberFailed, MemberSuspected, RenewalsHeard, Status
 from gossamer.gossip.membership import ProbeOrder
+from gossamer.gossip.membership._probe_schedule import ProbeSchedule
 from gossamer.gossip.messages import Ping, PingReq
 from gossamer.simulations import ConstantLatency, Loss, Mesh, ZoneLatency, host_address
 
@@ -22,26 +23,48 @@ def mesh_of(seed: int, zones: str, delay: float = 0.04, *, named: bool = True) -
     return mesh
 
 
-def turns(own: str, zones: dict[str, str], periods: int) -> Counter[str]:
-    order = ProbeOrder(Random(own), zones[own])
-    for name, zone in zones.items():
-        if name != own:
-            order.add(name, zone)
-    return Counter(str(order.next()) for _ in range(periods))
+def schedule_of(zones: str, periods: int) -> list[list[int]]:
+    """Return the number of each peer's target, for each period."""
+    mesh = mesh_of(1, zones)
+    numbers = {peer.name: number for number, peer in enumerate(mesh)}
+    schedules = [ProbeSchedule(peer.gossip.inside.context) for peer in mesh]
+    return [
+        [numbers[schedule.target(mesh.now + period, ignore_zones=False)] for schedule in schedules]
+        for period in range(periods)
+    ]
 
 
 def test_most_probes_stay_in_the_zone() -> None:
-    """Two thirds of the members are elsewhere, and get an eighth of their turns."""
-    zones = {f"{zone}{number}": zone for zone in "abc" for number in range(50)}
-    probed = turns("a0", zones, 1490)
-    assert sum(n for name, n in probed.items() if zones[name] != "a") == pytest.approx(125, abs=4)
+    zones = "abc" * 24
+    for targets in schedule_of(zones, 10):
+        from_outside = [zones[to] for by, to in enumerate(targets) if zones[by] != zones[to]]
+        assert Counter(from_outside) == {"a": 2, "b": 2, "c": 2}
 
 
-def test_each_member_is_probed_once_a_period() -> None:
-    """That holds in a large zone, in a small one, alone in a zone, and without one."""
-    zones = {f"a{n}": "a" for n in range(12)} | {"b0": "b", "b1": "b", "c0": "c", "none": ""}
-    probed = sum((turns(own, zones, 300) for own in zones), Counter())
-    assert probed == pytest.approx(dict.fromkeys(zones, 300), rel=0.1)
+@pytest.mark.parametrize("zones", ["aa", "ab", "a" * 9, "abcde", "a" * 25 + "bbc"])
+def test_each_member_is_probed_by_another_in_every_period(zones: str) -> None:
+    for targets in schedule_of(zones, 30):
+        assert sorted(targets) == list(range(len(zones)))
+        assert all(by != to for by, to in enumerate(targets))
+
+
+@pytest.mark.parametrize(("zones", "periods"), [("a" * 9, 8), ("aaaabbbb", 150)])
+def test_every_path_is_probed(zones: str, periods: int) -> None:
+    paths = {path for targets in schedule_of(zones, periods) for path in enumerate(targets)}
+    assert len(paths) == len(zones) * (len(zones) - 1)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("zones", ["a" * 24, "abc" * 8])
+def test_detection_has_no_long_tail(zones: str) -> None:
+    """The first probe starts within 1.4 periods, and takes one."""
+    for seed in range(20):
+        mesh = mesh_of(seed, zones, 0.001)
+        mesh.run_for(2 + seed / 20)
+        victim = list(mesh)[seed]
+        victim.pause()
+        mesh.run_for(2.45)
+        assert mesh.accused() == [victim.name], seed
 
 
 def test_a_member_that_moves_counts_in_its_new_zone() -> None:
@@ -67,7 +90,8 @@ def bench_of(**changes: object) -> tuple[Bench, dict[object, str]]:
 def test_members_of_earlier_versions_keep_all_their_turns() -> None:
     """They do not probe their own zone more, so that they depend on the other zones."""
     bench, _ = bench_of(tail=b"")
-    assert len({bench.inside.probe_order.next() for _ in range(24)}) == 24
+    schedule = ProbeSchedule(bench.inside.context)
+    assert len({schedule.target(second, ignore_zones=False) for second in range(24)}) == 24
 
 
 @pytest.mark.parametrize(("target", "relays"), [("aa", "aab"), ("bb", "acb")])

@@ -325,13 +325,10 @@ def test_nobody_is_left_to_notice() -> None:
     assert report.detection.first.mean is None
 
 
-def test_first_suspicions_follow_the_law_of_swim() -> None:
-    """The first failed probe begins e / (e - 1) periods after the crash on average.
-
-    Continuous time is half a period shorter than lock-step, and the probe itself takes one period.
-    """
+def test_first_suspicions_follow_the_probe_schedule() -> None:
+    """The first failed probe begins half a period after the crash on average, and takes one."""
     found = fast_detection(Case(name="", peers=30_000, seeds=(1,)), repeats=40)
-    assert sum(times[0] for times in found) / len(found) == pytest.approx(1.0 + 1.0, abs=0.5)
+    assert sum(times[0] for times in found) / len(found) == pytest.approx(0.5 + 1.0, abs=0.2)
 
 
 def test_a_partition_leaves_each_side_to_itself() -> None:

@@ -49,7 +49,14 @@ class Handshake(Component):
 
     def greet(self, now: float) -> Greeting:
         """Return a greeting with this peer's clock."""
-        return Greeting(self._clock.wall(now), self._clock.time(now))
+        clock = self._clock
+        return Greeting(clock.wall(now), clock.time(now), uptime=int(clock.uptime(now) // 60))
+
+    def adopt_uptime(self, greeting: Greeting | None, now: float) -> None:
+        """Take the mesh's uptime from a peer that has been admitted."""
+        if greeting is not None and greeting.uptime:
+            self._clock.raise_uptime(60.0 * greeting.uptime, now)
+            self._clock.has_heard_uptime = True
 
     def compare_clocks(
         self, greeting: Greeting | None, name: str, now: float, *, newcomer: bool

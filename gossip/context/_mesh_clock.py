@@ -46,6 +46,20 @@ class MeshClock:
         self._doubted = 0
         self.slewing = 0.0
         """The milliseconds by which the mesh's time has yet to be corrected gradually."""
+        self._up_since = now
+        self.has_heard_uptime = False
+        """Whether a member has told the mesh's uptime; earlier versions do not."""
+
+    def uptime(self, now: float) -> float:
+        """Return the seconds for which any peer of the mesh has run.
+
+        Members pass it on to newcomers, and disks carry it over an outage, which does not count.
+        """
+        return now - self._up_since
+
+    def raise_uptime(self, seconds: float, now: float) -> None:
+        """Take the uptime of a member or a disk, if it is higher."""
+        self._up_since = min(self._up_since, now - seconds)
 
     def read(self, wall: float, now: float) -> None:
         """Update this host's wall clock, in Unix seconds."""
@@ -61,6 +75,7 @@ class MeshClock:
 
     def wake(self, seconds: float) -> None:
         """Move all clocks forward, since the host has slept; call this before the next `read`."""
+        self._up_since -= seconds
         slept = seconds * 1000
         self._own += slept
         self._mesh += slept

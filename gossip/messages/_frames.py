@@ -53,6 +53,7 @@ SEEDS_TOLD = 16
 SEED_TEXT_LIMIT = 300
 """Limit for the text of a seed, in bytes; longer ones are cut."""
 _MEETING_LIMIT = (1 << 64) - 1
+_UPTIME_LIMIT = 1 << 32
 _LOST_MOST = 20_000
 _QUESTION_SIZE = 768 * 1024
 UNPACKED_LIMIT = 1024 * 1024
@@ -146,7 +147,7 @@ class Founder(NamedTuple):
 
 @slotted
 class Greeting:
-    """[wall clock, mesh's time, mesh ids, meeting, lost, founders, ...]: sent first by both sides.
+    """[wall clock, mesh's time, mesh ids, meeting, lost, founders, uptime, ...]: sent first.
 
     Both times are in Unix milliseconds. The items behind them may be missing.
     """
@@ -158,14 +159,17 @@ class Greeting:
     lost: int = 0
     """From how many lost members the sender may be cut off, once the receiver has joined."""
     founders: tuple[Founder, ...] = ()
+    uptime: int = 0
+    """The whole minutes for which the sender's mesh has run."""
 
     def items(self) -> list[object]:
         """Return the items on the wire."""
         items = [self.clock, self.time, [*self.mesh_ids], int(self.meeting)]
-        if self.founders:
-            founders = [[mesh_id, name, [*at], age] for mesh_id, name, at, age in self.founders]
-            return [*items, self.lost, founders]
-        return [*items, self.lost] if self.lost else items
+        founders = [[mesh_id, name, [*at], age] for mesh_id, name, at, age in self.founders]
+        optional: list[object] = [self.lost, founders, self.uptime]
+        while optional and not optional[-1]:
+            optional.pop()
+        return [*items, *optional]
 
 
 @slotted
@@ -559,7 +563,7 @@ def _obeyed(items: list[object]) -> Obeyed:
 
 
 # Defaults for the items that a greeting may lack: mesh ids, meeting, lost, founders.
-_UNSAID: tuple[object, ...] = ([], 0, 0, [])
+_UNSAID: tuple[object, ...] = ([], 0, 0, [], 0)
 
 
 def _founder(item: object) -> Founder:
@@ -584,7 +588,8 @@ def _greeting(items: list[object]) -> Greeting | None:
         return None
     said = array(items[1])
     known_items(said, 2)
-    clock, time, mesh_ids, meeting, lost, founders, *_ = [*said, *_UNSAID[len(said) - 2 :]]
+    padded = [*said, *_UNSAID[len(said) - 2 :]]
+    clock, time, mesh_ids, meeting, lost, founders, uptime, *_ = padded
     ids = array(mesh_ids)
     if len(ids) > MESH_IDS_LIMIT:
         raise Malformed("too many mesh ids")
@@ -595,6 +600,7 @@ def _greeting(items: list[object]) -> Greeting | None:
         Meeting(whole(meeting, _MEETING_LIMIT) & _KNOWN_MEETINGS),
         min(whole(lost, _MEETING_LIMIT), _LOST_MOST),
         _founders(founders),
+        uptime if type(uptime) is int and 0 <= uptime <= _UPTIME_LIMIT else 0,
     )
 
 

@@ -131,6 +131,8 @@ class PreviousLife:
     """The host's address in that life, if the disk has it."""
     copies: Mapping[str, bytes] | None = None
     """Other owners' records of keys on the disk; None if the event is from the mesh."""
+    uptime: float | None = None
+    """The mesh's uptime at the end of that life, in seconds; None if unknown."""
 
 
 @slotted

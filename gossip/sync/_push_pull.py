@@ -338,6 +338,7 @@ class SyncExchange(Exchange):
         self._to_epoch = update.epoch
         self._members.meet(self._handshake.admit(me), now, waits=self._admission.meet(self))
         self._members.note_obituary(update, now)
+        self._handshake.adopt_uptime(self.greeting, now)
         return True
 
     # Request and answer

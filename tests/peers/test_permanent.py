@@ -332,7 +332,7 @@ async def test_a_disk_older_than_any_removal_brings_nothing_back_to_a_mesh_that_
     exists: bool,
 ) -> None:
     """Removals stay for 5 s here, and a peer that is 5 s older has run on."""
-    monkeypatch.setattr("gossamer.peers.state.registry._permanent_placement._TOGETHER_MS", 5000)
+    monkeypatch.setattr("gossamer.peers.state.records._absence._TOGETHER", 5)
     settings = {"registry": {"override_kept_for": 5.0}, "protocol": {"part_for": 5.0}}
     two = await town.start(2, join=(), **settings)
     settings |= {"join": [f"10.0.0.2:{PORT}"]}

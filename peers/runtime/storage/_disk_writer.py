@@ -145,7 +145,7 @@ class DiskWriter:
         finally:
             with trio.move_on_after(_LAST_WRITE, shield=True):
                 await self._write_own()
-                await self._write_all(self.journal.view_batches())
+                await self._write_all(self.journal.view_batches(trio.current_time()))
                 await self._worker.do(self._end_here)
             self._sign()
             self._is_over = True
@@ -208,7 +208,7 @@ class DiskWriter:
         with suppress(OSError, Unavailable):  # the request stays, and the backup reports that
             if request.exists():
                 await self.secured()
-                await self._write_all(self.journal.view_batches())
+                await self._write_all(self.journal.view_batches(trio.current_time()))
                 if self.reason is None:
                     request.unlink()
 

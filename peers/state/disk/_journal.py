@@ -36,6 +36,7 @@ from ._local_metadata import (
     MESH,
     NOOPS,
     UNPLACED,
+    UPTIME,
     Definitions,
     KeptNoops,
     MeshMark,
@@ -49,6 +50,7 @@ K = TypeVar("K")
 # In seconds.
 _VIEW_INTERVAL = 60.0
 _MEMBERS_INTERVAL = 2.0
+_UPTIME_INTERVAL = 600
 # All members are written together, so the interval grows with their number.
 _INTERVAL_PER_MEMBER = 0.01
 # Within this time after the start, some peer publishes each key from the disk that still counts.
@@ -180,7 +182,7 @@ class Journal:
         if self._unplaced.part.records:
             self._unwritten.note_all([UNPLACED])
         self._own = gossip.name, CHECKS, MESH, UNPLACED, NOOPS
-        self._written_members: tuple[dict[str, Address], set[str]] | None = None
+        self._written_members: tuple[dict[str, Address], set[str], int] | None = None
         self._view_at, self._placed_at = now + _VIEW_INTERVAL, now + _PLACED_WITHIN
         self.periodic_at = now + self._members_interval()
         """When to call `periodic_batches` next."""
@@ -287,13 +289,13 @@ class Journal:
             self._collect_noops()
             if NOOPS in self._unwritten or self._gossip.name in self._unwritten:
                 self._disk.write_soon()
-            yield from self.view_batches()
+            yield from self.view_batches(now)
         elif any(owner in self._unwritten for owner in self._preserved()):
-            yield from self.view_batches()
+            yield from self.view_batches(now)
         else:
-            yield from self.member_batches()
+            yield from self.member_batches(now)
 
-    def view_batches(self) -> Iterator[WriteBatch]:
+    def view_batches(self, now: float) -> Iterator[WriteBatch]:
         """Yield the changed parts of others, a few at a time so that own changes need not wait."""
         if not self._gossip.joined:
             return  # the disk still has records that this peer lacks
@@ -305,10 +307,10 @@ class Journal:
         owners = iter(self._unwritten)
         while (batch := self._take_some(owners)) is not None:
             yield batch
-        yield from self.member_batches()
+        yield from self.member_batches(now)
 
-    def member_batches(self) -> Iterator[WriteBatch]:
-        """Yield the addresses of the members, if they have changed."""
+    def member_batches(self, now: float) -> Iterator[WriteBatch]:
+        """Yield the addresses of the members and the mesh's uptime, if they have changed."""
         if not self._gossip.joined:
             return
         preserved = set(self._preserved())
@@ -319,11 +321,15 @@ class Journal:
         }
         living[self._gossip.name] = self._gossip.address
         gone = departed(self._gossip.members.values())
-        if (living, gone) != self._written_members:
-            self._written_members = living, gone
-            part = PartChange(DEPARTED, 1, 1, [(address, b"") for address in sorted(gone)])
+        uptime = int(self._gossip.clock.uptime(now))
+        current = living, gone, uptime // _UPTIME_INTERVAL
+        if current != self._written_members:
+            self._written_members = current
+            parts = [PartChange(UPTIME, uptime, 1, ())]
+            if gone:
+                parts.append(PartChange(DEPARTED, 1, 1, [(at, b"") for at in sorted(gone)]))
             members = [(name, *address) for name, address in living.items()]
-            yield WriteBatch([part] if gone else [], dropped=(DEPARTED,), members=members)
+            yield WriteBatch(parts, dropped=(DEPARTED,), members=members)
 
     def requeue(self, batch: WriteBatch) -> None:
         """Note that a batch was not written."""
@@ -357,7 +363,7 @@ class Journal:
         """Return the changes of the next of these members; None if there are no more."""
         changes, dropped, size = [], [], 0
         for owner in owners:
-            if owner in (*self._own, DEPARTED) or owner not in self._unwritten:
+            if owner in (*self._own, DEPARTED, UPTIME) or owner not in self._unwritten:
                 continue
             if owner in self._awaited():
                 continue

@@ -1,4 +1,4 @@
-"""Five parts of the registry's file that belong to no member of the mesh.
+"""Six parts of the registry's file that belong to no member of the mesh.
 
     checks    the definitions of health checks for this peer's own instances; each is a document
               that only the code for checks reads, and ends with its instance
@@ -8,9 +8,10 @@
     unplaced  records of keys that the file had at the start, and that no peer has published since;
               they must survive another restart. Its epoch is their age, see `unplaced_age`
     no-ops    this peer's decisions that changed nothing, which are in no part; see `NoopDecisions`
+    uptime    no records; its epoch is the mesh's uptime in seconds
 
-They are written like the parts of members: `departed` with the living members, and the others in
-the same batches as the peer's own records.
+They are written like the parts of members: `departed` and `uptime` with the living members, and
+the others in the same batches as the peer's own records.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -38,6 +39,7 @@ MESH = "\nmesh"
 DEPARTED = "\ndeparted"
 UNPLACED = "\nunplaced"
 NOOPS = "\nrepeats"
+UPTIME = "\nuptime"
 _DEPARTED_LIMIT = 256
 
 

@@ -8,7 +8,7 @@ from gossamer.gossip import Address, EarlierMesh, Follower, Gossip, PreviousLife
 
 from ._content import StoredState
 from ._identity import StoredIdentity
-from ._local_metadata import DEPARTED, UNPLACED, key_records, mesh_of, unplaced_age
+from ._local_metadata import DEPARTED, UNPLACED, UPTIME, key_records, mesh_of, unplaced_age
 
 
 def disk_age(signed: float | None, wall: float) -> float:
@@ -29,6 +29,7 @@ class SavedState(NamedTuple):
         """Give a core and its followers the records of the peer's earlier life."""
         head = self.kept.head(gossip.name)
         gossip.recall(*head, is_new=head == (0, 0) and not self.was_member)
+        gossip.clock.raise_uptime(self.uptime or 0, now)
         others = (each for each in self.kept.members if each != gossip.name)
         lives = [self.life(gossip.name, key_records(self.kept, others))]
         # These keys are from a life before the last one. An own value may return as a conflict,
@@ -45,7 +46,13 @@ class SavedState(NamedTuple):
         own = self.kept.parts.get(name)
         address = self.kept.members.get(name)
         records = {**self._keys_of_the_gone(name), **({} if own is None else own.records)}
-        return PreviousLife(records, self.age, True, address and address[0], copies or {})
+        host = address and address[0]
+        return PreviousLife(records, self.age, True, host, copies or {}, self.uptime)
+
+    @property
+    def uptime(self) -> int | None:
+        """The mesh's uptime at the end of that run; None if an earlier version wrote the disk."""
+        return self.kept.parts[UPTIME].epoch if UPTIME in self.kept.parts else None
 
     def _keys_of_the_gone(self, name: str) -> dict[str, bytes]:
         """Return keys and values of members that ended shortly before the earlier life did.

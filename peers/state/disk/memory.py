@@ -82,7 +82,7 @@ class MemoryDisk:
         if journal.has_just_joined:
             journal.finish_join(self._read_set_aside(self.identity.mesh), now)
         directory.write(WriteBatch(journal.own_changes()))
-        wanted = journal.view_batches() if view else journal.member_batches()
+        wanted = journal.view_batches(now) if view else journal.member_batches(now)
         for batch in (*journal.periodic_batches(now), *wanted):
             directory.write(batch)
         self.identity.signed = self._wall()

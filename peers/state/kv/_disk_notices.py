@@ -75,9 +75,12 @@ class DiskNotices:
 
     def review(self) -> None:
         """Set or end the reason; call it after members have changed."""
-        is_awaited = any(map(self._is_awaited, self._away))
         text = "another peer has returned with keys on its disk, which this peer may still lack"
-        self._doubts.set(KEYS_ON_DISK, text if is_awaited else None)
+        self._doubts.set(KEYS_ON_DISK, text if self.awaits_keys() else None)
+
+    def awaits_keys(self) -> bool:
+        """Whether a member has keys on its disk that this peer may lack."""
+        return any(map(self._is_awaited, self._away))
 
     def _is_awaited(self, name: str) -> bool:
         member = self._mesh.members.get(name)

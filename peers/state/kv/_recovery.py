@@ -4,14 +4,9 @@ The disk has this peer's own records, and copies of the other peers' records. Ow
 published at once. A copy counts here, and `Placement` publishes it if no other peer does.
 Until then, a notice tells the others that they may lack keys (`_disk_notices.py`).
 
-A deletion is remembered for two days, and the rules for a long absence follow from that:
-
-- Days in which all peers were down do not count. A peer renews the deletions on its disk by the
-  whole days that it was away, so that they still end the older values on other disks.
-- A peer that was away for more than two days may have missed a deletion that is forgotten. So its
-  values wait for a minute. If the mesh ran on meanwhile and does not have a key, an own value
-  returns only as a conflict, and a copy is dropped. If all peers were down, all values return.
-- The first peers after an outage publish its time, for the disks that return later.
+`records/_absence.py` has the rule for a long absence. The values of such a disk wait for a minute.
+If it is too old and the mesh does not have a key, an own value returns only as a conflict, and a
+copy is dropped. The first peers after an outage publish its time, for peers that must estimate.
 """
 
 from collections import deque
@@ -22,7 +17,15 @@ from typing import NamedTuple
 
 from gossamer.gossip import PreviousLife
 from gossamer.peers.model import DEFAULT_TYPE, Unavailable, release_of
-from gossamer.peers.state.records import KEY_VALUES, RecordRefused, RecordUnknown, family_of
+from gossamer.peers.state.records import (
+    KEY_VALUES,
+    WAIT_FOR_MESH,
+    Absence,
+    RecordRefused,
+    RecordUnknown,
+    family_of,
+    whole_days,
+)
 
 from ._chunks import CHUNKS, check_chunk, chunk_key
 from ._disk_notices import DiskNotices
@@ -44,14 +47,12 @@ from ._writer import Writer
 
 # Records that are handled in one turn, which takes 2 ms.
 SLICE = 100
-# In seconds: until all parts have been read.
-_WAIT = 60.0
 # In seconds: how often it checks whether the mesh has all copies.
 _CHECK_EVERY = 0.25
+# In seconds: for the keys on other returning disks.
+_LONGEST_WAIT = 600.0
 _HOUR_MS = 3600 * 1000
 _DAY_MS = 24 * _HOUR_MS
-# If a member has run for this much longer than this peer, it did not start together with it.
-_TOGETHER_MS = _HOUR_MS
 # A copy may be older than the disk, since peers keep the part of a dead owner for an hour.
 _COPIES_VALID_MS = END_REMEMBERED_MS - 2 * _HOUR_MS
 # An outage is published as a deletion of this key, which users cannot write. So peers of all
@@ -77,10 +78,10 @@ class _Stored(NamedTuple):
 _Group = list[_Stored]
 
 
-class _Absence(NamedTuple):
+class _Waiting(NamedTuple):
     """A long absence, and the values that wait until it is known whether the mesh ran on."""
 
-    age_ms: float
+    absence: Absence
     due: float
     groups: list[_Group]
 
@@ -108,7 +109,7 @@ class WriteRecovery:
         self._first = deque[_Group]()
         # Records that the first request need not wait for.
         self._rest = deque[_Group]()
-        self._absences = deque[_Absence]()
+        self._absences = deque[_Waiting]()
         # By record key. The store gets a chunk only together with a write that needs it.
         self._chunks: dict[str, bytes] = {}
         # Keys of the copies that the mesh may lack.
@@ -137,7 +138,7 @@ class WriteRecovery:
             # The registry reads the copies too, but only until their owners are back.
             self._rest.extend([_Stored(*each, False)] for each in copies.items())
         else:
-            self._sort(own, copies, age_ms, now)
+            self._sort(own, copies, Absence(self._mesh, life.age, life.uptime, self._began), now)
         self._due = now
         if copies or self._is_waiting:
             self._notices.publish(age_ms, now)
@@ -180,7 +181,7 @@ class WriteRecovery:
             self.forget()
         else:
             self._due = min(now + 1, self._absences[0].due)
-            if self._has_older_member() and not self._keyspace.history(_OUTAGE):
+            if self._missed_ms(self._absences[0].absence) > _COPIES_VALID_MS:
                 self._set_waiting(False)  # the mesh has the keys
 
     def _set_waiting(self, is_waiting: bool) -> None:
@@ -205,10 +206,11 @@ class WriteRecovery:
     # After a long absence
 
     def _sort(
-        self, own: Mapping[str, bytes], copies: Mapping[str, bytes], age_ms: float, now: float
+        self, own: Mapping[str, bytes], copies: Mapping[str, bytes], absence: Absence, now: float
     ) -> None:
         """Renew the deletions, and sort the values into those that return and those that wait."""
         time_ms, records = self._mesh.clock.time(now), {**copies, **own}
+        age_ms = absence.length * 1000
         writes: dict[str, list[Write]] = {}
         for key, write in _read_writes(records):
             writes.setdefault(key, []).append(write)
@@ -228,7 +230,7 @@ class WriteRecovery:
                 if latest[key] == write
             }
             if renewed:
-                same = _days(age_ms) == 0
+                same = whole_days(absence.length) == 0
                 found = (record, records[record]) if same else pack(renewed)
                 self._first.append([_Stored(*found, record in own)])
         waiting: list[_Group] = []
@@ -247,8 +249,8 @@ class WriteRecovery:
                 self._first.append(group)
         chunks = [[_Stored(*each, True)] for each in own.items() if family_of(each[0]) == CHUNKS]
         self._first.extend(chunks)
-        if waiting or _days(age_ms):
-            self._absences.append(_Absence(age_ms, now + _WAIT, waiting))
+        if waiting or whole_days(absence.length):
+            self._absences.append(_Waiting(absence, now + WAIT_FOR_MESH, waiting))
         if waiting:
             self._set_waiting(True)
 
@@ -263,23 +265,25 @@ class WriteRecovery:
             group = [_Stored(record_key(key, end.id), end.data, group[-1].is_own)]
         self._first.append(group)
 
-    def _decide(self, absence: _Absence, now: float) -> None:
+    def _decide(self, waiting: _Waiting, now: float) -> None:
         """Let the values return that cannot have been deleted, and publish an outage."""
         time_ms = self._mesh.clock.time(now)
-        running_ms = absence.age_ms - self._outage_within(absence.age_ms)
-        has_older = self._has_older_member()
-        # All members may have been restarted within the last hour; then only their keys show that
-        # the mesh ran on. Peers of earlier versions restore keys without publishing the outage.
-        has_keys = self._others_have_old_keys()
-        if absence.age_ms == inf:
+        absence = waiting.absence
+        has_keys = self._others_have_old_keys(absence)
+        if absence.length == inf:
             has_keys = has_keys and not self._keyspace.history(_OUTAGE)
-        members = (each for each in self._mesh.members.values() if each.status.living)
-        are_current = all(release_of(each.about.version) for each in members)
-        ran_on = running_ms > END_REMEMBERED_MS and (has_older or (has_keys and are_current))
-        drops_copies = running_ms > _COPIES_VALID_MS and (has_older or has_keys)
-        if _days(absence.age_ms) and not has_older and not drops_copies:
-            self._publish_outage(absence.age_ms, now)
-        for group in absence.groups:
+        # Peers of the first versions restore keys without publishing the outage.
+        members = (member for member in self._mesh.members.values() if member.status.living)
+        are_current = all(release_of(member.about.version) for member in members)
+        ran_on = self._missed_ms(absence, has_old_keys=has_keys and are_current) > END_REMEMBERED_MS
+        drops_copies = self._missed_ms(absence, has_old_keys=has_keys) > _COPIES_VALID_MS
+        if drops_copies and self._notices.awaits_keys() and now < self._began + _LONGEST_WAIT:
+            # A later disk is returning too, and has yet to show which keys still exist.
+            self._absences.append(waiting._replace(due=now + 1))
+            return
+        if whole_days(absence.length) and not absence.has_older_member() and not drops_copies:
+            self._publish_outage(absence.length * 1000, now)
+        for group in waiting.groups:
             if not group[-1].is_own:
                 if not drops_copies:
                     self._first.append(group)
@@ -296,17 +300,9 @@ class WriteRecovery:
         """Return the start of this peer, in the mesh's time."""
         return self._mesh.clock.time(self._began)
 
-    def _oldest_ms(self) -> float:
-        """Return the start of the living member that has run longest."""
-        members = self._mesh.members.values()
-        return min((each.born for each in members if each.status.living), default=inf)
-
-    def _has_older_member(self) -> bool:
-        return self._oldest_ms() < self._born_ms() - _TOGETHER_MS
-
-    def _others_have_old_keys(self) -> bool:
+    def _others_have_old_keys(self, absence: Absence) -> bool:
         """Whether another peer has a value from before the present members started."""
-        before_ms = min(self._oldest_ms(), self._born_ms() - _TOGETHER_MS)
+        before_ms = self._born_ms() - max(absence.head_start() * 1000, _HOUR_MS)
         for name in self._keyspace.names(""):
             key = self._keyspace.spellings(name)[0]
             write = self._keyspace.history(key)[0]
@@ -316,13 +312,15 @@ class WriteRecovery:
                 return True
         return False
 
-    def _outage_within(self, age_ms: float) -> float:
-        """Return for how many milliseconds of this peer's absence all peers were down."""
+    def _missed_ms(self, absence: Absence, *, has_old_keys: bool = False) -> float:
+        """Return `Absence.missed`, given the outage that a peer has published."""
+        outage_ms = 0.0
         for outage in self._keyspace.history(_OUTAGE)[:1]:
-            began = max(outage.written_ms, self._born_ms() - age_ms)
+            began = max(outage.written_ms, self._born_ms() - absence.length * 1000)
             # A peer that was only cut off may have published it.
-            return max(0, min(outage.ends_ms or 0, self._oldest_ms()) - began)
-        return 0
+            ended = min(outage.ends_ms or 0, self._born_ms() - absence.head_start() * 1000)
+            outage_ms = max(0, ended - began)
+        return 1000 * absence.missed(outage=outage_ms / 1000, has_old_data=has_old_keys)
 
     def _publish_outage(self, age_ms: float, now: float) -> None:
         write = make_write(
@@ -331,7 +329,7 @@ class WriteRecovery:
             by=self._mesh.name,
             content_type=DEFAULT_TYPE,
             value=None,
-            ttl_ms=_days(age_ms) * _DAY_MS,
+            ttl_ms=whole_days(age_ms / 1000) * _DAY_MS,
             # The same writer for all peers, so that two such writes are no conflict.
             context=make_context(_OUTAGE, ()),
         )
@@ -374,18 +372,13 @@ class WriteRecovery:
             self._placement.check_soon(record, now)
 
 
-def _days(age_ms: float) -> int:
-    """Return the whole days of an absence; none if its length is unknown."""
-    return 0 if age_ms == inf else int(age_ms // _DAY_MS)
-
-
 def _renewed(end: Write, age_ms: float, time_ms: int) -> Write:
     """Return a deletion that is remembered for the days of an absence longer than `end`.
 
     All peers that were away for as many days return the same record.
     """
     since = end.over_since(time_ms) or 0
-    days = _days(min(age_ms, time_ms - since)) if age_ms < inf else 0
+    days = whole_days(min(age_ms, time_ms - since) / 1000) if age_ms < inf else 0
     if days <= 0:
         return end
     return make_write(

@@ -9,9 +9,11 @@ _quota           how much of a peer's part each kind of record may use
 _noop_decisions  remembers decisions that changed nothing, until an earlier change arrives
 _downgrade       names the records that an earlier version would drop
 _succession      which peer takes over the records of one that is gone
+_absence         what returns from an old disk
 _deadlines       a queue of timers
 """
 
+from ._absence import WAIT_FOR_MESH as WAIT_FOR_MESH, Absence as Absence, whole_days as whole_days
 from ._deadlines import Deadlines as Deadlines
 from ._downgrade import (
     is_of_later_version as is_of_later_version,

@@ -33,6 +33,12 @@ class SharedClock(Protocol):
         """Return the mesh's time in Unix milliseconds."""
         ...
 
+    has_heard_uptime: bool
+
+    def uptime(self, now: float) -> float:
+        """Return the seconds for which any peer of the mesh has run."""
+        ...
+
 
 # Of two changes of one instance the later must win, even if they were made on two sides of a
 # partition and the clock of one host is minutes ahead.

@@ -31,6 +31,8 @@ When other things change:
     _reconcile_decision   chooses its action for each record
     _earlier_peers        ends the records that earlier versions would show for large instances
     _permanent_placement  takes over the instances that belong to no peer
+    _permanent_trial      lets other peers try the checks that fail at a new owner
+    _old_disk             drops what an old disk must not bring back
     _self_preservation    keeps the instances of lost peers after a mass loss; _mass_loss ends that
     _recovery             restores this peer's instances after a restart
     _readiness            says whether lookups show all records that have arrived

@@ -11,8 +11,7 @@ The keeper is the owner that is here and has had its copy for the longest time. 
   under the owner `NO_PEER`, until there is a keeper.
 - Other copies, as after a partition or a restart, take the keeper's results, and are withdrawn.
   A peer at which the instance was registered again keeps its copy: it has acknowledged that.
-- A removal stays for two days (`ANY_PEER`). A disk that is older may have missed one, so its copies
-  are dropped if the mesh ran on meanwhile: then the mesh has all that still exists.
+- A removal stays for two days (`ANY_PEER`). `_old_disk.py` decides about older disks.
 """
 
 from collections.abc import Callable, Mapping
@@ -27,9 +26,9 @@ from gossamer.peers.state.records import (
     INSTANCES,
     NO_PEER,
     REMOTE_OPS,
+    WAIT_FOR_MESH,
     Deadlines,
     InstanceKey,
-    MemberFromDisk,
     Record,
     RecordRefused,
     RecordUnknown,
@@ -62,10 +61,6 @@ _SPARE_FOR = 10.0
 # In seconds, until the next attempt after there was no room, or while records were unread.
 _FULL_FOR = 60.0
 _SOON = 0.1
-# In seconds after its start: how long a peer waits for its mesh before it trusts its disk alone.
-_ALONE_FOR = 60.0
-# Peers that start within this time of one another return together.
-_TOGETHER_MS = 3_600_000
 # The number of instances in one turn, which takes 10 ms.
 _SLICE = 32
 
@@ -96,7 +91,6 @@ class PermanentInstances:
         self._kept: dict[InstanceKey, int] = {}
         # The stamps of the copies from a disk that is older than any removal.
         self._old: dict[InstanceKey, int] = {}
-        self._old_due = inf
         self._began: float | None = None
         # Each change of the registry passes here, and most meshes have no permanent instance.
         self._has_seen_one = False
@@ -109,9 +103,9 @@ class PermanentInstances:
     @property
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
-        if not (self._old or self._has_seen_one):
+        if not self._has_seen_one:
             return inf  # the usual case
-        return min(self._vacant.next, self._spare.next, self._old_due)
+        return min(self._vacant.next, self._spare.next)
 
     @property
     def has_own(self) -> bool:
@@ -179,7 +173,6 @@ class PermanentInstances:
             self._view.keep_orphan(subject, record, now)
         if self._remembered_for < age < inf:
             self._old[subject] = max(record.stamp, self._old.get(subject, 0))
-            self._old_due = now
 
     def forget(self, now: float) -> None:
         """Drop the copies in no part, since this peer has left the mesh that they belong to."""
@@ -203,8 +196,6 @@ class PermanentInstances:
 
     def tick(self, now: float) -> None:
         """Handle everything that is due, at most `_SLICE` instances of each kind."""
-        if now >= self._old_due:
-            self._judge_old(now)
         for due, handle in ((self._vacant, self._take_over), (self._spare, self._withdraw)):
             for _ in range(_SLICE):
                 if due.next > now:
@@ -324,21 +315,10 @@ class PermanentInstances:
                 if record != mine:  # outputs may have been shortened
                     self._own.amend(subject, record, now)
 
-    def _judge_old(self, now: float) -> None:
-        """Drop the copies from an old disk if a member ran on while this peer was away."""
-        assert self._began is not None
-        self._old_due = now + _SOON
-        ran_since = self._mesh.clock.time(now) - _TOGETHER_MS
-        members = (
-            each for each in self._mesh.members.values() if not isinstance(each, MemberFromDisk)
-        )
-        has_mesh = any(each.status.living and each.born < ran_since for each in members)
-        if has_mesh and self._has_read_all(now):
-            for subject, stamp in self._old.items():
-                self._drop_old(subject, stamp, now)
-        elif has_mesh or now < self._began + _ALONE_FOR:
-            return
-        self._old, self._old_due = {}, inf
+    def drop_old(self, now: float) -> None:
+        """Drop the copies from an old disk that the mesh does not have."""
+        while self._old:
+            self._drop_old(*self._old.popitem(), now)
 
     def _drop_old(self, subject: InstanceKey, stamp: int, now: float) -> None:
         entry = self._view.entry(subject)
@@ -354,7 +334,7 @@ class PermanentInstances:
             self._notify(Outdated(*subject), now)
 
     def _has_read_all(self, now: float) -> bool:
-        is_alone = self._began is not None and now >= self._began + _ALONE_FOR
+        is_alone = self._began is not None and now >= self._began + WAIT_FOR_MESH
         return (self._mesh.joined or is_alone) and not self._view.backlog
 
 

@@ -523,6 +523,7 @@ class Registry:
             self._inside.heartbeats.deadline,
             self.noops.deadline,
             self.permanents.deadline,
+            self._inside.old_disk.deadline,
         )
 
     def handle_all(self, events: Iterable[Event], now: float) -> None:

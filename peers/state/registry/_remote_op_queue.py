@@ -60,6 +60,7 @@ _SETTLE = 10.0
 _INHERIT_AFTER = 5.0
 # In seconds, after there was no room for a departed writer's remote ops.
 _RETRY_INHERIT = 60.0
+_DAY_MS = 24 * 3600 * 1000
 
 
 class RemoteOpQueue:
@@ -121,12 +122,15 @@ class RemoteOpQueue:
         written_ms = self._mesh.clock.time(now)
         self._write(subject, RemoteOp(stamp, kind, owner, epoch, override, written_ms, tail), now)
 
-    def resume(self, subject: InstanceKey, value: bytes, now: float) -> None:
+    def resume(
+        self, subject: InstanceKey, value: bytes, now: float, *, extra_days: int = 0
+    ) -> None:
         """Write a remote op of an earlier life again, unless there is a later one.
 
         Raises `RecordRefused` or `RecordUnknown` if it cannot be read, and `RecordTooLarge`.
         """
         remote_op = decode_remote_op(value)
+        remote_op = replace(remote_op, written_ms=remote_op.written_ms + extra_days * _DAY_MS)
         known = self._written.get(subject)
         if known is None or known.stamp < remote_op.stamp:
             age = (self._mesh.clock.time(now) - remote_op.written_ms) / 1000

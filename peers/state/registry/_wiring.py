@@ -38,6 +38,8 @@ from gossamer.peers.state.records import (
     ACCEPTANCES,
     LOST_SERVICES,
     NOOPS,
+    REMOTE_OPS,
+    REPORTS,
     Family,
     MemberFromDisk,
     NoopDecision,
@@ -53,6 +55,7 @@ from ._find_instance import InstanceFinder
 from ._leases import ForwardedHeartbeats
 from ._lost_services import LostServices
 from ._mass_loss import AcceptedLosses, PreservedInstances, SuspectedPartition
+from ._old_disk import OldDisk
 from ._overrides import Maintenances
 from ._own_records import DefaultAddress, OwnRecords
 from ._permanent_placement import PermanentInstances
@@ -139,6 +142,8 @@ class RegistryObjects:
         self.permanents = PermanentInstances(
             mesh, view, self.own, tombstones, config, notify=notify
         )
+        queues = {REMOTE_OPS: remote_ops, REPORTS: reports}
+        self.old_disk = OldDisk(mesh, view, self.permanents, queues, config.override_kept_for)
         self.reconciler = OwnRecordReconciler(
             mesh, view, self.own,
             remote_ops=remote_ops, reports=reports, tombstones=tombstones, quarantine=quarantine,
@@ -185,7 +190,8 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
             inside.reconciler.review(owner, now)
         case PartDropped(owner):
             inside.view.apply(owner, (), now)
-        case PreviousLife(records, age, kept, address, copies):
+        case PreviousLife(_, age, kept, address, copies):
+            records = inside.old_disk.take_remote_ops(event, now)
             inside.recovery.resume(records, age, now, kept=kept, is_from_disk=copies is not None)
             _resume_maintenance(inside, records, now)
             if copies is None:  # from the mesh; keys from the disk are restored before the start
@@ -195,6 +201,7 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
         case MeshLeft():
             inside.recovery.forget(now)
             inside.permanents.forget(now)
+            inside.old_disk.forget()
             _resume_maintenance(inside, {}, now)
         case TimeCorrected(seconds):
             inside.reconciler.correct(round(seconds * 1000), now)
@@ -248,6 +255,7 @@ def run_due(inside: RegistryObjects, now: float) -> None:
         inside.preservation.tick,
         inside.tombstones.noops.tick,
         inside.actions.take_over_unanswered,
+        inside.old_disk.tick,  # before any copy from that disk is taken over
         inside.permanents.tick,
     ):
         inside.quarantine.attempt("registry", step, now)

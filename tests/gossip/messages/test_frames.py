@@ -43,6 +43,7 @@ FRAMES: list[Frame] = [
     Another(),
     Open(b"me", Greeting(1, 2, (3, 2**64 - 1), Meeting.INTENDED)),
     Hello(b"me", Greeting(1, 2, (3,), lost=4)),
+    Hello(b"me", Greeting(1, 2, (3,), uptime=5)),
     Open(b"me"),
     Busy(60_000),
     Hello(b"me", Greeting(1, 2)),

@@ -97,6 +97,28 @@ def come_to_rest(site: Site) -> str:
         time.sleep(0.6)
 
 
+def compare_fresh_peer(site: Site) -> str:
+    """Start a peer with a new name and an empty disk; return what it shows differently."""
+    fresh = site.spare
+    fresh.lose_disk(rename=True)
+    fresh.start()
+    wait_until_ready([fresh])
+    # A lease may end between two reads. Retry, but for less time than the shortest lease lasts.
+    for _ in range(4):
+        answers = [
+            read(site.history, host.peer, topic, "native")
+            for topic in ("instances", "keys")
+            for host in (site.hosts[0], fresh)
+        ]
+        difference = "a peer does not answer" if None in answers else disagreement(answers)
+        if not difference:
+            break
+        time.sleep(0.5)
+    fresh.send(signal.SIGTERM)
+    fresh.wait()
+    return difference
+
+
 def run(site: Site, clients: Clients, options: argparse.Namespace) -> list[Breach]:
     """Start the peers and bring rounds of faults; return the broken promises."""
     history, faults = site.history, Faults(site, options.seed)
@@ -124,6 +146,10 @@ def run(site: Site, clients: Clients, options: argparse.Namespace) -> list[Breac
         awaited = come_to_rest(site)
         if clients.errors:
             raise clients.errors[0]
+        # A busy machine takes longer, and tries no less.
+        is_done = history.now() > deadline and len(history.rounds) > len(options.only)
+        if (is_done or kind in {"replace", "reseed"}) and not this.unrest:
+            this.fresh_difference = compare_fresh_peer(site)
         found = judge(history, len(history.rounds) - 1)
         breaches += found
         what = "; ".join(text for _, text in this.events) if kind != "rolling" else ""
@@ -131,8 +157,6 @@ def run(site: Site, clients: Clients, options: argparse.Namespace) -> list[Breac
         if this.end - repaired > 10 and awaited and not found:
             verdict += f" (until then, {awaited})"
         say(f"{this.start:5.0f} s  {kind}{': ' * bool(what)}{what}: {verdict}")
-        # A busy machine takes longer, and tries no less.
-        is_done = history.now() > deadline and len(history.rounds) > len(options.only)
         if this.unrest or is_done or (found and not options.all):
             return breaches
         kind = next(kinds)

@@ -51,6 +51,7 @@ ENDS_WITH_PEER = "An instance without a lease ends with its peer."
 ENDS_WITH_LEASE = "An instance with a lease ends unless its service renews it in time."
 LEASE_STAYS = "An instance with a lease stays in all lookups while its service sends heartbeats."
 PERMANENT_STAYS = "A permanent instance stays until it is deregistered."
+FRESH = "A fresh peer shows the same as one that has run all along."
 ONE_WRITER = "Of all writers with one stamp, exactly one succeeds, whichever peers they ask."
 MARKED = "Until a new peer has joined, its answers are degraded or refused."
 
@@ -103,6 +104,9 @@ def judge(history: History, number: int, *, only_final: bool = False) -> list[Br
     found: dict[tuple[str, str], Breach] = {}
     if this.unrest:
         found[AGREE, ""] = Breach(AGREE, "", _tell([*this.events, (this.end, this.unrest)]))
+    if this.fresh_difference:
+        story = _tell([*this.events, (this.end, this.fresh_difference)])
+        found[FRESH, ""] = Breach(FRESH, "", story)
     for subject in history.subjects:
         case = _Case(history, number, subject)
         for field in ("value",) if subject.kind == "key" else ("value", "override", "status"):

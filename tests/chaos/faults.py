@@ -6,14 +6,14 @@ A round records what the checker must excuse: lost messages, a full disk, an out
 
 import signal
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from random import Random
 
 from .hosts import Host, Site
 from .interfaces import send
 
 KINDS = ["split", "partial", "loss", "pause", "sleep", "full"]
-KINDS += ["kill", "wipe", "rolling", "outage", "replace"]
+KINDS += ["kill", "wipe", "rolling", "outage", "replace", "reseed"]
 """The methods of `Faults` that make a round."""
 
 _SPLITS = ["two", "two", "zones", "all"]
@@ -158,6 +158,20 @@ class Faults:
         self._heal()
         self._start(hosts)
 
+    def reseed(self) -> None:
+        """Restart seeds together without their disks; they know only each other."""
+        hosts = self._random.sample(self._hosts, self._random.randint(2, 3))
+        self._wait(1, 2)
+        self._history.rounds[-1].cut = True  # they may found a mesh before the others find them
+        self._kill(hosts)
+        for host in hosts:
+            self._lose_disk(host)
+        # Without the cut, a probe of the others would usually arrive before they meet.
+        self._split([hosts, [host for host in self._hosts if host not in hosts]])
+        self._start(hosts, seeds=hosts)
+        self._wait(3, 5)
+        self._heal()
+
     def _crash(self, hosts: list[Host], *, lose_disk: bool) -> None:
         is_cut = self._random.random() < 0.3
         if is_cut:
@@ -229,9 +243,9 @@ class Faults:
         self._note(f"{host.name} {'is gone for good' if rename else 'loses its disk'}")
         host.lose_disk(rename=rename)
 
-    def _start(self, hosts: list[Host]) -> None:
+    def _start(self, hosts: list[Host], seeds: Sequence[Host] = ()) -> None:
         for each in hosts:
-            each.start()
+            each.start(seeds)
         self._note(f"start of {', '.join(each.peer.life.name for each in hosts)}")
 
     def _wait(self, least: float, most: float) -> None:

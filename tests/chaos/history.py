@@ -96,6 +96,8 @@ class Round:
     """Epoch and incarnation of each life at the end; they change if a peer was suspected."""
     unrest: str = ""
     """Why the peers did not come to rest, if so."""
+    fresh_difference: str = ""
+    """What a peer that started at the end showed differently, if anything."""
     undecided: bool = False
     """Whether compare-and-set had no winner before the faults, when the mesh was at rest."""
 

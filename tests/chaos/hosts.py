@@ -68,7 +68,7 @@ class Host:
 
     def __init__(self, site: "Site", number: int) -> None:
         self._site = site
-        self._letter = self.name = "abcdef"[number]
+        self._letter = self.name = "abcdefg"[number]
         self._lives = self._disks = 0
         self._process: subprocess.Popen[bytes] | None = None
         self._is_empty = True
@@ -97,19 +97,20 @@ class Host:
         """The exit code of a peer that has ended by itself."""
         return None if self._process is None else self._process.poll()
 
-    def start(self) -> None:
-        """Start a peer with the data that the disk has."""
+    def start(self, seeds: Sequence["Host"] = ()) -> None:
+        """Start a peer with the data that the disk has; by default all hosts are its seeds."""
         site, history = self._site, self._site.history
         self._lives += 1
         life = Life(f"{self.name}.{self._lives}", self.disk, history.now(), not self._is_empty)
         history.lives.append(life)
         self.peer = Peer(life, self.address, 10_000 + self._lives, 20_000 + self._lives)
+        others = [host for host in site.hosts if host is not self]
         words = ["ip", "netns", "exec", self.namespace, *site.command, "run"]
         words += ["--name", self.name, "--zone", self.zone, "--bind", f"{self.address}:7940"]
         words += ["--http", f"{self.address}:{self.peer.http}"]
         words += ["--consul", f"{self.address}:{self.peer.consul}"]
         words += ["--data-dir", str(self.mount / "data")]
-        words += [f"--join={each.address}:7940" for each in site.hosts if each is not self]
+        words += [f"--join={each.address}:7940" for each in seeds or others]
         with (site.logs / f"{life.name}.log").open("wb") as log:
             self._process = subprocess.Popen(
                 words,
@@ -194,19 +195,22 @@ class Site:
         paths = [str(Path(__file__).with_name("clocks")), os.environ.get("PYTHONPATH")]
         self.environment["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
         self.hosts = [Host(self, number) for number in range(6)]
+        self.spare = Host(self, 6)
+        """Runs a fresh peer now and then, and has no faults."""
 
     def build(self, cleanup: ExitStack) -> None:
         """Make the hosts, and move this thread and those that it starts into the switch."""
         self.logs.mkdir()
-        for namespace in (self.name, *(each.namespace for each in self.hosts)):
+        hosts = [*self.hosts, self.spare]
+        for namespace in (self.name, *(each.namespace for each in hosts)):
             cleanup.callback(_undo, "ip", "netns", "delete", namespace)
             _run("ip", "netns", "add", namespace)
         switch = f"link add switch up type bridge\naddress add {_NET}.254/24 dev switch\n"
-        for each in self.hosts:
+        for each in hosts:
             switch += f"link add to-{each.name} up master switch type veth"
             switch += f" peer name eth0 netns {each.namespace}\n"
         _run("ip", "-netns", self.name, "-batch", "-", text=switch)
-        for each in self.hosts:
+        for each in hosts:
             own = f"address add {each.address}/24 dev eth0\nlink set eth0 up\nlink set lo up\n"
             _run("ip", "-netns", each.namespace, "-batch", "-", text=own)
             each.mount.mkdir()

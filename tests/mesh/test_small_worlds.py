@@ -186,7 +186,6 @@ def test_what_was_acknowledged_holds_or_the_answer_is_degraded(trace: str, peers
 
 
 @pytest.mark.long
-@pytest.mark.xfail(reason="endings are local timers, and seeds found a second mesh", strict=False)
 @pytest.mark.parametrize(
     "trace",
     [

@@ -4,7 +4,6 @@ A keeper owns its server's instance, but runs none of the application (`sdk/cont
 Peers of different versions rely on the form of its name and of its response.
 """
 
-import os
 import re
 import zlib
 from collections.abc import Iterable
@@ -18,11 +17,11 @@ _SERVER_BYTES = 80
 _SERVICE_BYTES = 32
 
 
-def keeper_name(server: str, service: str) -> str:
-    """Return a unique name such as `web-1-keeper-orders-3fa9c2`."""
+def keeper_name(server: str, service: str, nonce: bytes) -> str:
+    """Return a name such as `web-1-keeper-orders-3fa9c2`, with three random bytes at its end."""
     server = server.encode()[:_SERVER_BYTES].decode(errors="ignore")
     service = service.encode()[:_SERVICE_BYTES].decode(errors="ignore")
-    return f"{server}-keeper-{service}-{os.urandom(3).hex()}"
+    return f"{server}-keeper-{service}-{nonce[:3].hex()}"
 
 
 def server_of(member: str) -> str | None:

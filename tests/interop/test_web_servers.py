@@ -1,6 +1,8 @@
 """Real web servers with the manual's helpers, through all events of a server's life.
 
 A caller calls the service by name, without retries, and after each such call the port directly.
+Each view calls another service by name, in a registry of 10,000 instances (300 by default, without
+`GOSSAMER_INTEROP=1`). `test_web_server_faults.py` has the mistakes and faults around a server.
 
 1. From the first listing until the stop, lookups have one instance, always with the same id.
    While an override drains the server, they have none.
@@ -8,7 +10,7 @@ A caller calls the service by name, without retries, and after each such call th
    one call that it has accepted. A connection may be refused if direct calls are refused too, but
    not at the start and the stop: then the server must not be listed.
 
-With `GOSSAMER_INTEROP=1`, `pytest -s` prints the figures for docs/guides/embed/python.md.
+With `GOSSAMER_INTEROP=1`, `pytest -s` prints the figures for docs/guides/embed/servers.md.
 """
 
 import http.client
@@ -30,9 +32,9 @@ import pytest
 from real import processes
 from real.needed import only_all
 from real.ports import free_port
-from real.web_servers import documented, servers_in
+from real.web_servers import documented, filled_registry, servers_in
 
-from gossamer import NoInstanceError, PeerConfig, ThreadedPeer, run_in_thread
+from gossamer import NoInstanceError, ThreadedPeer
 from gossamer.contrib.httpx import transport
 
 _INSTALLED = Path(__file__).resolve().parents[2] / "build" / "interop" / "web-servers"
@@ -47,12 +49,13 @@ _HELD_UP = 0.1
 
 eventually = partial(processes.eventually, limit=_LIMIT, pause=0.05)
 
-# Each worker looks up the service, and answers with its process and its peer.
+# Each worker calls another service, and answers with its process and its peer.
 _WHO = """
 import os
+from urllib.request import urlopen
 
 def who(peer):
-    peer.lookup("orders")
+    urlopen(peer.choose("payments").url(path="/")).close()
     return f"{os.getpid()} {peer.name}"
 """
 _ROUTES = {
@@ -382,8 +385,7 @@ def test_a_server_is_one_instance_all_its_life(
         monkeypatch.setenv("PYTHONPATH", os.environ.get("PYTHONPATH", "."))
         monkeypatch.setenv("PYTHONPATH", str(_INSTALLED / row), prepend=os.pathsep)
     found, cells, log = {}, [], tmp_path / "servers.log"
-    config = PeerConfig(name="caller", bind="127.0.0.1:0")
-    with run_in_thread(config) as peer, servers_in(tmp_path) as start:
+    with filled_registry() as peer, servers_in(tmp_path) as start:
         write_application(tmp_path, server, port, "{}:{}".format(*peer.address))
         caller = Caller(peer, port)
         with caller.calling():

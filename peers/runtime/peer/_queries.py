@@ -40,6 +40,8 @@ if TYPE_CHECKING:
 OPEN = 64
 RUNNING = 16
 _LONGEST = 60.0
+# In seconds; a silent keeper adds this much to a query.
+_KEEPER_TIMEOUT = 1.0
 _PATTERNS = 16
 _PATTERN_LENGTH = 256
 _UNFINISHED = {
@@ -71,7 +73,8 @@ class QueryRunner:
         keepers = [name for name in keepers if rows[name].status.living]
         if not keepers:
             return owners
-        result = await self.ask(WORKERS_QUERY, b"", seconds, dict.fromkeys(keepers, ""))
+        within = min(_read_timeout(seconds), _KEEPER_TIMEOUT)
+        result = await self.ask(WORKERS_QUERY, b"", within, dict.fromkeys(keepers, ""))
         serving = set(owners)
         for keeper, response in result.answers.items():
             if workers := decode_workers(response):
@@ -113,7 +116,7 @@ class QueryRunner:
     ) -> QueryResult:
         """Ask the members that `choose` has returned."""
         queries, data = self._gossip.queries, check_payload(payload, QUERY_BYTES)
-        within = check_seconds("timeout", read_duration(seconds), 0.001, _LONGEST) / 1000
+        within = _read_timeout(seconds)
         asked = [member for member, why in chosen.items() if not why]
         with self._life.acting() as now:
             if len(queries.open) >= OPEN:
@@ -207,6 +210,10 @@ def as_handler(function: Callable[[Query], object]) -> "FunctionCheck":
     if not callable(function):
         raise BadInput("function", f"function must be callable, not {type(function).__name__}")
     return FunctionCheck(function)
+
+
+def _read_timeout(seconds: float) -> float:
+    return check_seconds("timeout", read_duration(seconds), 0.001, _LONGEST) / 1000
 
 
 def _faults(row: Member | None, path: str | None) -> str:

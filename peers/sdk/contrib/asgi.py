@@ -3,14 +3,17 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
-from inspect import isawaitable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Unpack
 
 from gossamer.peers.model import ServiceFields, check_grace
 from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.sdk.loops import in_thread
 
-from .owner_calls import own_drain
-from .serving import Attached, Listing
+from .desired_state import Spec
+from .handles import Attached, start_own_peer
+from .listing import Listing
+from .masters import Role, find_role
 from .signals import SignalDelay
 
 if TYPE_CHECKING:
@@ -45,67 +48,48 @@ def lifespan(
 
     @asynccontextmanager
     async def live(app: Any) -> AsyncIterator[Any]:
-        async with _running(peer) as found:
+        role = find_role()
+        async with _running(peer, role) as handle:
             if hasattr(app, "state"):
-                app.state.peer = found
+                app.state.peer = handle
+            listing = Listing(handle, peer, role, Spec(service, fields), grace)
+            await in_thread(listing.await_registry)
             async with (
                 nullcontext() if inner is None else inner(app) as state,
-                _registered(found, service, grace, fields),
+                _registered(listing),
             ):
                 yield state
 
     return live
 
 
-def _running(peer: object) -> AbstractAsyncContextManager[Any]:
-    if isinstance(peer, PeerConfig):
-        from gossamer.peers.sdk.embedding.on_asyncio import open_peer
+@asynccontextmanager
+async def _running(peer: object, role: Role) -> AsyncIterator[Any]:
+    if not isinstance(peer, PeerConfig):
+        yield peer
+        return
+    from gossamer.peers.sdk.embedding.on_asyncio import AsyncioPeer
 
-        return open_peer(peer.beside_others())
-    return nullcontext(peer)
+    own = await in_thread(partial(start_own_peer, peer, role))
+    try:
+        yield AsyncioPeer(own._target, own._bridge)
+    finally:
+        await in_thread(own.close)
 
 
 @asynccontextmanager
-async def _registered(
-    peer: Any, service: str, grace: float, fields: ServiceFields
-) -> AsyncIterator[None]:
-    loop = asyncio.get_running_loop()
-    drains: list[asyncio.Task[None]] = []
-
-    async def drain() -> None:
-        # Depending on the kind of peer, the call blocks or is awaited.
-        rest = await asyncio.to_thread(own_drain(peer), grace=grace)
-        if isawaitable(rest):
-            await rest
-
-    def prepare(pass_on: Callable[[], None]) -> None:
-        def start_drain() -> None:
-            drains.append(loop.create_task(drain()))
-            drains[0].add_done_callback(lambda _: pass_on())
-
-        if listing.link is None:
-            loop.call_soon_threadsafe(start_drain)
-        else:
-            listing.ask_to_stop(lambda: _call_soon(loop, start_drain))
-
-    listing = Listing(peer, service, grace, fields)
-    if listing.link is None:
-        listing.register()
-    else:
-        await asyncio.to_thread(listing.register)
-    signals = SignalDelay(prepare)
+async def _registered(listing: Listing) -> AsyncIterator[None]:
+    await in_thread(listing.register)
+    signals = SignalDelay(listing.prepare_stop)
     signals.is_worker = listing.link is not None
     signals.install_handlers()
-    again = loop.call_later(_LOOP_STARTED, signals.install_handlers)
+    again = None
+    with suppress(RuntimeError):  # on trio
+        again = asyncio.get_running_loop().call_later(_LOOP_STARTED, signals.install_handlers)
     try:
         yield
     finally:
-        again.cancel()
+        if again is not None:
+            again.cancel()
         signals.end()
-        listing.close()
-        await drain()  # has nothing left to do after a signal
-
-
-def _call_soon(loop: asyncio.AbstractEventLoop, function: Callable[[], None]) -> None:
-    with suppress(RuntimeError):  # the worker has ended meanwhile
-        loop.call_soon_threadsafe(function)
+        await in_thread(listing.close)

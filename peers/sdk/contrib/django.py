@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 
-from .serving import Attached, ServedApplication, when_serving
+from .handles import Attached
+from .serving import ServedApplication, when_serving
 
 if TYPE_CHECKING:
     from gossamer.peers.sdk.embedding import ThreadedPeer

@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING, Unpack
 from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 
+from .handles import Attached
 from .service_calls import needs_extra
-from .serving import Attached, ServedApplication, when_serving
+from .serving import ServedApplication, when_serving
 
 if TYPE_CHECKING:
     from gossamer.peers.sdk.embedding import ThreadedPeer

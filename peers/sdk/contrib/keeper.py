@@ -1,23 +1,17 @@
-"""The keeper: a process beside a web server, which owns the server's instance.
+"""The keeper: a process beside a web server, which owns the server's instances.
 
 A server may have no worker for many seconds, and its master runs no code of the application. So
-the first worker starts a keeper, which has a peer of its own. All workers connect to it
-(keeper_link.py).
-
-**Registering.** Each new worker brings the registration, since a reload may change it. A server
-that is `UP` stays so. A check that is a function runs in all workers, and passes if one passes.
-
-**Calls of the program** (owner_calls.py). Its drain and its maintenance outlast all workers.
-A drain holds until the program registers the instance again, or another master comes.
+the first worker starts a keeper, and all workers connect to it (`keeper_link.py`). It runs one
+`KeptService` for each helper of the application.
 
 **The end of a worker, or of the server.** Both begin with the same signal, which the worker holds
-back until the keeper answers. The first row that fits decides:
+back until the keeper responds. The first row that fits decides:
 
 | the keeper sees                              | because                             | so          |
 |----------------------------------------------|-------------------------------------|-------------|
 | a signal of its own                          | systemd and Ctrl-C signal them all  | drain       |
-| that each master has ended or closed its     | Gunicorn closes its socket before   | drain       |
-| socket, and no other worker stays            | it stops its workers                |             |
+| that the master has ended or closed its      | Gunicorn closes its socket before   | drain       |
+| socket                                       | it stops its workers                |             |
 | a master that still has its socket           | the same                            | pass it on  |
 | a worker that stays                          | a stop signals all workers at once  | pass it on  |
 | a new process of the master, still loading   | uvicorn and Granian start the new   | wait for it |
@@ -34,20 +28,18 @@ It stays in the server's process group, so whatever kills the whole server kills
 
 import logging
 import os
-import select
 import signal
 import socket
 import threading
 import time
-from contextlib import closing, suppress
+from contextlib import suppress
 from typing import Any
 
-from gossamer.peers.model import GossamerError, Instance, NotFound, Unavailable, format_address
-from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.model import GossamerError, Instance, Unavailable
 
-from .keeper_link import CheckResult, Hello, is_own_user, receive, send
-from .masters import Master, Process
-from .serving import Attached, accepts, announce, follow_address
+from .keeper_protocol import Hello, is_own_user, receive, send
+from .kept_service import KeptService, Worker
+from .masters import Master
 
 # All in seconds.
 _TICK = 0.1
@@ -56,48 +48,34 @@ _SIGNALLED = 0.1
 # A new worker has opened its port after this time, or has ended if it was stopped while it loaded.
 _ESTABLISHED = 0.5
 _GOES_ON = 3.0
-_JOIN = 2.0
+_SOCKET_TIMEOUT = 2.0
 # The longest time without a worker, if the port refuses connections, and if it does not.
 _VACANT_CLOSED = 30.0
 _VACANT = 600.0
 
 
-class _Worker:
-    def __init__(self, hello: Hello) -> None:
-        self.process, self.master = hello.process, hello.master.process
-        self.since = time.monotonic()
-        self.signalled_at: float | None = None
-        self.is_released = False
-        self.is_asked = False
-        """Whether its check runs."""
-
-
 class Keeper:
-    """Keeps the instance of one server, by the rules of this file."""
+    """Decides whether a server is running, by the rules of this file.
+
+    Each connection has a thread, so that a slow peer delays no decision about a signal.
+    """
 
     def __init__(self, listener: socket.socket) -> None:
         self._listener = listener
-        self._links: dict[socket.socket, _Worker | None] = {}
-        self._masters: dict[Process, Master] = {}
-        self._hello: Hello | None = None
-        self._peer: Any = None
-        self._instance: Instance | None = None
-        # The fields of the hello that is registered; None if the next one has to be registered.
-        self._registered: dict[str, Any] | None = None
-        self._is_withdrawn = False
-        self._maintenance: dict[str, str | None] | None = None
+        self._threads: list[threading.Thread] = []
+        self._master: Master | None = None
+        self._services: list[KeptService] = []
+        # Held while services are added, started or stopped.
+        self._lock = threading.Lock()
         self._drained_at: float | None = None
         self._occupied_at = self._probed_at = time.monotonic()
         self._is_signalled = False
-        # Checks run in other threads.
-        self._changed = threading.Condition()
-        self._verdict: CheckResult = ("critical", "no worker has run the check")
-        self._results: list[CheckResult] = []
 
     def run(self) -> None:
         """Return when the server has ended."""
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT):
             signal.signal(number, self._note_signal)
+        self._listener.settimeout(_TICK)
         try:
             while self._turn():
                 pass
@@ -109,266 +87,161 @@ class Keeper:
         self._is_signalled = True
 
     def _turn(self) -> bool:
-        ready, _, _ = select.select([self._listener, *self._links], [], [], _TICK)
-        with self._changed:
-            for link in ready:
-                if link is self._listener:
-                    self._accept()
-                else:
-                    self._read(link)
-            if not ready:
-                # The children of a worker may keep its connection open.
-                for link, worker in self._workers().items():
-                    if not worker.process.is_alive:
-                        self._drop(link)
-            self._follow()
-            self._decide(time.monotonic())
-            return self._is_needed(time.monotonic())
+        with suppress(TimeoutError):
+            link, _ = self._listener.accept()
+            self._threads.append(threading.Thread(target=self._serve, args=(link,), daemon=True))
+            self._threads[-1].start()
+        self._threads = [thread for thread in self._threads if thread.is_alive()]
+        now = time.monotonic()
+        if self._master is not None:
+            self._follow_server(self._master, now)
+            self._release_workers(self._master, now)
+            self._drop_unused(now)
+        for service in list(self._services):
+            service.share_state()
+        return self._is_needed(now)
 
-    def _workers(self) -> dict[socket.socket, _Worker]:
-        return {link: each for link, each in self._links.items() if each is not None}
+    # Connections
 
-    def _accept(self) -> None:
-        link, _ = self._listener.accept()
-        if is_own_user(link):
-            link.settimeout(_JOIN)  # a worker that reads nothing must not stop the keeper
-            self._links[link] = None
-        else:
-            link.close()
-
-    def _drop(self, link: socket.socket) -> None:
-        del self._links[link]
-        link.close()
-        self._changed.notify_all()
-
-    def _read(self, link: socket.socket) -> None:
-        worker = self._links[link]
-        match receive(link):
-            case ("hello", hello):
-                self._welcome(link, hello)
-            case ("call", (name, value)):
-                try:
-                    send(link, "done", self._call(name, value))
-                except GossamerError as error:
-                    send(link, "refused", error)
-            case ("signalled", _) if worker is not None:
-                worker.signalled_at = time.monotonic()
-            case ("checked", result) if worker is not None:
-                worker.is_asked = False
-                self._results.append(result)
-                self._changed.notify_all()
-            case _:
-                self._drop(link)
-
-    def _call(self, name: str, value: Any) -> object:
-        peer = self._peer
-        if name == "drain":
-            self._is_withdrawn, self._registered = True, None
-            if peer is not None and self._instance is not None:
-                with suppress(NotFound):
-                    return peer.deregister(self._instance.service, self._instance.id, drain=value)
-            return None
-        if name == "change":
-            found = self._find()
-            is_own = found is not None and (found.service, found.id) == (value.service, value.id)
-            return peer.register_or_replace(value)[0] if is_own else None
-        if name == "check_runs":
-            return peer and peer.check_runs(*value)
-        if name == "maintain":
-            if peer is not None and value is None:
-                peer.end_maintenance()
-            elif peer is not None:
-                peer.begin_maintenance(**value)
-            self._maintenance = value
-        return self._find()
-
-    def _follow(self) -> None:
-        if self._peer is None or self._instance is None or self._hello is None:
-            return
-        if not self._is_withdrawn:
-            fields = self._fields(self._hello)
-            self._instance = follow_address(self._peer, self._instance, fields)
-            return
-        with suppress(GossamerError):
-            listed = self._peer.lookup(self._instance.service)
-            self._is_withdrawn = all(each.id != self._instance.id for each in listed)
-
-    def _fields(self, hello: Hello) -> Any:
-        return {**hello.fields, "check": self._check} if hello.has_check else dict(hello.fields)
-
-    def _welcome(self, link: socket.socket, hello: Hello) -> None:
-        known = self._masters.get(hello.master.process)
-        if known is None:
-            self._is_withdrawn = False
-            if self._drained_at is not None:
-                self._maintenance = None
-        try:
-            # A worker that was loading when its server stopped must not register it again.
-            if self._drained_at is None or known is None:
-                self._register(hello)
-        except (GossamerError, TypeError) as error:
-            # An attached keeper may be without a peer, and registers again when it has one.
-            if self._instance is None or not isinstance(error, Unavailable):
-                send(link, "refused", error)
-                self._drop(link)
+    def _serve(self, link: socket.socket) -> None:
+        with link:
+            if not is_own_user(link):
                 return
-        if known is None or hello.master.listener is not None:
-            self._masters[hello.master.process] = hello.master
-        self._hello = hello
-        self._links[link] = _Worker(hello)
-        is_member = self._peer is not None and hello.attach is None
-        address = format_address(self._peer.address) if is_member else None
-        send(link, "welcome", (self._find(), address))
+            kind, value = receive(link)
+            link.settimeout(_SOCKET_TIMEOUT)  # a worker that reads nothing must not stop the keeper
+            try:
+                if kind == "hello":
+                    worker = Worker(link, value)
+                    self._admit(worker).serve(worker)
+                elif kind == "call":
+                    send(link, "done", self._call(*value))
+            except (GossamerError, TypeError) as error:
+                send(link, "refused", error)
 
-    def _register(self, hello: Hello) -> None:
-        before, former, found = self._hello, self._peer, self._find()
-        # An attached one stays: its end would deregister the instance.
-        is_new = before is not None and before.settings != hello.settings
-        if former is None or (is_new and not (hello.attach or isinstance(former, Attached))):
-            self._peer = _open_peer(hello)
-            self._registered = None
-            if self._maintenance is not None and hello.attach is None:
-                self._peer.begin_maintenance(**self._maintenance)
-        if not self._is_withdrawn:
-            self._announce(hello, found)
-        self._drained_at = None
-        if former is not None and former is not self._peer:
-            with suppress(GossamerError):
-                if not self._is_withdrawn:
-                    self._peer.replicated(self._instance, 1, timeout=_JOIN)
-            former.close()
+    def _call(self, hello: Hello, method: str, args: tuple[Any, ...]) -> object:
+        for service in list(self._services):
+            callers = [(worker.process, worker.hello.position) for worker in service.workers]
+            if (hello.process, hello.position) in callers:
+                result = getattr(service.reconciler, method)(*args)
+                service.share_state()
+                return result
+        raise Unavailable(f"the keeper of {hello.spec.service} is starting: try again")
 
-    def _announce(self, hello: Hello, found: Instance | None) -> None:
-        is_same = self._registered == hello.fields
-        # As each registration, a new worker ends what the program has reported before.
-        if is_same and found is not None and found.own_status in {"STARTING", "UP"}:
-            return
-        fields = self._fields(hello)
-        if found is not None and fields.get("status") in {None, "STARTING"}:
-            is_checked = "check" in fields or "status" in fields
-            if found.own_status == "UP" or (not is_checked and accepts(found)):
-                fields["status"] = "UP"
-        self._instance = announce(self._peer, hello.service, fields)
-        self._registered = hello.fields
+    def _admit(self, worker: Worker) -> KeptService:
+        hello = worker.hello
+        with self._lock:
+            if self._master is None or hello.master.listener is not None:
+                self._master = hello.master
+            service = self._service_of(hello)
+            if service is None:
+                service = KeptService(worker)
+                # A worker that was loading when its server stopped must not register it.
+                if self._drained_at is None:
+                    service.start()
+                else:
+                    service.reconciler.stop()
+                self._services.append(service)
+            else:
+                service.add(worker)
+            return service
 
-    def _find(self) -> Instance | None:
-        if self._peer is not None and self._instance is not None:
-            with suppress(GossamerError):
-                found: Instance = self._peer.find(self._instance.service, self._instance.id)
-                return found
-        return None
-
-    def _decide(self, now: float) -> None:
-        if self._hello is None:
-            return
-        workers = self._workers()
-        listens = {process: each.is_listening for process, each in self._masters.items()}
-        staying = [
-            each.since
-            for each in workers.values()
-            if each.signalled_at is None and listens[each.master] is not False
+    def _service_of(self, hello: Hello) -> KeptService | None:
+        free = [
+            service
+            for service in self._services
+            if all(worker.process != hello.process for worker in service.workers)
         ]
-        has_master = any(each.is_alive and state is not False for each, state in listens.items())
-        if self._is_signalled or not (has_master or staying):
+        same = [service for service in free if service.hello.spec.name == hello.spec.name]
+        renamed = [service for service in free if service.hello.position == hello.position]
+        return next(iter(same + renamed), None)
+
+    # Decisions
+
+    def _workers(self) -> list[Worker]:
+        return [worker for service in list(self._services) for worker in service.workers]
+
+    def _staying_since(self) -> float | None:
+        """Return when the oldest worker came that has no signal to stop."""
+        staying = (worker.since for worker in self._workers() if worker.signalled_at is None)
+        return min(staying, default=None)
+
+    def _follow_server(self, master: Master, now: float) -> None:
+        since = self._staying_since()
+        is_gone = since is None and not master.process.is_alive
+        if self._is_signalled or is_gone or master.is_listening is False:
             self._is_signalled = False
             self._drain()
-        elif self._drained_at is not None and staying:
-            since = max(self._drained_at, min(staying))
-            if now - since > _GOES_ON:
-                self._register(self._hello)
-        goes_on = any(listens.values()) or now - min(staying, default=now) > _ESTABLISHED
-        for link, worker in workers.items():
+        elif self._drained_at is not None and since is not None:
+            survived = now - max(self._drained_at, since)
+            if survived > _GOES_ON:
+                self._resume()
+
+    def _release_workers(self, master: Master, now: float) -> None:
+        since = self._staying_since()
+        goes_on = master.is_listening or (since is not None and now - since > _ESTABLISHED)
+        for worker in self._workers():
             if worker.signalled_at is None or worker.is_released:
                 continue
             waited = now - worker.signalled_at
             if self._drained_at is None:
                 if waited < _SIGNALLED:
                     continue
-                if not (goes_on or staying or self._has_successor(worker)):
+                if not goes_on and since is None and not self._has_successor(master, worker):
                     self._drain()
-                elif not goes_on and waited < self._hello.grace:
+                elif not goes_on and waited < worker.hello.grace:
                     continue
             worker.is_released = True
-            send(link, "release")
+            send(worker.link, "release")
 
-    def _has_successor(self, worker: _Worker) -> bool:
-        known = {each.process for each in self._workers().values()}
+    def _has_successor(self, master: Master, worker: Worker) -> bool:
+        known = {other.process for other in self._workers()}
         return any(
             child.started > worker.process.started
             and child not in known
             and child.pid != os.getpid()  # a master with the id 1 adopts the keeper
-            for child in worker.master.children()
+            for child in master.process.children()
         )
 
+    def _drop_unused(self, now: float) -> None:
+        """Stop the services whose helper a reload has removed from the application."""
+        loaded = [worker for worker in self._workers() if now - worker.loaded_at > _GOES_ON]
+        newest = max((worker.process.started for worker in loaded), default=0)
+        for service in list(self._services):
+            if service.hello.process.started < newest:
+                with self._lock:
+                    if not service.workers:
+                        self._services.remove(service)
+                        service.reconciler.stop()
+
+    # The peers leave now: with the master, a container or a unit of systemd ends too.
     def _drain(self) -> None:
-        peer, self._peer = self._peer, None
-        if peer is not None:
-            # The peer leaves now: with the master, a container or a unit of systemd ends too.
-            with suppress(GossamerError), closing(peer):  # the server must be able to stop
-                peer.drain(grace=0 if self._hello is None else self._hello.grace)
+        with self._lock:
+            if self._drained_at is not None:
+                return
+            drains = [threading.Thread(target=kept.reconciler.stop) for kept in self._services]
+            for drain in drains:
+                drain.start()
+            for drain in drains:
+                drain.join()
             self._drained_at = time.monotonic()
 
+    def _resume(self) -> None:
+        with self._lock:
+            self._drained_at = None
+            for service in self._services:
+                service.restart()
+
     def _is_needed(self, now: float) -> bool:
-        if self._peer is not None and not self._peer.is_running:
-            return False  # the workers start another keeper
-        used = {each.master for each in self._workers().values()}
-        self._masters = {
-            process: each
-            for process, each in self._masters.items()
-            if process in used or process.is_alive
-        }
-        if self._links:
+        if self._threads:
             self._occupied_at = self._probed_at = now
             return True
-        if not self._masters:
+        if not self._services or self._master is None or not self._master.process.is_alive:
             return False
         if now - self._probed_at < _VACANT_CLOSED:
             return True
         self._probed_at = now
-        return now - self._occupied_at < _VACANT and not _refuses(self._find())
-
-    def _check(self) -> str:
-        """Run the check in all workers; while there is none, repeat the last result."""
-
-        def is_decided() -> bool:
-            return any(status == "passing" for status, _ in self._results) or not any(
-                each.is_asked for each in self._workers().values()
-            )
-
-        with self._changed:
-            assert self._hello is not None
-            self._results = []
-            for link, worker in self._workers().items():
-                if not worker.is_asked:
-                    worker.is_asked = True
-                    send(link, "check", self._find())
-            if not self._changed.wait_for(is_decided, self._hello.fields.get("timeout", 2.0)):
-                self._results.append(("critical", "no worker has finished the check in time"))
-            status, output = self._verdict = min(self._results, key=_gravity, default=self._verdict)
-        if status == "passing":
-            return output
-        from gossamer.peers.runtime.health import CheckFailed, CheckWarning
-
-        raise CheckWarning(output) if status == "warning" else CheckFailed(output)
-
-
-def _gravity(result: CheckResult) -> int:
-    return ("passing", "warning", "critical").index(result[0])
-
-
-def _open_peer(hello: Hello) -> Any:
-    if hello.attach is not None:
-        return hello.attach(**hello.settings)
-    from gossamer.peers.sdk.embedding import start_peer
-
-    settings = hello.settings
-    if not settings["join"]:
-        settings = {**settings, "join": [hello.address]}
-    peer = start_peer(PeerConfig(**settings).beside_others())
-    # The id has the peer's address, which may change when it meets the first other peer.
-    with suppress(GossamerError):
-        peer.joined(timeout=_JOIN)
-    return peer
+        is_closed = all(_refuses(service.reconciler.instance) for service in self._services)
+        return now - self._occupied_at < _VACANT and not is_closed
 
 
 def _refuses(instance: Instance | None) -> bool:

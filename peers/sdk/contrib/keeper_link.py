@@ -1,67 +1,53 @@
-"""The connection of a worker to the keeper of its server; keeper.py has the rules.
+"""The connection of a worker to the keeper of its server; `keeper.py` has the rules.
 
-They meet at a Unix socket whose name follows from the registration. The name is abstract: like a
-port, it belongs to one network namespace, and ends with its process. The worker that can bind it
-starts the keeper. Messages are pickles, so both sides talk only to processes of their own user.
+The worker that can bind the keeper's socket starts the keeper.
 """
 
 import errno
-import hashlib
 import inspect
-import json
+import itertools
 import os
-import pickle
-import select
 import socket
-import struct
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable
 from contextlib import suppress
 from math import inf
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
-from gossamer.gossip import is_loopback
-from gossamer.peers.model import (
-    Check,
-    CheckStatus,
-    CheckTarget,
-    GossamerError,
-    Instance,
-    Registration,
-    ServiceFields,
-    Unavailable,
-    format_address,
-    parse_advertise,
-    split_name,
-)
-from gossamer.peers.runtime.settings import PeerConfig, parse_bind
+from gossamer.peers.model import Check, GossamerError, Instance, Unavailable, format_address
+from gossamer.peers.sdk.checks import ProgramCheck
 from gossamer.peers.system.log import logger
 
-from .masters import Master, Process, is_exiting, uwsgi
-from .serving import Attached
+from .desired_state import Spec
+from .handles import Attached
+from .keeper_protocol import (
+    Hello,
+    NoKeeper,
+    is_own_user,
+    keeper_settings,
+    plain,
+    receive,
+    send,
+    socket_name,
+)
+from .masters import Master, Process, uwsgi
 
-# Raise it when messages change: after an upgrade and a reload, new workers meet an old keeper.
-_VERSION = 2
-_MESSAGE_LIMIT = 128 * 1024
-# In characters of the output of a check.
-_OUTPUT = 1024
+if TYPE_CHECKING:
+    from gossamer.peers.sdk.embedding import ThreadedPeer
+
 # All in seconds.
-_START = 20.0
-_MEET = 2.0
-_PAUSE = 0.01
-_TICK = 1.0
-# A signal waits this much longer than the grace for a keeper that does not answer.
+_TIMEOUT = 20.0
+_BIND_RETRY = 0.01
+_LOADING_TICK = 0.05
+_TICK = 0.5
+_MAX_RETRY = 30.0
+# A signal waits this much longer than the grace for a keeper that does not respond.
 _SLACK = 2.0
 
-# The keeper takes these settings from the workers. The others are for one peer only, as `data_dir`.
-_SHARED = (
-    *("advertise", "join", "bootstrap_wait", "cluster", "zone", "key_file"),
-    *("profile", "protocol", "registry", "allow_scripts", "dns_recursor"),
-)
 # The first process ends at once, so that the keeper is no child of a worker.
 _PROGRAM = """\
 import os, signal, sys
@@ -74,175 +60,189 @@ from gossamer.peers.sdk.contrib.keeper import main
 main(int(sys.argv[2]))
 """
 
-CheckResult = tuple[CheckStatus, str]
+_positions = itertools.count()
 
 
-class Hello(NamedTuple):
-    """The first message of a worker."""
+def make_hello(
+    peer: "ThreadedPeer | Attached", master: Master, server: str, spec: Spec, grace: float
+) -> Hello:
+    """Return what the keeper needs to register a server; raises `NoKeeper` and `BadInput`."""
+    check = spec.fields.get("check")
+    fields = plain({name: value for name, value in spec.fields.items() if name != "check"})
+    has_ttl = any("ttl" in definition for definition in fields.get("checks") or ())
+    # A function needs none of this, which loads trio; under gevent that fails.
+    if check is not None and not inspect.isroutine(check):
+        from gossamer.peers.runtime.health import TtlCheck, as_check
 
-    process: Process
-    master: Master
-    settings: dict[str, Any]
-    """The arguments for the keeper's peer."""
-    attach: Callable[..., Any] | None
-    """The function that takes them; None for a peer that joins the mesh."""
-    address: str | None
-    """The gossip address of the worker's peer, if it has one."""
-    service: str
-    fields: dict[str, Any]
-    has_check: bool
-    """Whether there is a check that only workers can run."""
-    grace: float
-
-
-def send(link: socket.socket, kind: str, value: object = None) -> None:
-    """Send a message; if the other side has ended, `receive` says so."""
-    with suppress(OSError):
-        link.send(pickle.dumps((kind, value)), socket.MSG_NOSIGNAL)
-
-
-def receive(link: socket.socket) -> tuple[str, Any]:
-    """Return the next message; its kind is "end" if the other side has ended."""
-    try:
-        message: tuple[str, Any] = pickle.loads(link.recv(_MESSAGE_LIMIT))
-    except (OSError, EOFError, pickle.UnpicklingError):
-        return "end", None
-    return message
-
-
-def is_own_user(link: socket.socket) -> bool:
-    """Whether the other side runs as the same user, and is a process that this one can see."""
-    found = link.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("iII"))
-    pid, user, _ = struct.unpack("iII", found)
-    # Inside a container, all users from outside may appear as `nobody`; their process id is 0.
-    return bool(pid != 0 and user == os.geteuid())
-
-
-class NoKeeper(Exception):
-    """This server cannot have a keeper; the text says why."""
+        has_ttl |= isinstance(as_check(check), TtlCheck)
+    if isinstance(peer, Attached):
+        attach, settings = peer._how_attached()
+        member = None
+    elif has_ttl:
+        raise NoKeeper("only the peer that runs a check with a ttl takes its reports")
+    else:
+        attach, settings = None, keeper_settings(peer.config)
+        member = peer.name, format_address(peer.address)
+    if type(check).__module__.partition(".")[0] == "gossamer" and isinstance(check, Check):
+        fields["check"], check = check, None
+    process = Process.find(os.getpid())
+    assert process is not None  # the master was found in the same way
+    return Hello(
+        process=process,
+        master=master,
+        position=next(_positions),
+        server=server,
+        settings=plain(settings),
+        attach=attach,
+        member=member,
+        spec=Spec(spec.service, fields),
+        has_check=check is not None,
+        grace=grace,
+    )
 
 
 class KeeperLink:
     """Has the keeper register this worker's server, and starts a keeper whenever there is none."""
 
     def __init__(
-        self, peer: Any, master: Master, service: str, fields: ServiceFields, grace: float
+        self, peer: "ThreadedPeer", hello: Hello, check: ProgramCheck, is_loaded: Callable[[], bool]
     ) -> None:
-        """Call it on the event loop of the application, if there is one; raises `NoKeeper`."""
-        self._peer = peer
-        self._check = fields.get("check")
-        plain = _plain({name: each for name, each in fields.items() if name != "check"})
-        has_ttl = any("ttl" in each for each in plain.get("checks") or ())
-        # A function needs none of this, which loads trio; under gevent that fails.
-        if self._check is not None and not inspect.isroutine(self._check):
-            from gossamer.peers.runtime.health import TtlCheck, as_check
-
-            has_ttl |= isinstance(as_check(self._check), TtlCheck)  # raises `BadInput`
-        place = [plain.get(name) for name in ("namespace", "id", "address", "port")]
-        if isinstance(peer, Attached):
-            attach, settings = peer._how_attached()
-            settings = _plain(settings)
-        elif has_ttl:
-            raise NoKeeper("only the peer that runs a check with a ttl takes its reports")
-        else:
-            attach, settings = None, _settings(peer.config)
-            # Servers at different addresses of one host may have the same port.
-            place += [settings["cluster"], settings["advertise"], parse_bind(peer.config.bind)[0]]
-        is_ours = type(self._check).__module__.partition(".")[0] == "gossamer"
-        if is_ours and isinstance(self._check, Check):
-            plain["check"], self._check = self._check, None
-        process = Process.find(os.getpid())
-        assert process is not None  # the master was found in the same way
-        has_check = self._check is not None
-        address = None if attach else format_address(peer.address)
-        self._hello = Hello(
-            process, master, settings, attach, address, service, plain, has_check, grace
-        )
-        digest = hashlib.sha256(json.dumps([os.geteuid(), service, place]).encode()).hexdigest()
-        self._name = f"\0gossamer-keeper-{_VERSION}-{digest[:32]}"
-        self._loop: Any = None
-        with suppress(KeyError, RuntimeError):
-            self._loop = sys.modules["asyncio"].get_running_loop()
+        self.instance: Instance | None = None
+        """The server's instance, as the keeper sent it last."""
+        self._peer, self._hello, self._check, self._is_loaded = peer, hello, check, is_loaded
+        self._name = socket_name(hello.master)
         self._link: socket.socket | None = None
         self._release: Callable[[], None] | None = None
         self._deadline = inf
         self._is_closed = False
+        self._retry_after = 0.0
+        self._maintenance: tuple[str | None, str] | None = None
 
-    def open(self) -> None:
-        """Return when the server is registered; raises `NoKeeper`, and the errors of `register`."""
-        self._connect()
-        threading.Thread(target=self._serve, name="gossamer hears its keeper", daemon=True).start()
+    def open(self, limit: float) -> None:
+        """Wait up to `limit` seconds for the keeper; raises `NoKeeper`, or as `register` does."""
+        deadline = time.monotonic() + limit
+        # The second attempt is for a keeper that was just exiting.
+        for _ in range(2):
+            link, kind = self._connect(), "idle"
+            while kind not in {"welcome", "end"} and time.monotonic() < deadline:
+                kind = self._handle_next(link)
+            if kind != "end":
+                threading.Thread(target=self._run, name="gossamer keeper link", daemon=True).start()
+                return
+        raise NoKeeper("its process has exited")
 
     def close(self) -> None:
-        """Tell the keeper that this worker has ended."""
+        """Tell the keeper that this worker serves no longer."""
         self._is_closed = True
-        if self._link is not None:
+        if (link := self._link) is not None:
             with suppress(OSError):
-                self._link.shutdown(socket.SHUT_RDWR)
+                link.shutdown(socket.SHUT_RDWR)
 
     @property
     def is_ending(self) -> bool:
-        """Whether this worker is about to end, or the caller is a part of its end."""
-        return self._is_closed or self._deadline != inf or is_exiting()
+        """Whether this worker was told to stop."""
+        return self._is_closed or self._deadline != inf
 
-    def call(self, name: str, value: object = None) -> Any:
-        """Have the keeper act on the instance; raises its error, or `Unavailable`."""
-        if self._is_closed or os.getpid() != self._hello.process.pid:
-            return None
-        # A connection of its own, so that any thread can wait for its answer.
+    def call(self, method: str, *args: object) -> Any:
+        """Call a method of the keeper's `Reconciler`; raises its error, or `Unavailable`."""
+        # A connection of its own, so that any thread can wait for its response.
         with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as link:
-            link.settimeout(_START)
+            link.settimeout(_TIMEOUT)
             if link.connect_ex(self._name) == 0 and is_own_user(link):
-                send(link, "call", (name, value))
-                kind, answer = receive(link)
+                send(link, "call", (self._hello, method, args))
+                kind, result = receive(link)
                 if kind == "done":
-                    return answer
+                    return result
                 if kind == "refused":
-                    raise answer
-        raise Unavailable(f"the keeper of {self._hello.service} does not answer: try again")
-
-    def change(self, wanted: Registration) -> Instance | None:
-        """Have the keeper change the server's instance; returns None for any other instance."""
-        if split_name(wanted.service)[1] != split_name(self._hello.service)[1]:
-            return None
-        changed: Instance | None = self.call("change", wanted)
-        return changed
+                    raise result
+        raise Unavailable(f"the keeper of {self._hello.spec.service} does not respond: try again")
 
     def ask_to_stop(self, release: Callable[[], None]) -> None:
         """Have another thread call `release` when this worker may stop; for a signal handler."""
         self._deadline = time.monotonic() + self._hello.grace + _SLACK
         self._release = release
-        if self._link is None:
-            threading.Thread(target=release).start()
-        else:
-            send(self._link, "signalled")
+        if (link := self._link) is not None:
+            send(link, "signalled")
 
-    def _connect(self) -> None:
-        deadline = time.monotonic() + _START
+    def _run(self) -> None:
+        retry_at = 0.0
+        while self._link is not None or not self._is_closed:
+            kind = "end"
+            try:
+                if self._link is not None:
+                    kind = self._handle_next(self._link)
+                    self._forward_maintenance()
+                elif self.is_ending or time.monotonic() < retry_at:
+                    time.sleep(_LOADING_TICK)
+                else:
+                    self._retry_after = min(2 * self._retry_after or _TICK, _MAX_RETRY)
+                    retry_at = time.monotonic() + self._retry_after
+                    self._warn("its keeper has exited")
+                    self._connect()
+            except (NoKeeper, GossamerError, TypeError) as error:
+                self._warn(error)
+            if kind in {"release", "end"} or time.monotonic() > self._deadline:
+                release, self._release = self._release, None
+                if release is not None:
+                    release()
+
+    def _warn(self, cause: object) -> None:
+        service, extra = self._hello.spec.service, {"peer": self._peer.name}
+        logger.warning("%s may be unlisted, and keeps trying: %s", service, cause, extra=extra)
+
+    def _handle_next(self, link: socket.socket) -> str:
+        """Handle the keeper's next message, and return its kind."""
+        if not self._hello.is_loaded and self._is_loaded():
+            self._hello = self._hello._replace(is_loaded=True)
+            send(link, "loaded")
+        link.settimeout(_TICK if self._hello.is_loaded else _LOADING_TICK)
+        kind, value = receive(link)
+        if kind == "welcome":
+            self._retry_after = 0.0
+            # The keeper may have no other way into the mesh, or this peer none to the keeper.
+            # A peer that is loading the registry must not take the keeper's copy for complete.
+            with suppress(GossamerError):
+                if value is not None and not self._peer._expects_registry():
+                    self._peer.join([value])
+        elif kind == "state":
+            instance, decisions = value
+            self.instance = instance or self.instance  # a new keeper may not have registered yet
+            self._hello = self._hello._replace(decisions=decisions)
+        elif kind == "check":
+            threading.Thread(target=self._run_check, args=(link, value), daemon=True).start()
+        elif kind in {"end", "refused"}:
+            self._link = None
+            link.close()
+            if kind == "refused":
+                raise value
+        return kind
+
+    def _run_check(self, link: socket.socket, instance: Instance) -> None:
+        send(link, "checked", self._check.run(instance))
+
+    # `gossamer maintenance` reaches this worker's peer over HTTP, and so passes no delegate.
+    def _forward_maintenance(self) -> None:
+        if self._hello.attach is None and self._peer.addresses and not self.is_ending:
+            with suppress(GossamerError):  # retried at the next tick
+                state = self._peer.info().maintenance
+                maintenance = None if state is None else (state.reason, state.by)
+                if maintenance != self._maintenance:
+                    self.call("maintain", maintenance)
+                    self._maintenance = maintenance
+
+    def _connect(self) -> socket.socket:
         try:
-            # The second attempt is for a keeper that was just ending.
-            for _ in range(2):
-                link = self._reach(deadline)
-                link.settimeout(_START)
-                send(link, "hello", self._hello)
-                kind, value = receive(link)
-                if kind == "welcome":
-                    self._link = link
-                    self._meet(*value)
-                    return
-                link.close()
-                if kind == "refused":
-                    raise value
-                if time.monotonic() > deadline:
-                    break
+            link = self._reach(time.monotonic() + _TIMEOUT)
         except OSError as error:
             raise NoKeeper(str(error)) from None
-        raise NoKeeper("its process has ended, or does not answer")
+        send(link, "hello", self._hello)
+        self._link = link
+        return link
 
     def _reach(self, deadline: float) -> socket.socket:
         while time.monotonic() < deadline:
             link = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-            link.settimeout(_START)  # else a socket with a full backlog blocks for ever
+            link.settimeout(_TIMEOUT)  # else a socket with a full backlog blocks for ever
             if link.connect_ex(self._name) == 0:
                 if is_own_user(link):
                     return link
@@ -254,123 +254,15 @@ class KeeperLink:
                 except OSError as error:
                     if error.errno != errno.EADDRINUSE:
                         raise
-                    time.sleep(_PAUSE)  # another worker was faster
+                    time.sleep(_BIND_RETRY)  # another worker was faster
                     continue
                 link.listen(socket.SOMAXCONN)
                 # Connected first: a keeper without any connection ends.
                 first = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
                 first.connect(self._name)
-                _start_keeper(link, self._hello.service)
+                _start_keeper(link, self._hello.spec.service)
                 return first
         raise NoKeeper("its socket takes no connection")
-
-    # The program may report on its instance right away, so its own peer has to know that.
-    def _meet(self, instance: Instance | None, keeper: str | None) -> None:
-        # The keeper may have no other way into the mesh, or this peer none to the keeper.
-        if keeper is not None:
-            with suppress(GossamerError):
-                self._finish(self._peer.join([keeper]))
-        deadline = time.monotonic() + _MEET
-        while instance is not None and time.monotonic() < deadline:
-            with suppress(GossamerError):
-                self._peer.find(instance.service, instance.id)
-                return
-            time.sleep(_PAUSE)
-
-    def _serve(self) -> None:
-        while (link := self._link) is not None:
-            has_message = select.select([link], [], [], _TICK)[0]
-            kind, value = receive(link) if has_message else ("", None)
-            if kind == "check":
-                threading.Thread(target=self._run_check, args=(link, value), daemon=True).start()
-            elif kind == "end":
-                self._link = None
-                link.close()
-                if not self._is_closed and self._deadline == inf:
-                    self._replace_keeper()
-            if kind in {"release", "end"} or time.monotonic() > self._deadline:
-                release, self._release = self._release, None
-                if release is not None:
-                    release()
-
-    def _replace_keeper(self) -> None:
-        try:
-            self._connect()
-        except (NoKeeper, GossamerError) as error:
-            logger.error(
-                "%s is not registered any more, because its keeper has ended and no other starts"
-                " (%s): reload the server",
-                self._hello.service,
-                error,
-                extra={"peer": self._peer.name},
-            )
-
-    def _run_check(self, link: socket.socket, instance: Instance) -> None:
-        result: CheckResult
-        try:
-            if isinstance(self._check, Check):
-                import trio
-
-                target = CheckTarget(instance.address, instance.port, ip=instance.ip)
-                found: object = trio.run(self._check.run, target)
-            else:
-                assert self._check is not None
-                found = self._finish(self._check())
-            result = "passing", found[:_OUTPUT] if isinstance(found, str) else ""
-            if inspect.isgenerator(found) or inspect.isasyncgen(found):
-                result = "critical", "the check returned a generator, whose code has not run"
-            if found is False:
-                result = "critical", "the check returned False"
-        except BaseException as error:  # noqa: BLE001 - every error fails a check
-            is_warning = any(each.__name__ == "CheckWarning" for each in type(error).__mro__)
-            output = str(error)[:_OUTPUT] or type(error).__name__
-            result = "warning" if is_warning else "critical", output
-        send(link, "checked", result)
-
-    def _finish(self, found: object) -> object:
-        """Return the result of a call; if that is awaitable, the application's loop awaits it."""
-        if not inspect.isawaitable(found):
-            return found
-        import asyncio
-
-        async def wait() -> object:
-            async with asyncio.timeout(self._hello.fields.get("timeout", _MEET)):
-                return await found
-
-        if self._loop is None:
-            return asyncio.run(wait())
-        return asyncio.run_coroutine_threadsafe(wait(), self._loop).result()
-
-
-def _settings(config: PeerConfig) -> dict[str, Any]:
-    if config.advertise is not None and parse_advertise(config.advertise)[2]:
-        raise NoKeeper("advertise has a port, which leads to one peer only")
-    settings = {name: getattr(config, name) for name in _SHARED}
-    if not config.takes_any_port:
-        host, ports = parse_bind(config.bind)
-        settings["bind"] = config.bind
-        if len(ports) == 1 and ports[0] != 0:
-            # A firewall may let only this port pass.
-            if host != "localhost" and not is_loopback(host):
-                raise NoKeeper("bind has one port, and a keeper needs another: give a range")
-            settings["bind"] = format_address((host, 0))
-    return _plain(settings)
-
-
-def _plain(values: Mapping[str, object]) -> dict[str, Any]:
-    """Return values without the classes of the application, which the keeper must not load."""
-
-    def simplify(value: object) -> object:
-        if isinstance(value, os.PathLike):
-            return os.fspath(value)
-        if isinstance(value, Mapping):
-            return dict(value)
-        if isinstance(value, Iterable):
-            return list(value)
-        raise NoKeeper(f"a {type(value).__name__} cannot be passed to another process")
-
-    found: dict[str, Any] = json.loads(json.dumps(values, default=simplify))
-    return found
 
 
 def _start_keeper(listener: socket.socket, service: str) -> None:

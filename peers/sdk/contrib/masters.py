@@ -1,4 +1,4 @@
-"""Finds the master of a web server's worker, and reads its state from `/proc`.
+"""Finds the role of this process in its web server, and reads its master's state from `/proc`.
 
 Servers tell an application nothing about their processes, so the stack of calls has to say it.
 """
@@ -7,7 +7,8 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from types import FrameType
@@ -21,6 +22,18 @@ _WORKERS = {
     ("hypercorn.asyncio.run", "uvloop_worker"),
     ("hypercorn.trio.run", "trio_worker"),
 }
+# The functions in which servers load an application, perhaps while its port is already open.
+_LOADERS = {
+    ("uvicorn.config", "load"),
+    ("granian._internal", "load_target"),
+    ("hypercorn.utils", "load_application"),
+    ("flask.cli", "load_app"),
+}
+# The packages of programs that import a web application to run its background tasks.
+_TASK_QUEUES = {"celery", "dramatiq", "huey", "rq"}
+# The longest wait of a starting worker: in seconds, and as a share of the rest of its timeout.
+_MAX_WAIT = 20.0
+_WAIT_SHARE = 2 / 3
 
 
 class Process(NamedTuple):
@@ -61,6 +74,10 @@ class Master(NamedTuple):
     """Of Gunicorn: the descriptor of its listening socket, and the name of that in `/proc`."""
     reloads: bool = False
     """Whether it replaces its worker when a file changes."""
+    generation: int | None = None
+    """Changes at each reload, but not when a worker is recycled; None if the server hides it."""
+    workers: int | None = None
+    """Of uvicorn: its number of workers, which it exceeds only during a reload."""
 
     @property
     def is_listening(self) -> bool | None:
@@ -73,23 +90,76 @@ class Master(NamedTuple):
             return False
 
 
-def find_master() -> Master | None:
-    """Return the master if this process is a worker; call it in the server's own thread."""
+class Role(NamedTuple):
+    """What this process is to its server; the defaults are for an unknown server."""
+
+    master: Master | None = None
+    may_serve: bool = True
+    """False in the worker of a task queue, and in a process that a view has forked."""
+    is_loaded: Callable[[], bool] = lambda: True
+    """Returns whether the server has finished loading the application."""
+    timeout: float = 0.0
+    """The seconds in which a worker has to start; 0 without a limit."""
+
+    def time_to_wait(self) -> float:
+        """Return how long this worker can wait now, before its master gives up on it."""
+        left = self.timeout
+        if (process := Process.find(os.getpid())) is not None and sys.platform == "linux":
+            started = process.started / os.sysconf("SC_CLK_TCK")
+            left -= time.clock_gettime(time.CLOCK_BOOTTIME) - started
+        # A timeout that has passed was not enforced.
+        return min(left * _WAIT_SHARE, _MAX_WAIT) if left > 0 else _MAX_WAIT
+
+
+def find_role() -> Role:
+    """Return the role of this process; call it in the server's own thread."""
+    callers = list(_callers())
     if (server := uwsgi()) is not None:
         pid = server.masterpid()
         process = Process.find(pid) if pid not in {0, os.getpid()} else None
-        return process and Master(process)
-    parent = Process.find(os.getppid())
-    if parent is None:
-        return None
-    for module, frame in _callers():
-        name = frame.f_code.co_name
-        if (module, name) == ("gunicorn.workers.base", "init_process"):
-            return Master(parent, _listener(parent, frame.f_locals["self"].sockets))
-        if (module, name) in _WORKERS:
+        master = process and Master(process, generation=getattr(server, "started_on", None))
+        return Role(master, is_loaded=_has_returned(callers[-1][1]))
+    role, parent, is_child = Role(), Process.find(os.getppid()), False
+    for module, frame in callers:
+        function = module, frame.f_code.co_name
+        if function in _LOADERS:
+            role = Role(is_loaded=_has_returned(frame))
+        elif function == ("multiprocessing.process", "_bootstrap"):
+            is_child = True
+        elif function == ("gunicorn.workers.base", "init_process"):
+            return _gunicorn_role(frame.f_locals["self"], parent)
+        elif module.partition(".")[0] in _TASK_QUEUES or (is_child and function in _WORKERS):
+            return Role(may_serve=False)
+        elif function in _WORKERS:
             config = frame.f_locals.get("config")
-            return Master(parent, reloads=getattr(config, "should_reload", False))
-    return None
+            reloads = getattr(config, "should_reload", False)
+            workers = getattr(config, "workers", None) if module.startswith("uvicorn") else None
+            return role._replace(
+                master=parent and Master(parent, reloads=reloads, workers=workers),
+                timeout=0.0 if reloads else getattr(config, "timeout_worker_healthcheck", 0.0),
+            )
+    return role
+
+
+def _gunicorn_role(worker: Any, parent: Process | None) -> Role:
+    if worker.pid != os.getpid():
+        return Role(may_serve=False)
+    # At a reload, the master makes a new configuration while the old one still exists.
+    master = parent and Master(parent, _listener(parent, worker.sockets), generation=id(worker.cfg))
+    return Role(master, is_loaded=lambda: worker.booted, timeout=worker.cfg.timeout)
+
+
+def _has_returned(call: FrameType) -> Callable[[], bool]:
+    """Return a function that tells any thread whether a call of this thread has returned."""
+    thread = threading.get_ident()
+
+    def has_returned() -> bool:
+        frame = sys._current_frames().get(thread)
+        while frame is not None and frame is not call:
+            frame = frame.f_back
+        return frame is None
+
+    return has_returned
 
 
 def uwsgi() -> Any:

@@ -1,171 +1,208 @@
-"""Lets a program act on its server's instance through the peer that it gave to a helper.
+"""The delegate through which a program acts on its server's instance.
 
-**A keeper owns the instance,** but `drain`, maintenance and `check_runs` work only at the owner,
-and a change would end with the worker. So the worker's peer passes them on, and waits until its own
-lookups show the result. A worker that is ending passes on neither drain nor maintenance: the keeper
-decides whether the server ends too.
+Reports, changes, deregistrations and drains become part of the desired state, so they go to the
+server's `Reconciler`. The call returns when the program's own lookups show the result.
+What a worker says as part of its own exit does not: the keeper decides whether the server ends too.
 
-**The id was `SERVICE-PEER`** in release 0.1.0. Calls that find nothing under this id, or with this
-peer as `owner`, mean the server's instance.
-
-The methods are replaced in this one object, because the program may have it already.
+The instance also goes by the id that this worker gave it, and by `SERVICE-PEER` as in 0.1.0. This
+peer's name stands for its owner.
 """
 
-import threading
 import time
 from collections.abc import Callable
-from contextlib import suppress
-from functools import wraps
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from gossamer.peers.model import (
     GossamerError,
     Instance,
-    NotFound,
+    KnownStatus,
     Registration,
-    Unavailable,
     WaitTimeout,
     check_grace,
+    full_name,
     split_name,
 )
+from gossamer.peers.sdk.delegation import WITH_ID
+from gossamer.peers.sdk.loops import in_thread
+
+from .desired_state import Spec
+from .keeper_link import KeeperLink
+from .masters import is_exiting
 
 if TYPE_CHECKING:
-    from .keeper_link import KeeperLink
+    from gossamer.peers.sdk.embedding import ThreadedPeer
 
-# In seconds.
-_PAUSE = 0.005
-_ARRIVAL = 2.0
-_LOOK = 0.5
+ARRIVAL = 2.0
+"""The longest wait for a change of the keeper to reach a worker's peer, in seconds."""
+_POLL = 0.01
 
-_TAKE_AN_ID = (
-    *("find", "report", "heartbeat", "report_check", "check_runs"),
-    *("set_status", "clear_status", "deregister"),
-)
+_Method = Callable[..., Any]
 
 
-def own_drain(peer: Any) -> Callable[..., Any]:
-    """Return the `drain` that ends only what this process has registered itself."""
-    drain: Callable[..., Any] = getattr(peer.drain, "own", peer.drain)
-    return drain
+class Server(Protocol):
+    """The part of `Listing` that its delegate uses."""
+
+    peer: "ThreadedPeer"
+    spec: Spec
+    name: str
+    link: KeeperLink | None
+    is_closed: bool
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether this is a child of the serving process."""
+
+    @property
+    def instance(self) -> Instance | None:
+        """The server's instance."""
+
+    def call(self, method: str, *args: object) -> Any:
+        """Call a method of the server's `Reconciler`."""
 
 
-def forward_drain(peer: Any, link: "KeeperLink") -> None:
-    """Make `peer.drain` end the server's instance too."""
-    theirs = peer.drain
+class ServerDelegate:
+    """The `Delegate` of one helper."""
 
-    @wraps(theirs)
-    def drain(*, grace: float = 10.0, timeout: float | None = None) -> Any:
-        grace, began = check_grace("grace", grace), time.monotonic()
-        instance = link.call("drain", grace) if peer.is_running and not link.is_ending else None
-        rest = theirs(grace=grace, timeout=timeout)
+    def __init__(self, server: Server) -> None:
+        self._server, self._peer = server, server.peer
+
+    def call(self, operation: str, proceed: _Method, /, *args: Any, **kwargs: Any) -> Any:
+        """Return the result of a call of the program."""
+        if self._server.is_forked or not self._peer.is_running:
+            return proceed(*args, **kwargs)
+        if operation in WITH_ID:
+            return self._call_with_id(operation, proceed, *args, **kwargs)
+        handlers: dict[str, _Method] = {
+            "drain": self._drain,
+            "register_or_replace": self._replace,
+            "begin_maintenance": self._begin_maintenance,
+            "end_maintenance": self._end_maintenance,
+        }
+        return handlers[operation](proceed, *args, **kwargs)
+
+    @property
+    def _is_exiting(self) -> bool:
+        return self._server.is_closed or is_exiting()
+
+    @property
+    def _is_ending(self) -> bool:
+        link = self._server.link
+        return self._is_exiting or (link is not None and link.is_ending)
+
+    def _own_instance(self, service: str, id: str | None) -> Instance | None:
+        """Return the server's instance, if these names mean it."""
+        instance = self._server.instance
+        if instance is None and service == self._server.spec.name and not self._server.is_closed:
+            instance = self._server.call("registered")  # lookups may show it before the keeper says
+        if instance is None or service != instance.service:
+            return None
+        if id == instance.id or (id is not None and id == self._server.spec.fields.get("id")):
+            return instance
+        bare = split_name(service)[1]
+        if id not in {f"{bare}-{self._server.name}", f"{bare}-{self._peer.name}"}:
+            return None
+        is_taken = any(other.id == id for other in self._peer.lookup(service, all=True))
+        return None if is_taken else instance
+
+    def _call_with_id(
+        self, operation: str, proceed: _Method, /, service: str, id: str, *args: Any, **kwargs: Any
+    ) -> Any:
+        instance = self._own_instance(full_name(service, kwargs.get("namespace")), id)
+        if instance is None:
+            return proceed(service, id, *args, **kwargs)
+        has_keeper = self._server.link is not None
+        if has_keeper and kwargs.get("owner") == self._peer.name:
+            kwargs["owner"] = instance.owner
+        if operation == "check_runs":
+            return self._server.call("check_runs")
+        if operation not in {"report", "deregister"}:
+            return proceed(service, instance.id, *args, **kwargs)
+        if has_keeper and self._is_exiting:
+            return instance
+        kwargs.pop("namespace", None)
+        return (
+            self._report(*args, **kwargs) if operation == "report" else self._deregister(**kwargs)
+        )
+
+    def _report(self, status: KnownStatus, *, output: str | None = None) -> Instance:
+        return self._once_shown(self._server.call("report", status, output))
+
+    def _deregister(self, **fields: Any) -> Instance:
+        instance: Instance = self._server.call("deregister", fields)
+        if fields.get("drain") is not None:
+            return self._once_shown(instance)
+        wait_until(self._peer, instance, lambda shown: shown is None, ARRIVAL)
+        return instance
+
+    def _replace(self, proceed: _Method, /, *args: Any, **fields: Any) -> Any:
+        match [*args, *fields.values()]:
+            case [Registration(is_change=True) as wanted] if not self._server.is_closed:
+                if self._own_instance(wanted.full_name, wanted.id):
+                    return self._once_shown(self._server.call("change", wanted)), False
+        return proceed(*args, **fields)
+
+    def _drain(self, proceed: _Method, *, grace: float = 10.0, timeout: float | None = None) -> Any:
+        grace, started = check_grace("grace", grace), time.monotonic()
+        instance = None if self._is_ending else self._server.call("drain", grace)
+        rest = proceed(grace=grace, timeout=timeout)
 
         def wait() -> None:
-            is_limited = timeout is not None and timeout < grace + _ARRIVAL
-            deadline = began + (timeout or 0 if is_limited else grace + _ARRIVAL)
-            if instance is not None and not _shows(peer, instance, None, deadline) and is_limited:
+            limit = grace + ARRIVAL if timeout is None else min(timeout, grace + ARRIVAL)
+            left = started + limit - time.monotonic()
+            if instance is None or wait_until(self._peer, instance, lambda s: s is None, left):
+                return
+            if limit == timeout:
                 raise WaitTimeout(f"this server has not drained after {timeout:g} s: wait longer")
 
         async def wait_on_loop() -> None:
-            import asyncio
-
             await rest
-            await asyncio.to_thread(wait)
+            await in_thread(wait)
 
         return wait_on_loop() if isawaitable(rest) else wait()
 
-    vars(drain)["own"] = own_drain(peer)
-    peer.drain = drain
+    def _begin_maintenance(
+        self, proceed: _Method, reason: str | None = None, *, by: str | None = None
+    ) -> None:
+        proceed(reason, by=by)
+        if not self._is_ending:
+            self._maintain((reason, self._peer.name if by is None else by))
+
+    def _end_maintenance(self, proceed: _Method) -> None:
+        proceed()
+        if not self._server.is_closed:
+            self._maintain(None)
+
+    def _maintain(self, maintenance: tuple[str | None, str] | None) -> None:
+        link = self._server.link
+        if link is not None and (instance := link.call("maintain", maintenance)) is not None:
+            self._once_shown(instance)
+
+    def _once_shown(self, instance: Instance) -> Instance:
+        def has_arrived(shown: Instance | None) -> bool:
+            return shown is None or shown.stamp == instance.stamp
+
+        if self._server.link is not None:
+            wait_until(self._peer, instance, has_arrived, ARRIVAL)
+        return instance
 
 
-def forward_to_owner(peer: Any, link: "KeeperLink") -> None:
-    """Make maintenance, changes and `check_runs` of an embedded peer reach the keeper's peer."""
-    begin, end, runs = peer.begin_maintenance, peer.end_maintenance, peer.check_runs
-    replace = peer.register_or_replace
-
-    def maintain(arguments: dict[str, str | None] | None) -> None:
-        if (instance := link.call("maintain", arguments)) is not None:
-            _shows(peer, instance, instance.stamp, time.monotonic() + _ARRIVAL)
-
-    @wraps(begin)
-    def begin_maintenance(reason: str | None = None, *, by: str | None = None) -> None:
-        begin(reason, by=by)
-        if not link.is_ending:
-            maintain({"reason": reason, "by": peer.name if by is None else by})
-
-    @wraps(end)
-    def end_maintenance() -> None:
-        end()
-        maintain(None)
-
-    @wraps(runs)
-    def check_runs(service: str, id: str) -> Any:
-        with suppress(NotFound):
-            return runs(service, id)
-        return link.call("check_runs", (service, id)) or runs(service, id)
-
-    @wraps(replace)
-    def register_or_replace(*args: Any, **fields: Any) -> Any:
-        wanted, *more = [*args, *fields.values()] or [None]
-        is_change = isinstance(wanted, Registration) and wanted.is_change and not more
-        if is_change and peer.is_running and (instance := link.change(wanted)) is not None:
-            _shows(peer, instance, instance.stamp, time.monotonic() + _ARRIVAL)
-            return instance, False
-        return replace(*args, **fields)
-
-    # `gossamer maintenance` calls none of these methods.
-    def follow_operators() -> None:
-        passed = None
-        while peer.is_running and not link.is_ending:
-            with suppress(GossamerError):
-                if (now := peer.info().maintenance) != passed:
-                    maintain(None if now is None else {"reason": now.reason, "by": now.by})
-                    passed = now
-            time.sleep(_LOOK)
-
-    if peer.addresses:
-        threading.Thread(target=follow_operators, daemon=True).start()
-    peer.begin_maintenance, peer.end_maintenance = begin_maintenance, end_maintenance
-    peer.check_runs, peer.register_or_replace = check_runs, register_or_replace
-
-
-def accept_former_id(peer: Any, service: str, present: Callable[[], Instance | None]) -> None:
-    """Make the methods that take an id find the `present` instance as this peer's own."""
-    bare = split_name(service)[1]
-    former = f"{bare}-{peer.name}"
-
-    def translated(theirs: Callable[..., Any]) -> Callable[..., Any]:
-        @wraps(theirs)
-        def call(service: str, id: str, *args: Any, **more: Any) -> Any:
-            try:
-                return theirs(service, id, *args, **more)
-            except NotFound:
-                is_own = more.get("owner") == peer.name
-                is_meant = (id == former or is_own) and split_name(service)[1] == bare
-                instance = present() if is_meant else None
-                if instance is None or id not in {former, instance.id}:
-                    raise
-            if is_own:
-                more["owner"] = instance.owner
-            return theirs(service, instance.id, *args, **more)
-
-        return call
-
-    for name in _TAKE_AN_ID:
-        setattr(peer, name, translated(getattr(peer, name)))
-
-
-def _shows(peer: Any, instance: Instance, stamp: str | None, deadline: float) -> bool:
-    """Return whether the peer shows an instance with a stamp in time; None is for its end."""
-    # With an owner, `find` leaves maintenance out.
-    owner = instance.owner if stamp is None else None
+def wait_until(
+    peer: "ThreadedPeer",
+    instance: Instance,
+    condition: Callable[[Instance | None], bool],
+    limit: float,
+) -> bool:
+    """Return whether a peer's copy of an instance meets a condition within `limit` seconds."""
+    deadline = time.monotonic() + limit
     while peer.is_running:
         try:
-            if peer.find(instance.service, instance.id, owner=owner).stamp == stamp:
-                break
-        except (NotFound, Unavailable):
+            shown = peer.find(instance.service, instance.id)
+        except GossamerError:
+            shown = None
+        if condition(shown):
             break
         if time.monotonic() > deadline:
             return False
-        time.sleep(_PAUSE)
+        time.sleep(_POLL)
     return True

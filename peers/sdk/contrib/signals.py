@@ -40,7 +40,10 @@ class SignalDelay:
     def __init__(self, prepare: Callable[[Callable[[], None]], object]) -> None:
         self.is_worker = False
         """Whether a second SIGTERM waits too: a worker may get one from systemd and its master."""
+        self.is_fatal = False
+        """Whether the delayed signal has no handler, and so will kill the process."""
         self._prepare = prepare
+        self._pid = os.getpid()
         self._theirs: dict[int, Any] = {}
         self._is_preparing = False
         self._is_ready = False
@@ -130,7 +133,10 @@ class SignalDelay:
             signal.raise_signal(number)
 
     def _holds(self, number: int) -> bool:
+        if os.getpid() != self._pid:
+            return False  # a forked child does not speak for the server
         if not self._is_preparing:
+            self.is_fatal = self._theirs.get(number) == signal.SIG_DFL
             self._is_preparing = True
             self._prepare(partial(self._repeat, number))
             return True
@@ -146,9 +152,18 @@ class SignalDelay:
             reader, self._pipe = os.pipe()
             os.set_blocking(self._pipe, False)
             threading.Thread(target=self._forward, args=(reader,), daemon=True).start()
+            os.register_at_fork(after_in_child=self._after_fork)
         present = signal.set_wakeup_fd(self._pipe)
         if present != self._pipe:
             self._loop = present
+
+    # The child's signals would reach the parent through the pipe.
+    def _after_fork(self) -> None:
+        if self._pipe is not None:
+            signal.set_wakeup_fd(-1)
+            self._pipe = None
+        if self._restore is not None:
+            self._restore()
 
     def _forward(self, reader: int) -> None:
         while found := os.read(reader, 1):

@@ -202,7 +202,8 @@ class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
     # For the web helpers; an attached program has them too.
 
     def _expects_registry(self) -> bool | None:
-        return self._bridge.call(self._target._expects_registry, at_end=False)
+        is_coming = self._bridge.call(self._target._expects_registry, reads=True)
+        return self.is_running and is_coming
 
     def _withdraw(self, service: str, id: str) -> None:
         self._bridge.call(partial(self._target._withdraw, service, id))

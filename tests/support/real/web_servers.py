@@ -11,6 +11,11 @@ from pathlib import Path
 
 from manual import manual_page
 
+from gossamer import PeerConfig, ThreadedPeer, run_in_thread
+from real.http_services import http_services
+
+_INSTANCES = 10_000 if os.environ.get("GOSSAMER_INTEROP") else 300
+
 StartServer = Callable[..., subprocess.Popen[bytes]]
 """Starts `python -m …` with the given arguments."""
 
@@ -29,6 +34,17 @@ def documented(module: str, service: str, port: str, seed: str) -> str:
         assert theirs in program
         program = program.replace(theirs, ours)
     return program
+
+
+@contextmanager
+def filled_registry() -> Iterator[ThreadedPeer]:
+    """Yield a peer with many instances, of which only that of `payments` responds."""
+    config = PeerConfig(name="caller", bind="127.0.0.1:0")
+    with run_in_thread(config) as peer, http_services("payments") as (payments,):
+        for number in range(1, _INSTANCES):
+            peer.register(f"filler-{number % 100}", port=number)
+        peer.register("payments", port=payments.port)
+        yield peer
 
 
 @contextmanager

@@ -7,13 +7,11 @@ from gossamer import NoInstanceError, NotFound
 from gossamer.peers.model.keepers import WORKERS_QUERY, encode_workers, keeper_name
 from gossamer.testing import memory_mesh
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
-
 _SERVER = {"port": 8000, "address": "10.1.1.1"}
 _ID = "orders-10.1.1.1-8000"
 
 
-async def test_a_drain_before_the_join_leaves_other_owners_alone():
+async def test_a_drain_before_the_join_leaves_other_owners_alone(autojump_clock):
     async with memory_mesh(1) as mesh:
         (first,) = mesh.peers
         first.register("orders", **_SERVER)
@@ -27,7 +25,7 @@ async def test_a_drain_before_the_join_leaves_other_owners_alone():
         assert [instance.owner for instance in first.lookup("orders")] == [first.name]
 
 
-async def test_a_drain_spares_the_successor_that_registers_meanwhile():
+async def test_a_drain_spares_the_successor_that_registers_meanwhile(autojump_clock):
     async with memory_mesh(2) as mesh:
         old, new = mesh.peers
         old.register("orders", **_SERVER)
@@ -40,7 +38,7 @@ async def test_a_drain_spares_the_successor_that_registers_meanwhile():
 
 
 @pytest.mark.parametrize("has_keeper", [True, False])
-async def test_a_query_reaches_the_workers(has_keeper):
+async def test_a_query_reaches_the_workers(has_keeper, autojump_clock):
     async def load(_query):
         return "low"
 
@@ -51,7 +49,9 @@ async def test_a_query_reaches_the_workers(has_keeper):
         caller, *workers = mesh.peers
         for peer in mesh.peers:
             peer.answer("load", load)
-        owners = [await mesh.start(name=keeper_name("web", "orders"))] if has_keeper else workers
+        owners = (
+            [await mesh.start(name=keeper_name("web", "orders", b"abc"))] if has_keeper else workers
+        )
         for owner in owners:
             owner.answer(WORKERS_QUERY, name_workers)
             owner.register("orders", **_SERVER)
@@ -61,7 +61,7 @@ async def test_a_query_reaches_the_workers(has_keeper):
 
 
 @pytest.mark.parametrize("owner", ["web-1", "web-1-keeper-orders-3fa9c2"])
-async def test_the_name_of_a_server_stands_for_its_id(owner):
+async def test_the_name_of_a_server_stands_for_its_id(owner, autojump_clock):
     async with memory_mesh(1) as mesh:
         (operator,) = mesh.peers
         (await mesh.start(name=owner)).register("orders", **_SERVER)

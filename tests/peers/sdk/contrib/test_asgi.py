@@ -14,6 +14,7 @@ import pytest
 pytest.importorskip("starlette")
 
 import httpx
+import trio
 from real.http_services import http_services
 from real.ports import free_port
 from real.processes import eventually
@@ -23,7 +24,6 @@ from starlette.applications import Starlette
 import gossamer.asyncio
 from gossamer import BadInput, PeerConfig, ThreadedPeer
 from gossamer.contrib.asgi import lifespan
-from gossamer.peers.sdk.contrib.serving import announce
 
 pytestmark = pytest.mark.extras
 
@@ -141,11 +141,27 @@ def test_a_service_is_up_where_its_peer_has_moved_to(peer: ThreadedPeer) -> None
 
     The instance moves to that address, and is checked there.
     """
+
+    async def live(port: int) -> None:
+        async with lifespan(peer, "moved", port=port, address="127.0.0.2")(None):
+            (first,) = peer.lookup("moved", all=True)
+            assert first.status == "STARTING"
+            peer.register_or_replace(first.change(address="127.0.0.1"))
+            assert peer.wait_for("moved", timeout=30)[0].address == "127.0.0.1"
+
     with http_services("orders") as (service,):
-        first = announce(peer, "moved", {"port": service.port, "address": "127.0.0.2"})
-        assert not peer.lookup("moved")
-        peer.register_or_replace(first.change(address="127.0.0.1"))
-        assert peer.wait_for("moved", timeout=30)[0].address == "127.0.0.1"
+        asyncio.run(live(service.port))
+
+
+@pytest.mark.sockets
+def test_the_lifespan_runs_on_trio(peer: ThreadedPeer) -> None:
+    async def live() -> None:
+        app, config = Starlette(), PeerConfig(bind="127.0.0.1:0", join=[seed(peer)])
+        async with lifespan(config, "on-trio", port=1, status="UP")(app):
+            assert app.state.peer.condition().joined
+            assert await app.state.peer.wait_for("on-trio", timeout=30)
+
+    trio.run(live)
 
 
 def test_a_grace_that_cannot_be_meant_is_refused_at_once() -> None:

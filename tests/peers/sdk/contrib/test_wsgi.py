@@ -3,7 +3,6 @@
 import json
 import os
 import signal
-from dataclasses import replace
 from functools import partial
 from inspect import iscoroutinefunction
 from pathlib import Path
@@ -24,9 +23,9 @@ from real.web_servers import documented, servers_in
 from gossamer import PeerConfig, ThreadedPeer
 from gossamer.contrib.django import register as django_register
 from gossamer.contrib.flask import register
-from gossamer.peers.sdk.contrib import keeper_link, serving
+from gossamer.peers.sdk.contrib.keeper_protocol import NoKeeper, keeper_settings
 
-pytestmark = pytest.mark.extras
+pytestmark = [pytest.mark.extras, pytest.mark.sockets]
 
 _SETTINGS = """
 ROOT_URLCONF = "shop.urls"
@@ -134,16 +133,8 @@ def test_a_worker_acts_on_the_instance_of_its_server(peer: ThreadedPeer, tmp_pat
 
 def test_a_peer_with_one_port_gets_no_keeper() -> None:
     """A firewall may block every other port."""
-    with pytest.raises(keeper_link.NoKeeper, match="one port"):
-        keeper_link._settings(PeerConfig(bind="0.0.0.0:7941"))
-
-
-def test_the_id_follows_the_address(peer: ThreadedPeer) -> None:
-    """Two hosts that began without a network would else share one id."""
-    moved = peer.register("moved", id="moved-10.0.0.5-80", port=80)
-    serving.follow_address(peer, replace(moved, address="10.0.0.5"), {"port": 80})
-    assert [each.id for each in peer.lookup("moved")] == ["moved-127.0.0.1-80"]
-    peer.deregister("moved", "moved-127.0.0.1-80")
+    with pytest.raises(NoKeeper, match="one port"):
+        keeper_settings(PeerConfig(bind="0.0.0.0:7941"))
 
 
 def _has_ended(peer: ThreadedPeer, name: str) -> bool:

@@ -1,0 +1,92 @@
+"""The desired state of a server's registration; `reconciler.py` makes it true."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+
+from gossamer.peers.model import KnownStatus, Override, full_name, split_name
+
+if TYPE_CHECKING:
+    from gossamer.peers.sdk.embedding import ThreadedPeer
+
+
+class Phase(Enum):
+    """What is known about the ability of a process to serve."""
+
+    BYSTANDER = auto()
+    """It has loaded the application, but is not its server."""
+    LOADING = auto()
+    """It is still loading the application or the registry."""
+    LOADED = auto()
+    """There is no evidence against it, so its port or its checks decide."""
+
+
+class Spec(NamedTuple):
+    """The registration that the application gave to its helper."""
+
+    service: str
+    fields: Mapping[str, Any]
+
+    @property
+    def name(self) -> str:
+        """The service with its namespace."""
+        return full_name(self.service, self.fields.get("namespace"))
+
+    @property
+    def waits_for_port(self) -> bool:
+        """Whether an open port makes it `UP`, rather than a given status or a check."""
+        return self.fields.get("status") is None and self.fields.get("check") is None
+
+    @property
+    def check_timeout(self) -> float:
+        """The seconds that one run of its check may take."""
+        timeout: float = self.fields.get("timeout", 2.0)
+        return timeout
+
+    def id_at(self, address: str) -> str:
+        """Return the id of its instance at an address."""
+        default = f"{split_name(self.name)[1]}-{address}-{self.fields.get('port')}"
+        return self.fields.get("id") or default
+
+
+class Removal(Enum):
+    """Why a server that runs is not listed; registering its instance again reverts both."""
+
+    DEREGISTERED = auto()
+    """Until the next reload."""
+    DRAINED = auto()
+    """By `peer.drain`; until the server restarts."""
+
+
+@dataclass(frozen=True)
+class Decisions:
+    """What the application and operators have said about the server since it started.
+
+    Workers keep a copy, so that it survives their keeper.
+    """
+
+    report: tuple[KnownStatus, str | None] | None = None
+    """The application's last status and output."""
+    changes: Mapping[str, Any] = field(default_factory=dict)
+    """The fields that the application has changed."""
+    removal: Removal | None = None
+    maintenance: tuple[str | None, str | None] | None = None
+    """Its reason and author."""
+    override: Override | None = None
+    """As last seen. The registry keeps it for one id only."""
+
+    def after_reload(self) -> "Decisions":
+        """Return those that a reload does not replace."""
+        removal = self.removal if self.removal is Removal.DRAINED else None
+        return Decisions(removal=removal, maintenance=self.maintenance, override=self.override)
+
+
+class PeerSource(Protocol):
+    """The settings of the peer at which to register; an unequal source replaces the peer."""
+
+    def open(self) -> "ThreadedPeer":
+        """Return a blocking handle, embedded or attached; raises `GossamerError`."""
+
+    def close(self, peer: "ThreadedPeer") -> None:
+        """Release a handle, without deregistering what its successor has registered too."""

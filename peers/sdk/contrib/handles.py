@@ -1,0 +1,138 @@
+"""Opens the peer of a serving process, and hides the differences between kinds of handles."""
+
+import hashlib
+import os
+import socket
+import time
+import weakref
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, runtime_checkable
+
+from gossamer.peers.model import ConfigError
+from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.system.log import logger
+
+from .masters import Master, Role
+
+if TYPE_CHECKING:
+    # An attached program needs no trio.
+    from gossamer.peers.sdk.embedding import ThreadedPeer
+
+# All in seconds.
+_POLL = 0.02
+_BIND_RETRY = 0.2
+# A seed that has not responded after this time counts as down.
+_FIRST_RESPONSE = 1.0
+# At a reload, the old worker has its port and its name until it exits.
+_PORT_HANDOVER = 12.0
+_NAME_HANDOVER = 1.0
+
+
+@runtime_checkable
+class Attached(Protocol):
+    """What `gossamer.client.attach` returns; it has the methods of a peer."""
+
+    def _how_attached(self) -> tuple[Callable[..., Any], dict[str, Any]]: ...
+
+
+class GivenPeer(NamedTuple):
+    """The `PeerSource` of a process that registers at its own peer."""
+
+    peer: "ThreadedPeer"
+
+    def open(self) -> "ThreadedPeer":
+        """Return the peer."""
+        return self.peer
+
+    def close(self, peer: "ThreadedPeer") -> None:
+        """Leave it open for the last requests."""
+
+
+def is_attached(handle: object) -> bool:
+    """Return whether a handle uses a peer of another process."""
+    return isinstance(handle, Attached)
+
+
+def undelegated(handle: Any) -> "ThreadedPeer":
+    """Return a blocking handle of the same peer, whose calls bypass all delegates.
+
+    That of an attached program lacks the attributes of a member, such as `address`.
+    """
+    if is_attached(handle):
+        direct: ThreadedPeer = handle._undelegated()
+        return direct
+    from gossamer.peers.sdk.embedding import blocking_view
+
+    return blocking_view(handle)
+
+
+def is_own_host(peer: "ThreadedPeer", address: str) -> bool:
+    """Return whether a registration without an address may get this one."""
+    if not is_attached(peer):
+        return address == peer.address[0]
+    with suppress(OSError):
+        family, *_, local = socket.getaddrinfo(address, 0, flags=socket.AI_NUMERICHOST)[0]
+        with socket.socket(family) as probe:
+            probe.bind(local)
+        return True
+    return False
+
+
+def await_registry(peer: "ThreadedPeer", limit: float) -> None:
+    """Wait up to `limit` seconds for the first copy of the registry, unless no seed responds."""
+    started = responded = time.monotonic()
+    while (is_coming := peer._expects_registry()) is not False:
+        now = time.monotonic()
+        if is_coming:
+            responded = now
+        elif now - responded > _FIRST_RESPONSE:
+            return
+        if now - started > limit:
+            logger.warning(
+                "the registry has not arrived within %.1f s, so the first lookups may be empty:"
+                " raise the server's worker timeout, or attach to a peer",
+                limit,
+                extra={"peer": peer.name},
+            )
+            return
+        time.sleep(_POLL)
+
+
+def start_own_peer(config: PeerConfig, role: Role) -> "ThreadedPeer":
+    """Start the peer of a process that was given a configuration; raises `ConfigError`."""
+    from gossamer.peers.sdk.embedding import start_peer
+
+    config = config.beside_others()
+    lock = None
+    # A default name is a subclass of `str`, and unique anyway.
+    if type(config.name) is str and config.data_dir is None:
+        if role.master is not None:
+            lock = _lock_name(config.name, role.master)
+        if not role.may_serve or (role.master is not None and lock is None):
+            config = config.merge(name=f"{config.name}-{os.getpid()}")
+    deadline = time.monotonic() + min(_PORT_HANDOVER, role.time_to_wait())
+    while True:
+        try:
+            peer = start_peer(config)
+        except ConfigError as error:
+            if error.field != "bind" or role.master is None or time.monotonic() > deadline:
+                raise
+            time.sleep(_BIND_RETRY)
+        else:
+            if lock is not None:
+                weakref.finalize(peer, lock.close).atexit = False  # the peer leaves at exit
+            return peer
+
+
+def _lock_name(name: str, master: Master) -> socket.socket | None:
+    """Reserve a name among the workers of a master, until the returned socket is closed."""
+    digest = hashlib.sha256(repr((master.process, name)).encode()).hexdigest()
+    lock, deadline = socket.socket(socket.AF_UNIX), time.monotonic() + _NAME_HANDOVER
+    while time.monotonic() < deadline:
+        with suppress(OSError):
+            lock.bind(f"\0gossamer-name-{digest[:32]}")
+            return lock
+        time.sleep(_POLL)
+    lock.close()
+    return None

@@ -1,0 +1,128 @@
+"""What workers and their keeper send to each other.
+
+They meet at a Unix socket that is named after their master. The name is abstract: like a port, it
+belongs to one network namespace, and is freed with its process. Messages are pickles, so both sides
+talk only to processes of their own user.
+"""
+
+import json
+import os
+import pickle
+import socket
+import struct
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from gossamer.gossip import is_loopback
+from gossamer.peers.model import format_address, parse_advertise
+from gossamer.peers.runtime.settings import PeerConfig, parse_bind
+
+from .desired_state import Decisions, Spec
+from .masters import Master, Process
+
+# Raise it when messages change: after an upgrade and a reload, new workers meet an old keeper.
+_VERSION = 3
+_MESSAGE_LIMIT = 128 * 1024
+
+# The keeper takes these settings from the workers. The others are for one peer only, as `data_dir`.
+_SHARED = (
+    *("advertise", "join", "bootstrap_wait", "cluster", "zone", "key_file"),
+    *("profile", "protocol", "registry", "allow_scripts", "dns_recursor"),
+)
+
+
+class NoKeeper(Exception):
+    """This server cannot have a keeper; the text says why."""
+
+
+class Hello(NamedTuple):
+    """The first message of a helper in a worker."""
+
+    process: Process
+    master: Master
+    position: int
+    """How many helpers the worker had before; it identifies a service that was renamed."""
+    server: str
+    """The name that was given to the server's peer, or else that of the host."""
+    settings: dict[str, Any]
+    """The arguments for the keeper's peer."""
+    attach: Callable[..., Any] | None
+    """The function that takes them; None for a peer that joins the mesh."""
+    member: tuple[str, str] | None
+    """The name and gossip address of the worker's peer, if it is embedded."""
+    spec: Spec
+    has_check: bool
+    """Whether there is a check that only workers can run."""
+    grace: float
+    is_loaded: bool = False
+    decisions: Decisions | None = None
+    """As the previous keeper sent them last."""
+
+
+def socket_name(master: Master) -> str:
+    """Return the address of a server's keeper."""
+    # Containers that share a network may have the same process ids.
+    namespace = 0
+    with suppress(OSError):
+        namespace = Path("/proc/self/ns/pid").stat().st_ino
+    pid, started = master.process
+    return f"\0gossamer-keeper-{_VERSION}-{os.geteuid()}-{namespace}-{pid}-{started}"
+
+
+def send(link: socket.socket, kind: str, value: object = None) -> None:
+    """Send a message; if the other side has ended, `receive` says so."""
+    with suppress(OSError):
+        link.send(pickle.dumps((kind, value)), socket.MSG_NOSIGNAL)
+
+
+def receive(link: socket.socket) -> tuple[str, Any]:
+    """Return the next message; its kind is "idle" after a timeout, and "end" at the end."""
+    try:
+        message: tuple[str, Any] = pickle.loads(link.recv(_MESSAGE_LIMIT))
+    except TimeoutError:
+        return "idle", None
+    except (OSError, EOFError, pickle.UnpicklingError):
+        return "end", None
+    return message
+
+
+def is_own_user(link: socket.socket) -> bool:
+    """Whether the other side runs as the same user, and is a process that this one can see."""
+    credentials = link.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("iII"))
+    pid, user, _ = struct.unpack("iII", credentials)
+    # Inside a container, all users from outside may appear as `nobody`; their process id is 0.
+    return bool(pid != 0 and user == os.geteuid())
+
+
+def keeper_settings(config: PeerConfig) -> dict[str, Any]:
+    """Return the settings of a keeper, given those of a worker; raises `NoKeeper`."""
+    if config.advertise is not None and parse_advertise(config.advertise)[2]:
+        raise NoKeeper("advertise has a port, which leads to one peer only")
+    settings = {name: getattr(config, name) for name in _SHARED}
+    if not config.takes_any_port:
+        host, ports = parse_bind(config.bind)
+        settings["bind"] = config.bind
+        if len(ports) == 1 and ports[0] != 0:
+            # A firewall may let only this port pass.
+            if host != "localhost" and not is_loopback(host):
+                raise NoKeeper("bind has one port, and a keeper needs another: give a range")
+            settings["bind"] = format_address((host, 0))
+    return plain(settings)
+
+
+def plain(values: Mapping[str, object]) -> dict[str, Any]:
+    """Return values without the classes of the application, which the keeper must not load."""
+
+    def simplify(value: object) -> object:
+        if isinstance(value, os.PathLike):
+            return os.fspath(value)
+        if isinstance(value, Mapping):
+            return dict(value)
+        if isinstance(value, Iterable):
+            return list(value)
+        raise NoKeeper(f"a {type(value).__name__} cannot be passed to another process")
+
+    copy: dict[str, Any] = json.loads(json.dumps(values, default=simplify))
+    return copy

@@ -1,0 +1,201 @@
+"""One service in a keeper: turns what its workers say into the desired state of a `Reconciler`.
+
+The newest worker's registration and settings count. A reload also drops what earlier workers have
+reported, but a worker that is merely replaced does not.
+"""
+
+import os
+import socket
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from math import inf
+from typing import TYPE_CHECKING, Any
+
+from gossamer.peers.model import format_address, split_name
+from gossamer.peers.model.keepers import WORKERS_QUERY, encode_workers, keeper_name
+from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.sdk.checks import CheckResult
+
+from .desired_state import Decisions, Phase, Spec
+from .handles import await_registry, is_attached
+from .keeper_protocol import Hello, receive, send
+from .reconciler import Reconciler
+
+if TYPE_CHECKING:
+    from gossamer.peers.sdk.embedding import ThreadedPeer
+
+_JOIN_TIMEOUT = 10.0
+_BEST_FIRST = ("passing", "warning", "critical")
+
+
+class Worker:
+    """A helper in a worker process, as its keeper knows it."""
+
+    def __init__(self, link: socket.socket, hello: Hello) -> None:
+        self.link, self.hello, self.process = link, hello, hello.process
+        self.since = time.monotonic()
+        self.loaded_at = self.since if hello.is_loaded else inf
+        self.signalled_at: float | None = None
+        self.is_released = False
+        self.is_checking = False
+        self.shared: object = None
+        """The state that it was sent last."""
+
+
+@dataclass(frozen=True)
+class _KeeperPeer:
+    """The `PeerSource` of a keeper."""
+
+    attach: Callable[..., "ThreadedPeer"] | None
+    settings: dict[str, Any]
+    service: "KeptService" = field(compare=False)
+
+    def open(self) -> "ThreadedPeer":
+        if self.attach is not None:
+            return self.attach(**self.settings)
+        from gossamer.peers.sdk.embedding import start_peer
+
+        hello, members = self.service.hello, self.service.members
+        settings = {**self.settings, "join": self.settings["join"] or [*members().values()][-1:]}
+        name = keeper_name(hello.server, split_name(hello.spec.service)[1], os.urandom(3))
+        peer = start_peer(PeerConfig(name=name, **settings).beside_others())
+        peer.answer(WORKERS_QUERY, lambda _: encode_workers(members()))
+        # The id has the peer's address, which may change when it meets the first other peer.
+        await_registry(peer, _JOIN_TIMEOUT)
+        return peer
+
+    def close(self, peer: "ThreadedPeer") -> None:
+        if self.attach is not None:
+            peer.abort()  # `close` alone would deregister the instance
+        peer.close()
+
+
+class KeptService:
+    """The workers and the reconciler of one service."""
+
+    def __init__(self, first: Worker) -> None:
+        self.hello = first.hello
+        """That of the newest worker."""
+        self.workers: tuple[Worker, ...] = (first,)
+        self._is_loaded = first.hello.is_loaded
+        # Guards `workers` and the results of checks.
+        self._changed = threading.Condition()
+        self._verdict: CheckResult = ("critical", "no worker has run the check")
+        self._results: list[CheckResult] = []
+        self.reconciler = self._new_reconciler(first.hello.decisions)
+
+    def start(self) -> None:
+        """Begin to register; in a server's first keeper, it raises as `Reconciler.start` does."""
+        if self.hello.decisions is None:
+            self.reconciler.start()
+        else:
+            self.reconciler.run_in_thread()
+
+    def restart(self) -> None:
+        """Register the server again after its reconciler was stopped."""
+        self.reconciler = self._new_reconciler(self.reconciler.decisions)
+        self.reconciler.run_in_thread()
+
+    def members(self) -> dict[str, str]:
+        """Return the gossip addresses of the workers' embedded peers, by name."""
+        return dict(worker.hello.member for worker in self.workers if worker.hello.member)
+
+    def add(self, worker: Worker) -> None:
+        """Take a further worker."""
+        with self._changed:
+            self.workers = (*self.workers, worker)
+        hello = worker.hello
+        self._is_loaded |= hello.is_loaded
+        if hello.process.started >= self.hello.process.started:
+            is_reload, self.hello = self._is_reload(hello), hello
+            self.reconciler.update(*self._desired(), grace=hello.grace, is_reload=is_reload)
+            self.reconciler.step(time.monotonic())
+
+    def _is_reload(self, hello: Hello) -> bool:
+        master = hello.master
+        if master.generation is not None:
+            return master.generation != self.hello.master.generation
+        if master.workers is not None:
+            return master.reloads or len(self.workers) > master.workers
+        return hello.spec != self.hello.spec
+
+    def serve(self, worker: Worker) -> None:
+        """Welcome a worker, and handle its messages until it has exited."""
+        try:
+            self.share_state()
+            peer = self.reconciler.peer
+            is_member = peer is not None and peer.is_running and not is_attached(peer)
+            address = format_address(peer.address) if peer and is_member else None
+            send(worker.link, "welcome", address)
+            # The children of a worker may keep its connection open.
+            while (message := receive(worker.link))[0] != "end" and worker.process.is_alive:
+                self._handle(worker, *message)
+        finally:
+            with self._changed:
+                self.workers = tuple(other for other in self.workers if other is not worker)
+                self._changed.notify_all()
+
+    def share_state(self) -> None:
+        """Send the instance and the decisions to the workers that lack them."""
+        with self._changed:
+            instance, decisions = self.reconciler.instance, self.reconciler.decisions
+            state = instance and (instance.service, instance.id, instance.owner), decisions
+            for worker in self.workers:
+                if worker.shared != state:
+                    worker.shared = state
+                    send(worker.link, "state", (instance, decisions))
+
+    def _handle(self, worker: Worker, kind: str, value: Any) -> None:
+        if kind == "loaded":
+            worker.loaded_at, self._is_loaded = time.monotonic(), True
+        elif kind == "signalled":
+            worker.signalled_at = time.monotonic()
+        elif kind == "checked":
+            with self._changed:
+                worker.is_checking = False
+                self._results.append(value)
+                self._changed.notify_all()
+
+    def _phase(self) -> Phase:
+        is_up = self._is_loaded or self.hello.spec.fields.get("status") == "UP"
+        return Phase.LOADED if is_up else Phase.LOADING
+
+    def _desired(self) -> tuple[_KeeperPeer, Spec]:
+        hello, spec = self.hello, self.hello.spec
+        if hello.has_check:
+            spec = Spec(spec.service, {**spec.fields, "check": self._check})
+        return _KeeperPeer(hello.attach, hello.settings, self), spec
+
+    def _new_reconciler(self, decisions: Decisions | None) -> Reconciler:
+        return Reconciler(
+            *self._desired(), self._phase, grace=self.hello.grace, decisions=decisions
+        )
+
+    def _check(self) -> str:
+        """Run the check in all workers; it passes if one passes. Without any, repeat the result."""
+
+        def is_decided() -> bool:
+            has_passed = any(status == "passing" for status, _ in self._results)
+            return has_passed or not any(worker.is_checking for worker in self.workers)
+
+        instance = self.reconciler.registered()
+        with self._changed:
+            self._results = []
+            for worker in self.workers:
+                if not worker.is_checking:
+                    worker.is_checking = True
+                    send(worker.link, "check", instance)
+            if not self._changed.wait_for(is_decided, self.hello.spec.check_timeout):
+                self._results.append(("critical", "no worker has finished the check in time"))
+            status, output = self._verdict = min(
+                self._results,
+                key=lambda result: _BEST_FIRST.index(result[0]),
+                default=self._verdict,
+            )
+        if status == "passing":
+            return output
+        from gossamer.peers.runtime.health import CheckFailed, CheckWarning
+
+        raise CheckWarning(output) if status == "warning" else CheckFailed(output)

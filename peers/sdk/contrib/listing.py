@@ -1,0 +1,190 @@
+"""A server's instance, as one of its processes takes part in it.
+
+A server of one process runs the `Reconciler` itself. Workers come and go, so they leave it to their
+keeper. Where there can be no keeper, each worker runs one, and they share the instance.
+"""
+
+import _thread
+import os
+import re
+import sys
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from gossamer.peers.model import Check, Instance
+from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.sdk.checks import ProgramCheck
+from gossamer.peers.system.log import logger
+
+from .desired_state import Phase, Spec
+from .handles import GivenPeer, await_registry, is_attached, undelegated
+from .keeper_link import KeeperLink, make_hello
+from .keeper_protocol import NoKeeper
+from .listeners import Listener, who_listens
+from .masters import Role
+from .owner_calls import ARRIVAL, ServerDelegate, wait_until
+from .reconciler import Reconciler
+
+
+class Listing:
+    """Has a server registered from `register` until `close`."""
+
+    def __init__(self, handle: Any, given: object, role: Role, spec: Spec, grace: float) -> None:
+        """Call it on the application's event loop, if any; `given` is the helper's argument."""
+        self.peer = undelegated(handle)
+        self.spec = spec
+        self.name = str(given.name) if isinstance(given, PeerConfig) else self.peer.name
+        """The name of the peer as it was configured, which all workers may share."""
+        self.link: KeeperLink | None = None
+        """The connection to the keeper; None if this process registers the instance itself."""
+        self.is_closed = False
+        self._handle, self._role, self._grace = handle, role, grace
+        self._check = ProgramCheck(spec.fields.get("check"), spec.check_timeout)
+        self._local_spec = self._bound_to_loop(spec)
+        self._reconciler: Reconciler | None = None
+        self._delegate = ServerDelegate(self)
+        self._pid, self._created_at = os.getpid(), time.time()
+        self._is_registering = False
+        self._listener = Listener.NOBODY
+
+    def await_registry(self) -> None:
+        """Block until the peer has the registry, for as long as the server allows."""
+        # A peer on the caller's own trio loop cannot join meanwhile.
+        if hasattr(self._handle, "_delegation"):
+            await_registry(self.peer, self._role.time_to_wait())
+
+    def register(self) -> None:
+        """Begin to register the server; blocks, and raises only errors that no retry can fix."""
+        self._is_registering = True
+        try:
+            self._open_link()
+        except NoKeeper as cause:
+            logger.warning(
+                "%s is listed only while one of its workers runs, because it has no keeper: %s",
+                self.spec.service,
+                cause,
+                extra={"peer": self.peer.name},
+            )
+        self._is_registering = False
+        if self.link is None:
+            source = GivenPeer(self.peer)
+            self._reconciler = Reconciler(source, self._local_spec, self._phase, grace=self._grace)
+            self._reconciler.start()
+        if hasattr(self._handle, "_delegation"):
+            self._handle._delegation.delegates.append(self._delegate)
+
+    def _open_link(self) -> None:
+        master = self._role.master
+        if master is None or self.spec.fields.get("permanent"):
+            return
+        # A default name is that of the host, with random digits.
+        server = re.sub(r"-[0-9a-f]{8}$", "", self.name)
+        hello = make_hello(self.peer, master, server, self.spec, self._grace)
+        link = KeeperLink(self.peer, hello, self._check, self._is_loaded)
+        link.open(self._role.time_to_wait())
+        self.link = link
+        # The program may look up its instance right away.
+        if (instance := link.instance) is not None:
+            limit = min(ARRIVAL, self._role.time_to_wait())
+            wait_until(self.peer, instance, lambda shown: shown is not None, limit)
+
+    def _bound_to_loop(self, spec: Spec) -> Spec:
+        """Return the registration with a check that runs on this thread's loop, if it is async."""
+        check = spec.fields.get("check")
+        if check is not None and not is_attached(self.peer):
+            from gossamer.peers.runtime.health import as_check
+
+            return Spec(spec.service, {**spec.fields, "check": as_check(check)})
+        if callable(check) and not isinstance(check, Check | type):
+            return Spec(spec.service, {**spec.fields, "check": self._check.call})
+        return spec
+
+    def _is_loaded(self) -> bool:
+        if self._is_registering or not self._role.is_loaded():
+            return False
+        return not self.peer._expects_registry()
+
+    def _phase(self) -> Phase:
+        status = self.spec.fields.get("status")
+        if status == "UP":
+            return Phase.LOADED
+        if not self._role.may_serve:
+            return Phase.BYSTANDER
+        if self._role.master is None and self._is_port_foreign():
+            # A program that gives a status will report on its instance, so there has to be one.
+            return Phase.BYSTANDER if status is None else Phase.LOADING
+        return Phase.LOADED if self._is_loaded() else Phase.LOADING
+
+    def _is_port_foreign(self) -> bool:
+        if self._listener in {Listener.NOBODY, Listener.OTHER}:
+            ports = []
+            if not is_attached(self.peer):
+                fronts = [address for bound in self.peer.addresses.values() for address in bound]
+                ports = [port for _, port in (self.peer.address, *fronts)]
+            listener = who_listens(self.spec.fields.get("port"), ports)
+            # A bystander does not become the server because that has stopped.
+            if listener is not Listener.NOBODY:
+                self._listener = listener
+        return self._listener is Listener.OTHER
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether this is a copy in a child process, which does not speak for the server."""
+        return os.getpid() != self._pid
+
+    @property
+    def instance(self) -> Instance | None:
+        """The server's instance as last seen, even if it was deregistered since."""
+        owner = self.link or self._reconciler
+        return None if owner is None else owner.instance
+
+    def call(self, method: str, *args: object) -> Any:
+        """Call a method of the server's `Reconciler`, in whichever process it runs."""
+        if self.link is not None:
+            return self.link.call(method, *args)
+        return getattr(self._reconciler, method)(*args)
+
+    def prepare_stop(self, then: Callable[[], None]) -> None:
+        """Have another thread call `then` when this process may stop; for a signal handler."""
+
+        def drain() -> None:
+            try:
+                self._drain()
+            finally:
+                then()
+
+        # `uvicorn --reload` stops its worker in the same way for a reload and for its own end.
+        reloads = self._role.master is not None and self._role.master.reloads
+        if self.link is None or (reloads and _has_changed_code(self._created_at)):
+            # `Thread.start` waits for the thread, which gevent forbids in a signal handler.
+            _thread.start_new_thread(drain, ())
+        else:
+            self.link.ask_to_stop(drain)
+
+    def close(self) -> None:
+        """Drain what this process has registered, since it serves no longer. Idempotent."""
+        if self.is_closed or self.is_forked:
+            return
+        self.is_closed = True
+        if self.link is not None:
+            self.link.close()
+        elif hasattr(self._handle, "_delegation"):
+            self._handle._delegation.delegates.remove(self._delegate)
+        self._drain()
+
+    def _drain(self) -> None:
+        if self._reconciler is not None:
+            self._reconciler.stop()
+        else:
+            self.peer.drain(grace=self._grace)
+
+
+def _has_changed_code(since: float) -> bool:
+    for module in list(sys.modules.values()):
+        with suppress(OSError, TypeError, KeyError):
+            if Path(vars(module)["__file__"]).stat().st_mtime > since:
+                return True
+    return False

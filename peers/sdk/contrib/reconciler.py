@@ -1,0 +1,452 @@
+"""The reconciliation loop that owns a server's registration.
+
+It runs in the keeper, or in the serving process if there is none, on an embedded or attached peer.
+Each `step` moves the registry towards the desired state, and a failed step is retried with backoff.
+
+- It registers when the desired state or the peer has changed, so it undoes nobody's edits.
+- An override follows the server to a new id or peer. A deregistration holds until a reload.
+- A new id or peer is registered before the old one is given up, so lookups have no gap.
+- Until this server can respond, it leaves its instance to any other process that lists it:
+  `STARTING` would hide a server that runs.
+"""
+
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from gossamer.peers.model import (
+    AccessDenied,
+    BadInput,
+    ChangedFields,
+    CheckRun,
+    GossamerError,
+    Instance,
+    KnownStatus,
+    NotFound,
+    Override,
+    Registration,
+    TooLarge,
+    Unavailable,
+)
+from gossamer.peers.system.log import logger
+
+from .desired_state import Decisions, PeerSource, Phase, Removal, Spec
+from .handles import is_attached, is_own_host
+from .listeners import accepts
+
+if TYPE_CHECKING:
+    from gossamer.peers.sdk.embedding import ThreadedPeer
+
+# All in seconds.
+_FAST_POLL = 0.05
+_SLOW_POLL = 1.0
+_SLOW_START = 10.0
+_FIRST_RETRY = 0.1
+_MAX_RETRY = 2.0
+_HANDOVER = 2.0
+
+# It never passes, so other checks cannot make an instance `UP` while its application loads.
+_LOADING_CHECK = {"name": "application-loaded", "ttl": 86_400.0}
+_EDITABLE = tuple(name for name in ChangedFields.__annotations__ if name not in {"status", "stamp"})
+
+
+class Reconciler:
+    """Keeps one instance in its desired state. Thread-safe."""
+
+    def __init__(
+        self,
+        source: PeerSource,
+        spec: Spec,
+        phase: Callable[[], Phase],
+        *,
+        grace: float,
+        decisions: Decisions | None = None,
+        probe: Callable[[Instance], bool] = accepts,
+    ) -> None:
+        self.decisions = decisions or Decisions()
+        self.peer: ThreadedPeer | None = None
+        self.instance: Instance | None = None
+        """The server's instance, as last seen."""
+        self._source, self._spec, self._phase = source, spec, phase
+        self._grace, self._probe = grace, probe
+        self._lock = threading.RLock()
+        self._stopped = threading.Event()
+        # The open handles with their sources; all but the last are about to be released.
+        self._handles: list[tuple[PeerSource, ThreadedPeer]] = []
+        # Each service and id that this loop has to deregister some day.
+        self._registered: set[tuple[str, str]] = set()
+        # The readiness and host of the last registration; None if it is out of date.
+        self._applied: tuple[bool, str | None] | None = None
+        self._last_phase = Phase.LOADING
+        self._is_reloaded = False
+        self._is_ready = False
+        self._waiting_since: float | None = None
+        self._retry_after = 0.0
+        self._logged = ""
+
+    # The loop
+
+    def start(self) -> None:
+        """Take the first step, and continue in a thread; raises errors that no retry can fix."""
+        try:
+            self._reconcile()
+        except (BadInput, TooLarge, AccessDenied, TypeError):
+            self._release(self._handles)
+            raise
+        except GossamerError:
+            pass  # the next step logs it
+        self.run_in_thread()
+
+    def run_in_thread(self) -> None:
+        """Take steps until `stop`."""
+        name = f"gossamer registers {self._spec.service}"
+        threading.Thread(target=self._run, name=name, daemon=True).start()
+
+    def _run(self) -> None:
+        while not self._stopped.wait(self.step(time.monotonic())):
+            pass
+
+    def step(self, now: float) -> float:
+        """Reconcile once; return the seconds until the next step."""
+        with self._lock:
+            if self._stopped.is_set():
+                return 0.0
+            try:
+                self._reconcile()
+            except Exception as error:  # noqa: BLE001 - nothing else would register the server
+                self._log(f"cannot update its registration, and keeps trying: {error}")
+                self._retry_after = min(2 * self._retry_after or _FIRST_RETRY, _MAX_RETRY)
+                return self._retry_after
+            if self._retry_after:
+                self._retry_after = 0.0
+                self._log("has updated its registration")
+            return self._poll_interval(now)
+
+    def update(self, source: PeerSource, spec: Spec, *, grace: float, is_reload: bool) -> None:
+        """Replace the desired state."""
+        with self._lock:
+            if self.peer is not None and not self._stopped.is_set():
+                with suppress(GossamerError):
+                    self._observe(self.peer)  # an operator may have acted since the last step
+            if spec.fields.get("port") != self._spec.fields.get("port"):
+                self._is_ready = False
+            if is_reload:
+                self.decisions, self._is_reloaded = self.decisions.after_reload(), True
+            if is_reload or spec != self._spec:
+                self._applied = None
+            self._source, self._spec, self._grace = source, spec, grace
+
+    def stop(self) -> None:
+        """Drain the instance, unless another process lists it too, and release the peer."""
+        self._stopped.set()
+        with self._lock:
+            self._release(self._handles[:-1])
+        if self.peer is not None:
+            with suppress(GossamerError):  # the server must be able to stop
+                self.peer.drain(grace=self._grace)
+        with self._lock:
+            self._release(self._handles)
+
+    def _reconcile(self) -> None:
+        peer = self._connect()
+        if not peer.is_running:
+            self._stopped.set()  # the program has closed the peer that it gave to the helper
+            return
+        self._observe(peer)
+        if self.decisions.removal is not None:
+            self._deregister_all(peer)
+        elif self._should_register(peer):
+            wanted = self._is_ready, None if is_attached(peer) else peer.address[0]
+            if self._applied != wanted:
+                self._register(peer, host=wanted[1])
+                self._applied, self._is_reloaded = wanted, False
+            self._deregister_all(peer, but=self.instance)
+        else:
+            for subject in self._registered:
+                peer._withdraw(*subject)
+            self._registered.clear()
+            self.instance = self._applied = None
+        if len(self._handles) > 1:
+            with suppress(GossamerError):
+                if not is_attached(peer):
+                    peer.secure(replicas=1, timeout=_HANDOVER)
+            self._release(self._handles[:-1])
+
+    def _poll_interval(self, now: float) -> float:
+        if self._is_ready or self.decisions.removal is not None:
+            self._waiting_since = None
+            return _SLOW_POLL
+        if self._waiting_since is None or self._last_phase is Phase.LOADING:
+            self._waiting_since = now
+        if now - self._waiting_since < _SLOW_START:
+            return _FAST_POLL
+        if self._last_phase is Phase.BYSTANDER:
+            self._log(
+                "is not registered by this process, which does not serve its port:"
+                " if it does, register with status='UP'"
+            )
+        elif self.instance is not None:
+            self._log(
+                f"stays STARTING, because nothing accepts connections at {self.instance.netloc}:"
+                " let your server listen there, or register the address and port that callers"
+                " use; if this host cannot reach them, register with status='UP'"
+            )
+        return _SLOW_POLL
+
+    def _log(self, message: str) -> None:
+        if message != self._logged:
+            self._logged = message
+            extra = {} if self.peer is None else {"peer": self.peer.name}
+            logger.warning("%s %s", self._spec.service, message, extra=extra)
+
+    # The peer
+
+    def _connect(self) -> "ThreadedPeer":
+        peer = self.peer
+        if peer is None or not peer.is_running or self._handles[-1][0] != self._source:
+            peer = self._source.open()
+            self._release(self._handles[1:])  # the first one still lists the server
+            self._handles.append((self._source, peer))
+            self.peer, self._applied = peer, None
+            if self.decisions.maintenance is not None and not is_attached(peer):
+                self.maintain(self.decisions.maintenance)
+        # A request would wait for its whole timeout.
+        if peer.is_running and getattr(peer, "attached_to", "") is None:
+            raise Unavailable("; ".join(reason.text for reason in peer.condition().reasons))
+        return peer
+
+    def _release(self, handles: "list[tuple[PeerSource, ThreadedPeer]]") -> None:
+        for source, peer in list(handles):
+            self._handles.remove((source, peer))
+            with suppress(GossamerError):
+                source.close(peer)
+
+    # Observing
+
+    def _observe(self, peer: "ThreadedPeer") -> None:
+        """Read the instance, and take over what others have decided about it."""
+        last = self.instance
+        if last is None:
+            return
+        is_removed = self.decisions.removal is not None
+        try:
+            instance = peer.find(last.service, last.id)
+            if instance.override is not None:  # with an owner, `find` leaves maintenance out
+                instance = peer.find(last.service, last.id, owner=instance.owner)
+        except NotFound:
+            # An attached peer may have restarted, and then gets the instance with the next renewal.
+            if self._applied is not None and not is_removed and not is_attached(peer):
+                self._remove(Removal.DEREGISTERED)
+                if last.own_status != "OUT_OF_SERVICE":
+                    self._log("was deregistered, and stays so until you reload or restart it")
+            return
+        if not is_removed:
+            self.instance = instance
+            self.decisions = replace(self.decisions, override=instance.override)
+        elif not self._registered and instance.own_status != "OUT_OF_SERVICE":
+            # Somebody has registered it again.
+            self.instance = instance
+            self.decisions = replace(self.decisions, removal=None, report=None)
+            self._keep_changes(last, instance)
+
+    def _should_register(self, peer: "ThreadedPeer") -> bool:
+        self._last_phase = self._phase()
+        if self._last_phase is Phase.BYSTANDER:
+            self._is_ready = False
+            return False
+        if self._is_ready:
+            return True
+        twin = None if self.instance else self._find_twin(peer)
+        self._is_ready = self._can_respond(self.instance or twin)
+        return self._is_ready or twin is None
+
+    def _can_respond(self, instance: Instance | None) -> bool:
+        if self._last_phase is not Phase.LOADED:
+            return False
+        if not self._spec.waits_for_port:
+            return True
+        if instance is None or instance.port != self._fields().get("port"):
+            return False
+        # Again, because another process may just have opened the port.
+        return self._probe(instance) and self._phase() is Phase.LOADED
+
+    def _find_twin(self, peer: "ThreadedPeer") -> Instance | None:
+        """Return this server's instance if another process lists it as `UP`."""
+        port, address = self._spec.fields.get("port"), self._spec.fields.get("address")
+        with suppress(AccessDenied):  # a token may allow only registrations
+            for instance in peer.lookup(self._spec.name, all=True):
+                if instance.own_status != "UP" or not instance.verified:
+                    continue
+                if (instance.id, instance.port) != (self._spec.id_at(instance.address), port):
+                    continue
+                if instance.address == address if address else is_own_host(peer, instance.address):
+                    return instance
+        return None
+
+    # Acting
+
+    def _fields(self) -> dict[str, Any]:
+        return {**self._spec.fields, **self.decisions.changes}
+
+    def _register(self, peer: "ThreadedPeer", host: str | None) -> None:
+        fields, last = self._fields(), self.instance
+        follows_host = not (fields.get("id") or fields.get("address"))
+        if follows_host and last is not None and host is not None:
+            # The registry would keep the id of a former address, which another host may get.
+            fields["id"] = last.id if fields.get("permanent") else self._spec.id_at(host)
+        has_checks = fields.get("check") is not None or fields.get("checks")
+        if has_checks and self._last_phase is Phase.LOADING and not fields.get("permanent"):
+            fields["checks"] = [*(fields.get("checks") or ()), _LOADING_CHECK]
+        if (status := self._status(last or self._find_twin(peer))) is not None:
+            fields["status"] = status
+        if (override := self.decisions.override) is not None:
+            self._carry_over(peer, fields, override)
+        instance = self._publish(peer, fields)
+        if self.decisions.report is not None and self.decisions.report[1]:
+            reported, output = self.decisions.report
+            instance = peer.report(instance.service, instance.id, reported, output=output)
+        self.instance = instance
+
+    def _status(self, current: Instance | None) -> str | None:
+        """Return the status to register with; None leaves it to the check."""
+        given: str | None = self._spec.fields.get("status")
+        if self.decisions.report is not None:
+            return self.decisions.report[0]
+        if given not in {None, "STARTING"}:
+            return given
+        if current is not None and current.port == self._fields().get("port"):
+            # An attached handle sends `OUT_OF_SERVICE` itself while its host is in maintenance.
+            reported = {"DOWN"} if is_attached(self.peer) else {"DOWN", "OUT_OF_SERVICE"}
+            is_kept = current.own_status in reported and not self._is_reloaded
+            if current.own_status == "UP" or is_kept:
+                return current.own_status
+            checks = [check for check in current.checks if check.name != _LOADING_CHECK["name"]]
+            if self._is_ready and {check.status for check in checks} == {"passing"}:
+                return "UP"
+        if self._spec.waits_for_port:
+            return "UP" if self._is_ready else "STARTING"
+        return given
+
+    def _publish(self, peer: "ThreadedPeer", fields: dict[str, Any]) -> Instance:
+        instance = peer.register(self._spec.service, **fields)
+        self._registered.add((instance.service, instance.id))
+        return instance
+
+    def _carry_over(self, peer: "ThreadedPeer", fields: dict[str, Any], override: Override) -> None:
+        """Give the instance an override before it can get calls."""
+        expires = override.expires_at and override.expires_at - peer.condition().time
+        if expires is not None and expires < 1:
+            return
+        if self.instance is not None:
+            address = fields.get("address") or self.instance.address
+            instance_id = fields.get("id") or self._spec.id_at(address)
+            with suppress(NotFound):
+                if peer.find(self._spec.name, instance_id).override:
+                    return  # the registry keeps it
+        instance = self._publish(peer, {**fields, "status": override.status})
+        service, instance_id = instance.service, instance.id
+        if peer.find(service, instance_id, owner=instance.owner).override is None:
+            author: dict[str, Any] = {} if is_attached(peer) else {"by": override.by}
+            peer.set_status(
+                service,
+                instance_id,
+                override.status,
+                reason=override.reason,
+                expires=expires,
+                **author,
+            )
+
+    def _deregister_all(self, peer: "ThreadedPeer", but: Instance | None = None) -> None:
+        kept = set() if but is None else {(but.service, but.id)}
+        for subject in sorted(self._registered - kept):
+            # A new token may not cover a former name, whose lease then expires.
+            with suppress(NotFound, AccessDenied):
+                peer.deregister(*subject, drain=self._grace)
+            self._registered.discard(subject)
+
+    def _remove(self, removal: Removal) -> None:
+        if self.decisions.removal is not Removal.DRAINED:
+            self.decisions = replace(self.decisions, removal=removal, override=None)
+        self._applied = None
+
+    def _keep_changes(self, before: Instance, after: Instance) -> None:
+        changes = dict(self.decisions.changes)
+        for name in _EDITABLE:
+            if (value := getattr(after, name)) != getattr(before, name):
+                changes[name] = dict(value) if name in {"metadata", "ports"} else value
+        if changes.keys() & {"address", "port"}:
+            changes["id"] = after.id  # a change keeps it
+        self.decisions = replace(self.decisions, changes=changes)
+
+    # Calls of the application; `owner_calls.py` says which reach them
+
+    def _target(self) -> "tuple[ThreadedPeer, str, str]":
+        if self.peer is None or self.instance is None:
+            raise Unavailable(f"{self._spec.service} is not registered yet: try again")
+        return self.peer, self.instance.service, self.instance.id
+
+    def registered(self) -> Instance | None:
+        """Return the instance, after a registration that is in flight."""
+        with self._lock:
+            return self.instance
+
+    def report(self, status: KnownStatus, output: str | None) -> Instance:
+        """Set the server's own status."""
+        with self._lock:
+            peer, service, instance_id = self._target()
+            self.instance = peer.report(service, instance_id, status, output=output)
+            self.decisions = replace(self.decisions, report=(status, output))
+            return self.instance
+
+    def change(self, wanted: Registration) -> Instance:
+        """Apply the result of `Instance.change`."""
+        with self._lock:
+            peer, service, instance_id = self._target()
+            before = peer.find(service, instance_id)
+            self.instance = after = peer.register_or_replace(wanted)[0]
+            self._keep_changes(before, after)
+            is_reported = after.own_status != before.own_status
+            if is_reported and after.own_status != "UNKNOWN":
+                self.decisions = replace(self.decisions, report=(after.own_status, None))
+            return after
+
+    def deregister(self, fields: dict[str, Any]) -> Instance:
+        """Deregister the instance until the next reload."""
+        with self._lock:
+            peer, service, instance_id = self._target()
+            instance = peer.deregister(service, instance_id, **fields)
+            self._registered.discard((service, instance_id))
+            self._remove(Removal.DEREGISTERED)
+            return instance
+
+    def drain(self, grace: float) -> Instance | None:
+        """Begin to drain the instance, and return it; the loop retries if that fails."""
+        with self._lock:
+            if self._spec.fields.get("permanent"):
+                return None
+            self._remove(Removal.DRAINED)
+            with suppress(GossamerError):
+                return self.deregister({"drain": grace})
+            return None
+
+    def maintain(self, maintenance: tuple[str | None, str | None] | None) -> Instance | None:
+        """Begin maintenance with a reason and an author, or end it; return the instance."""
+        with self._lock:
+            if self.peer is not None and self.peer.is_running:
+                if maintenance is None:
+                    self.peer.end_maintenance()
+                else:
+                    self.peer.begin_maintenance(maintenance[0], by=maintenance[1])
+            self.decisions = replace(self.decisions, maintenance=maintenance)
+            with suppress(GossamerError):
+                peer, service, instance_id = self._target()
+                return peer.find(service, instance_id)
+            return None
+
+    def check_runs(self) -> tuple[CheckRun, ...]:
+        """Return the last runs of the instance's checks."""
+        peer, service, instance_id = self._target()
+        return peer.check_runs(service, instance_id)

@@ -1,0 +1,207 @@
+"""The reconciliation loop under random events, with real peers on a virtual clock."""
+
+import os
+import random
+from dataclasses import dataclass
+
+import pytest
+import trio
+
+from gossamer import GossamerError, Unavailable
+from gossamer.client import AccessDenied
+from gossamer.peers.sdk.contrib.desired_state import Phase, Spec
+from gossamer.peers.sdk.contrib.reconciler import Reconciler
+from gossamer.testing import memory_mesh
+
+_SEEDS = range(300 if os.environ.get("GOSSAMER_SOAK") else 12)
+_NAMES = ("orders", "billing")
+
+
+class Handle:
+    """A peer whose requests fail while it is absent, or if their token was revoked."""
+
+    def __init__(self, world, peer, token):
+        self.world, self.real, self.token = world, peer, token
+
+    def secure(self, **_):
+        """Cannot block on a virtual clock."""
+
+    def __getattr__(self, name):
+        if name in {"find", "register", "report", "deregister", "set_status"}:
+            if self.world.is_absent:
+                raise Unavailable("no peer responds")
+            if self.token != self.world.token:
+                raise AccessDenied("the token was revoked")
+        return getattr(self.real, name)
+
+
+@dataclass
+class Source:
+    world: "World"
+    token: int
+
+    def open(self):
+        return Handle(self.world, self.world.spare_peers.pop(), self.token)
+
+    def close(self, peer):
+        peer.request_leave()
+
+
+class World:
+    """A server, the events of its life, and a model of what lookups must show."""
+
+    def __init__(self, mesh, **fields):
+        self.mesh, self.operator, self.spare_peers = mesh, mesh.peers[0], []
+        self.name, self.token, self.fields = _NAMES[0], 0, {"port": 8000, **fields}
+        self.phase, self.is_open, self.is_absent = Phase.LOADING, False, False
+        self.taken_out = set()
+        self.loop = self.new_loop(lambda: self.phase)
+
+    def desired(self):
+        return Source(self, self.token), Spec(self.name, dict(self.fields))
+
+    def new_loop(self, phase, decisions=None):
+        return Reconciler(
+            *self.desired(), phase, grace=1, decisions=decisions, probe=lambda _: self.is_open
+        )
+
+    def listed(self, **filters):
+        return [one for name in _NAMES for one in self.operator.lookup(name, **filters)]
+
+    async def run(self, seconds):
+        if not self.spare_peers:
+            self.spare_peers.append(await self.mesh.start())
+            await self.spare_peers[0].joined()
+        with trio.move_on_after(seconds):
+            while True:
+                await trio.sleep(self.loop.step(trio.current_time()))
+                assert self.serves or not self.listed()
+
+    @property
+    def serves(self):
+        return self.phase is Phase.LOADED and self.is_open
+
+    # Events
+
+    def finish_import(self):
+        self.phase = Phase.LOADED
+
+    def open_port(self):
+        self.is_open = True
+
+    def lose_or_find_peer(self):
+        self.is_absent = not self.is_absent
+
+    def recycle_worker(self):
+        self.loop.update(*self.desired(), grace=1, is_reload=False)
+
+    def reload(self):
+        self.fields["weight"] = self.fields.get("weight", 1) + 1
+        self.loop.update(*self.desired(), grace=1, is_reload=True)
+        self.taken_out -= {"report", "deregistration"}
+
+    def rename(self):
+        self.name = _NAMES[self.name == _NAMES[0]]
+        self.reload()
+
+    def rotate_token(self):
+        self.token += 1
+        self.reload()
+
+    def kill_keeper(self):
+        for peer in self.mesh.peers[1:]:
+            if peer not in self.spare_peers:
+                peer.abort()
+        self.loop = self.new_loop(lambda: self.phase, self.loop.decisions)
+
+    def report(self):
+        if self.serves:
+            self.loop.report("UP" if "report" in self.taken_out else "DOWN", None)
+            self.taken_out ^= {"report"}
+
+    def deregister(self):
+        self.loop.deregister({})
+        self.taken_out = {"deregistration"}
+
+    async def override(self):
+        await self.settle()
+        for instance in self.listed(all=True):
+            if "override" in self.taken_out:
+                self.operator.clear_status(instance.service, instance.id)
+            else:
+                self.operator.set_status(instance.service, instance.id, "OUT_OF_SERVICE")
+            self.taken_out ^= {"override"}
+        await self.run(1.1)
+
+    async def start_bystander(self):
+        self.spare_peers.append(await self.mesh.start())
+        bystander = self.new_loop(lambda: Phase.BYSTANDER)
+        bystander.step(trio.current_time())
+        await bystander.peer.drain()
+        bystander.peer.request_leave()
+
+    async def settle(self):
+        self.is_absent = False
+        await self.run(5)
+        wanted = [(self.name, self.fields.get("weight", 1))]
+        listed = [(instance.service, instance.weight) for instance in self.listed()]
+        assert listed == (wanted if self.serves and not self.taken_out else [])
+
+
+_EVENTS = (
+    *("finish_import", "open_port") * 2,
+    *("lose_or_find_peer", "recycle_worker", "reload", "rename", "rotate_token", "kill_keeper"),
+    *("report", "deregister", "override", "start_bystander", "settle"),
+)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", _SEEDS)
+async def test_listed_exactly_if_it_serves_and_nobody_took_it_out(seed, autojump_clock):
+    rng = random.Random(seed)
+    async with memory_mesh(1, seed=seed, registry={"preserve_for": 1}) as mesh:
+        world = World(mesh, address="10.1.1.1")
+        world.is_absent = rng.random() < 0.5
+        for event in rng.choices(_EVENTS, k=24):
+            print(event)  # noqa: T201 - the story of a failure
+            try:
+                if (pending := getattr(world, event)()) is not None:
+                    await pending
+            except GossamerError:
+                pass  # the application's call has changed nothing
+            await world.run(rng.choice((0.01, 0.3, 1)))
+        await world.settle()
+
+
+async def test_a_passing_check_lists_no_application_that_is_loading(autojump_clock):
+    async def check():
+        return True
+
+    async with memory_mesh(1) as mesh:
+        world = World(mesh, check=check, every=60)
+        world.open_port()
+        await world.settle()
+        world.finish_import()
+        await world.settle()
+
+
+async def test_the_id_follows_the_address_with_its_override(autojump_clock):
+    """Two hosts that began without a network would otherwise share one id."""
+    async with memory_mesh(1) as mesh:
+        world = World(mesh)
+        await world.override()
+        (before,) = world.listed(all=True)
+        world.rotate_token()  # each peer of this mesh has its own address
+        await world.settle()
+        (after,) = world.listed(all=True)
+        assert before.id != after.id == f"orders-{after.address}-8000"
+        assert after.status == "OUT_OF_SERVICE"
+
+
+async def test_a_failure_is_logged_once_and_retried_with_backoff(caplog, autojump_clock):
+    async with memory_mesh(1) as mesh:
+        world = World(mesh)
+        world.is_absent = True
+        await world.run(0.01)
+        assert [world.loop.step(0) for _ in range(6)] == [0.2, 0.4, 0.8, 1.6, 2, 2]
+        assert caplog.text.count("keeps trying: no peer responds") == 1

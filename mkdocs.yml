@@ -46,7 +46,9 @@ nav:
           - Metrics and alerts: guides/run/metrics.md
           - Rehearse faults: guides/run/simulate.md
       - Embed:
-          - A peer in your program: guides/embed/python.md
+          - Embed a peer in Python: guides/embed/python.md
+          - Web servers: guides/embed/servers.md
+          - Forks and worker processes: guides/embed/processes.md
           - Attach to a peer: guides/embed/attach.md
           - Python HTTP client: guides/embed/remote.md
           - One API for all handles: guides/embed/handles.md

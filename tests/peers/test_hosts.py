@@ -1,4 +1,4 @@
-"""Peers in servers that fork, reload and end by signals, embedded as python.md shows."""
+"""Peers in servers that fork, reload and end by signals, embedded as the manual shows."""
 
 import asyncio
 import http.client
@@ -23,7 +23,7 @@ from gossamer import PeerConfig, ThreadedPeer, run_in_thread
 
 pytestmark = pytest.mark.processes
 
-PAGE = manual_page("python.md")
+PAGES = manual_page("python.md"), manual_page("processes.md")
 # In seconds. Tests stop waiting as soon as the condition is true.
 LIMIT = 60.0
 
@@ -48,7 +48,7 @@ def seed() -> Iterator[ThreadedPeer]:
 
 def write(directory: Path, heading: str, seed: ThreadedPeer, port: int = 8000) -> None:
     """Write the programs of a section of the page, with addresses of this host."""
-    text = PAGE.read_text()
+    text = "".join(page.read_text() for page in PAGES)
     (section,) = re.findall(rf"^###? {heading}\n(.*?)^##", text, re.DOTALL | re.MULTILINE)
     programs = re.findall(r"^```python\n# (\S+)\n(.*?)^```", section, re.DOTALL | re.MULTILINE)
     assert programs

@@ -235,13 +235,32 @@ def _check_access(peer: Peer, access: Credentials, namespace: str) -> None:
 
 
 async def _keep_running(program: Path, file: Path, has_started: trio.Event) -> None:
+    base_id = file.with_name("base-id")
+    command = [str(program), "-c", str(file), "--base-id-path", str(base_id), *_FLAGS.split()]
     while True:
-        code = await run_envoy([str(program), "-c", str(file), *_FLAGS.split()])
+        try:
+            code = await run_envoy(command)
+        finally:
+            _remove_shared_memory(base_id)
         how = f"exit code {code}" if code >= 0 else f"signal {-code}"
         if not has_started.is_set():
-            raise UserError(f"Envoy ({program}) has ended at its start ({how}).")
+            raise UserError(
+                f"Envoy ({program}) has ended at its start ({how}).{_version_hint(file)}"
+            )
         note(f"Envoy has ended ({how}), and starts again.")
         await trio.sleep(_PAUSE)
+
+
+def _remove_shared_memory(base_id: Path) -> None:
+    """Remove the file that Envoy leaves behind for a hot restart."""
+    with suppress(OSError, ValueError):
+        Path(f"/dev/shm/envoy_shared_memory_{int(base_id.read_text()) * 10}").unlink()
+        base_id.unlink()
+
+
+def _version_hint(bootstrap: Path) -> str:
+    is_recent = "upstream_connect_mode" in bootstrap.read_text()
+    return " Mutual TLS on a TCP port needs Envoy 1.37 or later." if is_recent else ""
 
 
 async def run_envoy(command: Sequence[str]) -> int:

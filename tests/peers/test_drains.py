@@ -5,6 +5,7 @@ import trio
 from virtual.http_wire import serve_lab
 from virtual.whole_peers import all_see, open_town, until
 
+from gossamer.peers import Registration
 from gossamer.peers.runtime.peer import http_front, restart_grace
 
 
@@ -114,3 +115,15 @@ async def test_the_grace_expires(autojump_clock, tmp_path, grace):
         await stop_by_signal(await start_with_db(town, tmp_path, grace))
         assert await until(lambda: all_see([a], "db"), grace * 1.01) > grace - 2
         assert [lost.service for lost in a.info().lost_services] == ["db"]
+
+
+@pytest.mark.parametrize("host", ["db.example", "10.0.9.9"])
+async def test_a_packed_instance_is_drained_by_host_name_or_ip(autojump_clock, host):
+    async with open_town() as town:
+        a, b = await town.start_many(2)
+        a.register_or_replace(
+            Registration(service="db", address="DB.example", ip="10.0.9.9", port=80)
+        )
+        await trio.sleep(1)
+        await ask(a, "PUT", f"/v1/drains?host={host}&force=true", {})
+        await until(lambda: b.services()[0].statuses == {"OUT_OF_SERVICE": 1}, 1)

@@ -10,6 +10,7 @@ There is a `critical` problem or a `warning` exactly if `gossamer info` names on
 import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from time import gmtime, strftime
 from typing import Annotated, Literal, NamedTuple, TypedDict, get_args
 
 from gossamer.peers.inputs import describe_end
@@ -349,7 +350,9 @@ def _living_members(members: Sequence[MemberInfo], own: str, past: Past) -> Iter
 
 def _drain(drain: Drain) -> Problem:
     title = f"{drain.kind.capitalize()} {drain.name} is drained"
-    until = f" until {show_moment(drain.expires_at)}" if drain.expires_at else ""
+    until = (
+        strftime(" until %Y-%m-%d %H:%M UTC", gmtime(drain.expires_at)) if drain.expires_at else ""
+    )
     cause = f"Taken out of service by {drain.by}{until}."
     return Problem("planned", "maintenance", title, cause, drain.since, output=drain.reason or "")
 

@@ -17,6 +17,8 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.state.records import Record, stamp_at
 
+_MAX_SEARCHED = 32
+
 
 class Drains:
     """The current drains, which the key-value store reports."""
@@ -48,6 +50,17 @@ class Drains:
         """Return whether a drain has changed since the last call."""
         has_changed, self._has_changed = self._has_changed, False
         return has_changed
+
+    def may_cover(self, owner: str, value: bytes) -> bool:
+        """Return False if no drain covers an encoded record; much faster than decoding it."""
+        if not 0 < len(self._by_key) <= _MAX_SEARCHED:
+            return bool(self._by_key)
+        text = (owner.encode() + value).lower()
+        # IPv6 addresses and Unicode have several spellings.
+        return any(
+            ":" in drain.name or not drain.name.isascii() or drain.name.lower().encode() in text
+            for drain in self._by_key.values()
+        )
 
     def cover(self, owner: str, record: Record) -> bool:
         """Return whether a drain covers a record that is not permanent."""

@@ -209,7 +209,9 @@ class PackedRecords:
         if found is None:
             return None
         owner = self._owners[found.owner]
-        is_drained = self._drains and self._drains.cover(owner.name, found.record)
+        is_drained = self._drains.may_cover(owner.name, found.value) and self._drains.cover(
+            owner.name, found.record
+        )
         if is_drained or not self._may_pack(subject, owner):
             self.unpack(subject)
             return None

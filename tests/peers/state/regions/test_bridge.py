@@ -324,6 +324,13 @@ def test_packs_grow_when_records_are_scarce_and_no_row_is_missing_meanwhile(seed
 # What crosses
 
 
+def test_export_off_exports_no_service():
+    world, eu, us = two_regions(exports=("off",))
+    register(world, us[2], "off", "a")
+    world.mesh.run_for(1)
+    assert names(world, eu[2], "us") == []
+
+
 def test_only_the_named_services_and_keys_cross_and_no_import_is_passed_on():
     world, eu, us = two_regions(exports=("shop-*", "staging/*"), key_prefixes=("shop/",))
     for namespace, service in (("", "shop-cart"), ("staging", "orders"), ("test", "shop-cart")):

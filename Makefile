@@ -87,8 +87,7 @@ LOWEST := tests/gossip/messages tests/gossip/envelope tests/peers/system/http \
 	tests/peers/runtime/encryption tests/peers/fronts/dns/test_answers.py \
 	tests/peers/sdk tests/peers/balancing/balancer tests/peers/runtime/health \
 	tests/peers/test_asyncio.py tests/peers/test_thread.py \
-	tests/cli/test_usage.py tests/cli/commands/test_lookup.py \
-	tests/peers/sdk/client tests/peers/sdk/test_contract.py
+	tests/cli/test_usage.py tests/cli/commands/test_lookup.py
 
 lowest: $(VENV)-lowest/.installed
 	GOSSAMER_EXTRAS=1 $(VENV)-lowest/bin/pytest -n auto $(BY_FILE) -m "not processes" \
@@ -118,7 +117,7 @@ interop-all: $(VENV)/.installed-test-all pyright
 
 # The package of that name on PyPI fetches the program itself, and Node.js if there is none.
 pyright: $(VENV)/.installed-test-all
-	@GOSSAMER_PYRIGHT=1 $(BIN)/pytest tests/test_wheel.py -k pyright
+	@GOSSAMER_PYRIGHT=1 $(BIN)/pytest tests/test_wheel.py tests/test_types.py -k pyright
 
 chaos: $(VENV)/.installed
 	@$(BIN)/python -m tests.chaos $${SEED:+--seed $$SEED}

@@ -57,19 +57,29 @@ if TYPE_CHECKING:
         instance: Instance
         """The instance that responded; responses of other hosts lack this attribute."""
 
-    def _with_instance(method: Callable[Given, Response]) -> Callable[Given, _ServiceResponse]: ...
+    def _with_instance(
+        method: Callable[Given, Response],
+    ) -> Callable[[object], Callable[Given, _ServiceResponse]]:
+        """Give a stub the arguments of a method, and a response that has `instance`."""
+        raise NotImplementedError
 
-    class _SessionMethods:
-        request = _with_instance(requests.Session.request)
-        get = _with_instance(requests.Session.get)
-        options = _with_instance(requests.Session.options)
-        head = _with_instance(requests.Session.head)
-        post = _with_instance(requests.Session.post)
-        put = _with_instance(requests.Session.put)
-        patch = _with_instance(requests.Session.patch)
-        delete = _with_instance(requests.Session.delete)
-
-    class _Session(_SessionMethods, requests.Session): ...
+    class _Session(requests.Session):
+        @_with_instance(requests.Session.request)
+        def request(self) -> None: ...
+        @_with_instance(requests.Session.get)
+        def get(self) -> None: ...
+        @_with_instance(requests.Session.options)
+        def options(self) -> None: ...
+        @_with_instance(requests.Session.head)
+        def head(self) -> None: ...
+        @_with_instance(requests.Session.post)
+        def post(self) -> None: ...
+        @_with_instance(requests.Session.put)
+        def put(self) -> None: ...
+        @_with_instance(requests.Session.patch)
+        def patch(self) -> None: ...
+        @_with_instance(requests.Session.delete)
+        def delete(self) -> None: ...
 
 else:
     _Session = requests.Session

@@ -18,6 +18,7 @@ def test_a_call_may_name_every_field_that_a_service_decides() -> None:
         "is_change",
         "checked",
         "ip",
+        "guest",
     }
     assert RegistrationFields.__required_keys__ == {"port"}
 

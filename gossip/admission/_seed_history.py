@@ -60,11 +60,21 @@ class _Seed:
         self.names.keep(member.name, None)
         self.first_led_at = min(self.first_led_at, now)
 
-    def was_succeeded_by(self, founder: Founder, reached_at: Address, now: float) -> bool:
+    def was_succeeded_by(
+        self, founder: Founder, reached_at: Address, now: float, time_ms: int
+    ) -> bool:
         earlier = [
             sighting
             for sighting in self.sightings.values()
             if (sighting.member.name, sighting.advertised) == (founder.name, founder.address)
+        ]
+        # A newcomer may have learned of a seed only after its end. It is known to have lived at its
+        # start, and one address has one process at a time.
+        earlier = [
+            sighting._replace(
+                since=min(sighting.since, now - (time_ms - sighting.member.born) / 1000)
+            )
+            for sighting in earlier
         ]
         if not earlier and self.is_name and reached_at in self.addresses:
             unnamed = (self.sightings[at] for at in self.sightings if at not in self.addresses)
@@ -81,6 +91,7 @@ class SeedHistory(Component):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
+        self._clock = context.clock
         self._seeds: dict[str, _Seed] = {}
         context.signals.revived.listen(self._revived)
         context.signals.contact_answered.listen(self.met)
@@ -123,9 +134,10 @@ class SeedHistory(Component):
     def is_successor(self, greeting: Greeting, name: str, address: Address, now: float) -> bool:
         """Whether our seeds founded the mesh of the peer that greets us from a seed's address."""
         ours, seeds = set(), self._seeds.values()
+        time_ms = self._clock.time(now)
         for founder in greeting.founders:
             reached_at = address if founder.name == name else founder.address
-            if any(seed.was_succeeded_by(founder, reached_at, now) for seed in seeds):
+            if any(seed.was_succeeded_by(founder, reached_at, now, time_ms) for seed in seeds):
                 ours.add(founder.mesh_id)
             elif (row := self._table.get(founder.name)) is None or row.told != founder.address:
                 return False  # our seed founded it together with a stranger

@@ -192,6 +192,7 @@ def test_what_was_acknowledged_holds_or_the_answer_is_degraded(trace: str, peers
         "lease 0, leave 0, wait",
         "install 2, snooze 1, leave 2, wait",
         "put 0, install 1, register 2, reseed",
+        "wait, reseed, rename 0, rename 2",
     ],
 )
 def test_a_fresh_peer_agrees_after_peers_have_come_and_gone(trace: str) -> None:

@@ -21,7 +21,7 @@ from virtual.whole_peers import (
 )
 
 from gossamer.peers import Peer
-from gossamer.peers.model import NotFound, Registration
+from gossamer.peers.model import Registration
 from gossamer.simulations.network import ConstantLatency
 
 
@@ -326,7 +326,7 @@ async def test_a_heartbeat_before_joining_reaches_the_present_owner(
 async def test_heartbeats_do_not_bring_back_the_values_of_a_disk(
     autojump_clock: MockClock, tmp_path: Path, former: int
 ) -> None:
-    """If a later registration lapsed before the peer joined, the service must register again."""
+    """If a later registration lapsed before the peer joined, the lease goes on with its values."""
     async with open_town() as town:
         first, second, again = await _restart_with_former_owner(town, tmp_path, former)
         for _ in range(32):
@@ -335,11 +335,11 @@ async def test_heartbeats_do_not_bring_back_the_values_of_a_disk(
         town.network.heal()
         # So that a heartbeat comes while the removal is on its way.
         town.network.fabric.add(ConstantLatency(0.03))
-        with pytest.raises(NotFound):  # noqa: PT012 - one of these heartbeats is refused
-            for _ in range(2000):
-                again.heartbeat("orders", "a")
-                await trio.sleep(0.01)
-                assert not _versions(first, second)
+        for _ in range(1000):
+            again.heartbeat("orders", "a")
+            await trio.sleep(0.01)
+            assert _versions(first, second) <= {"v2"}
+        assert [_versions(peer) for peer in (first, second, again)] == [{"v2"}] * 3
 
 
 @pytest.mark.long

@@ -280,3 +280,20 @@ def test_a_seed_that_was_a_member_leads_back_although_it_is_gone(end: str) -> No
         assert world.happen(*event)
     world.settle()
     assert world.peers[0].gossip.members["p2"].status.living
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("kind", "shown"), [("override", ["OUT_OF_SERVICE"]), ("deregister", [])])
+def test_a_pending_operation_outlives_a_seed_that_restarts_into_another_mesh(kind, shown) -> None:
+    """The seed has written there, so its new records replace the previous ones at the reunion."""
+    world = SmallWorld(4)
+    for event in read_trace(f"register 3, crash 3, wait, {kind} 0"):
+        assert world.happen(*event)
+    owner = world.peers.pop()
+    world.reseed()
+    for event in read_trace("cut 2, put 0, put 1, heal, wait, rename 2"):
+        assert world.happen(*event)
+    world.peers.append(owner)
+    world.happen("restart", 3)
+    world.mesh.run_for(10.0)
+    assert list(world.registries.statuses(owner, "orders").values()) == shown

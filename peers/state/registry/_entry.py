@@ -53,6 +53,8 @@ class Owner:
     """The number of its other instances; see _packed.py."""
     grace: float = 0.0
     """For how many seconds its instances stay listed after it has left to restart."""
+    dropped_ops: dict[str, tuple[InstanceKey, RemoteOp]] | None = None
+    """By record key: remote ops that vanished with its previous run, until they are handed over."""
 
     def update_status(self, member: Member | None, departed_at: float, now: float) -> bool:
         """Follow the member and the part's `departed_at`; return whether anything changed."""

@@ -434,6 +434,8 @@ class RemoteOpRecords:
         """Replace a writer's remote op in the entry of its instance; None removes it."""
         subject = self._large.read(owner, key, value)
         self._unpack(subject)
+        if value is None and owner != self._me:
+            self._note_dropped(self._owners[owner], key, subject)
         was_there = self._forget(owner, subject)
         try:
             remote_op = None if value is None else decode_remote_op(_checked(key, value))
@@ -454,6 +456,15 @@ class RemoteOpRecords:
     def waiting(self) -> int:
         """The number of waiting remote ops."""
         return len(self._queued)
+
+    # A remote op that is missing in the writer's next run was not withdrawn.
+    def _note_dropped(self, writer: Owner, key: str, subject: InstanceKey) -> None:
+        entry = self._entries.get(subject)
+        if entry is None or writer.read_epoch == writer.epoch:
+            return
+        if remote_op := (entry.reports if self._reports else entry.remote_ops).get(writer.name):
+            writer.dropped_ops = writer.dropped_ops or {}
+            writer.dropped_ops[key] = subject, remote_op
 
     def _admit(self, subject: InstanceKey, writer: str, remote_op: RemoteOp) -> None:
         competing = self._of(self._entries.setdefault(subject, Entry()))

@@ -20,6 +20,7 @@ remote ops into its own part, with their stamps and their age.
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
+from itertools import chain
 from zlib import crc32
 
 from gossamer.gossip import RecordTooLarge, Status
@@ -160,7 +161,8 @@ class RemoteOpQueue:
             return  # it adopts them at once; `instance_changed` checks each instance that changes
         for subject in self._targets.get(owner, ()):
             self._check_adoption(subject, now)
-        if self._view.is_here(owner) or self._view.owner(owner) is None:
+        writer = self._view.owner(owner)
+        if writer is None or (self._view.is_here(owner) and not writer.dropped_ops):
             self._gone_writers.discard(owner)
             self._turns.discard(owner)
         elif owner not in self._gone_writers and owner not in self._turns:
@@ -182,7 +184,8 @@ class RemoteOpQueue:
             self._end(self._ends.pop(), now)
         for writer in self._gone_writers.pop_due(now):
             gone = self._view.owner(writer)
-            if gone is not None and self._family in map(family_of, gone.values):
+            keys = () if gone is None else chain(gone.values, gone.dropped_ops or ())
+            if self._family in map(family_of, keys):
                 self._turns.set(writer, now + self._succession.delay([writer], now))
         for writer in self._turns.pop_due(now):
             self._inherit(writer, now)
@@ -206,6 +209,9 @@ class RemoteOpQueue:
                     self.resume(subject, value, now)
         if self.awaits_handover(writer, now):
             self._gone_writers.set(writer, now + _RETRY_INHERIT)
+        elif (gone := self._view.owner(writer)) is not None and gone.dropped_ops:
+            dropped = gone.dropped_ops.items()
+            gone.dropped_ops = {key: op for key, op in dropped if family_of(key) != self._family}
 
     def awaits_handover(self, writer: str, now: float) -> bool:
         """Whether a departed writer has a pending remote op that no live peer holds."""
@@ -213,7 +219,12 @@ class RemoteOpQueue:
 
     def _orphans(self, writer: str, now: float) -> Iterator[tuple[InstanceKey, bytes]]:
         gone = self._view.owner(writer)
-        for key, value in [] if gone is None else list(gone.values.items()):
+        if gone is None:
+            return
+        for key, (subject, remote_op) in list((gone.dropped_ops or {}).items()):
+            if family_of(key) == self._family and self._is_orphan(subject, remote_op, now):
+                yield subject, encode_remote_op(remote_op)
+        for key, value in list(gone.values.items()):
             if family_of(key) == self._family:
                 with suppress(RecordRefused, RecordUnknown):
                     subject = parse_key(key, value)

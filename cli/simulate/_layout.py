@@ -3,19 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 import click
 from rich.text import Text
 
 from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.output import console, say, terminal
-from gossamer.simulations.report import (
-    lines_of,
-)
-
-if TYPE_CHECKING:
-    pass
+from gossamer.simulations.report import lines_of
 
 
 def show_wrapped(text: str, style: str = "") -> None:

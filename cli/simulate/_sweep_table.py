@@ -3,13 +3,14 @@
 Measures without a value have no column. Those that do not fit go into further tables, which repeat
 the varied values, or only the numbers of the rows if the values are long.
 On a terminal, a cell has the mean above its interval. In a pipe, it is one word.
+Scripts parse the numbers of `--wide`, so there a last column names the lower bounds.
 """
 
 from __future__ import annotations
 
 import sys
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import floor, log10
 from textwrap import wrap
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -27,6 +28,7 @@ WIDEST: Final = 100
 # Measures that are omitted if they are 0, as in most sweeps.
 _RARE = ("outage", "unreached", "changes_unseen", "crashes_unseen", "false_deaths", "diverged")
 NOTHING = "-"
+_LOWER_BOUND = ">N: more than N, since the wait was not over when a run ended"
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,8 +95,7 @@ def show_table(table: SweepTable, *, wide: bool = False) -> None:
     if ignored := table.model_warning():
         note(f"Warning: {ignored}.")
     if wide:
-        measured = [_in_a_line(rows, each, extremes=False) for each in MEASURES]
-        _show_plain([*keys, models, runs, failed, *measured])
+        _show_plain([*keys, models, runs, failed, *_for_scripts(rows)])
         if warning:
             note(warning)
         return
@@ -114,7 +115,8 @@ def show_table(table: SweepTable, *, wide: bool = False) -> None:
         if place:
             say("")
         draw(block)
-    for remark in (_legend(rows, measures) if terminal() else "", warning):
+    bounds = f"{_LOWER_BOUND}." if any(map(_lower_bounds, rows)) else ""
+    for remark in (_legend(rows, measures) if terminal() else "", bounds, warning):
         for line in wrap(remark, width):
             tell(line)
 
@@ -173,9 +175,6 @@ def _legend(rows: Sequence[Row], measures: Sequence[Measure]) -> str:
         "(a..b): the lowest and the highest run, where an interval needs more --seeds": any(
             each.is_rough for each, _ in found
         ),
-        ">N: more than N, since the wait was not over when a run ended": any(
-            estimate.censored for estimate, _ in found
-        ),
         "in N: only N runs had a value": any(0 < each.n < runs for each, runs in found),
     }
     return "; ".join(["Each figure is a mean", *(sign for sign in signs if signs[sign])]) + "."
@@ -193,10 +192,30 @@ def _useful(rows: Sequence[Row]) -> list[Measure]:
     ]
 
 
-def _in_a_line(rows: Sequence[Row], measure: Measure, *, extremes: bool = True) -> _SweepColumn:
+def _for_scripts(rows: Sequence[Row]) -> list[_SweepColumn]:
+    def cell(row: Row, measure: Measure) -> str:
+        estimate = replace(row.measures[measure.name], censored=0)
+        return str(Figures.of(estimate, row.runs, measure.factor, extremes=False))
+
+    columns = [
+        _SweepColumn(_heading(measure), [cell(row, measure) for row in rows])
+        for measure in MEASURES
+    ]
+    bounds = [",".join(_lower_bounds(row)) or NOTHING for row in rows]
+    return [*columns, _SweepColumn("lower-bounds", bounds, right=False)]
+
+
+def _lower_bounds(row: Row) -> list[str]:
+    return [_heading(measure) for measure in MEASURES if row.measures[measure.name].censored]
+
+
+def _heading(measure: Measure) -> str:
     unit = f"[{measure.unit}]" if measure.unit else ""
-    cells = [str(each) for each in _figures(rows, measure, extremes=extremes)]
-    return _SweepColumn(f"{measure.what}-{measure.which}{unit}", cells)
+    return f"{measure.what}-{measure.which}{unit}"
+
+
+def _in_a_line(rows: Sequence[Row], measure: Measure) -> _SweepColumn:
+    return _SweepColumn(_heading(measure), [str(cell) for cell in _figures(rows, measure)])
 
 
 def _stacked(rows: Sequence[Row], measure: Measure) -> _SweepColumn:
@@ -207,11 +226,8 @@ def _stacked(rows: Sequence[Row], measure: Measure) -> _SweepColumn:
     return _SweepColumn(f"{measure.what}\n{measure.which}\n{measure.unit}", cells)
 
 
-def _figures(rows: Sequence[Row], measure: Measure, *, extremes: bool = True) -> list[Figures]:
-    return [
-        Figures.of(row.measures[measure.name], row.runs, measure.factor, extremes=extremes)
-        for row in rows
-    ]
+def _figures(rows: Sequence[Row], measure: Measure) -> list[Figures]:
+    return [Figures.of(row.measures[measure.name], row.runs, measure.factor) for row in rows]
 
 
 # The decimals that show this many significant digits of a number, at most three.

@@ -253,3 +253,16 @@ def test_figures_have_the_digits_that_their_margin_leaves(
 def test_progress_is_one_line(progress: SweepProgress, line: str) -> None:
     """The line has the finished, reused and failed runs, and the remaining time."""
     assert describe(progress) == line
+
+
+def test_scripts_get_lower_bounds_as_numbers(tmp_path: Path) -> None:
+    """`--wide` names them in a column of its own; the table for people marks each."""
+    arguments = ("propagate", *SMALL, "--loss", "0.999", "--out", str(tmp_path))
+    heading, row = map(str.split, sweep(*arguments, "--wide").out.splitlines())
+    cells = dict(zip(heading, row, strict=True))
+    assert float(cells["change-p99[ms]"].partition("±")[0]) > 1000
+    assert "change-p99[ms]" in cells["lower-bounds"].split(",")
+
+    for_people = sweep(*arguments)
+    assert " >" in for_people.out
+    assert "more than" in for_people.err

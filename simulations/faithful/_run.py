@@ -235,7 +235,8 @@ def _report(
             left_out=scenario.left_out,
             regions=world.region_totals(),
             recovery=Recovery(
-                times=measures.recovery.result(), ongoing=len(timeline.active_faults())
+                times=measures.recovery.result(),
+                ongoing=len(timeline.active_faults()) + timeline.restarting,
             ),
             cost_table=scenario.costs.name if scenario.costs else "none",
             theory_warning=theory_warning(scenario, config),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
+from math import ceil
 from random import Random
 from typing import assert_never
 
@@ -44,6 +45,8 @@ from ._world import World
 
 # Longer lists of peers are shown as a number.
 _NAMES_SHOWN = 3
+# The seconds that a suggested duration leaves after the last event.
+_TIME_TO_RECOVER = 20
 _NetworkAction = CutAction | HoldAction | BlockAction | DisturbAction
 
 
@@ -97,6 +100,8 @@ class Timeline:
         self._opened = 0
         self._drawn: dict[int, list[list[int]]] = {}
         self._zones = {f"p{peer}": world.zone(peer) for peer in range(world.capacity)}
+        self.restarting = 0
+        """The number of peers that a restart has stopped, and not yet started."""
         self.all_clear: list[float] = []
         """The times, on the mesh's clock, at which a fault ended and no other was active."""
         for number, event in enumerate(scenario.events):
@@ -170,10 +175,15 @@ class Timeline:
             self.all_clear.append(self._world.now)
 
     def _in_turn(self, entry: _TimelineEntry, apart: float, steps: Sequence[Undo]) -> None:
-        in_time = sum(
-            entry.at + turn * apart <= self._scenario.duration for turn in range(len(steps))
-        )
+        times = [entry.at + turn * apart for turn in range(len(steps))]
+        in_time = sum(at < self._scenario.duration for at in times)
         if in_time < len(steps):
+            # An event that repeats until the end cannot always finish its last round.
+            if not any(earlier.number == entry.number for earlier in self._entries):
+                raise ScenarioError(
+                    f"the run ends after {in_time:,} of its {len(steps):,} peers; lower 'apart',"
+                    f" or use --set duration={ceil(times[-1] + _TIME_TO_RECOVER)}"
+                )
             entry.what += f", only {in_time:,} before the end"
         for turn, step in enumerate(steps):
             self._after(turn * apart, step)
@@ -320,6 +330,7 @@ class Timeline:
 
     def _end_life(self, peer: int, action: RestartAction, entry: _TimelineEntry) -> None:
         world = self._world
+        self.restarting += 1
         again = partial(self._start, peer, world.now, keep_epoch=action.keep_epoch)
         if world.active[peer] and action.graceful:
             world.leave(peer, lambda: self._after(action.down, again))
@@ -331,6 +342,7 @@ class Timeline:
         self._after(action.down, again)
 
     def _start(self, peer: int, stopped_at: float, *, keep_epoch: bool) -> None:
+        self.restarting -= 1
         if not self._world.peers[peer].running:
             self._world.start(peer, keep_epoch=keep_epoch)
             self._fault_ended(stopped_at)

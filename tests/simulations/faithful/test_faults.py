@@ -130,3 +130,25 @@ def test_a_percentile_is_exact_only_if_open_waits_cannot_change_it():
     assert Durations.of([1, 2], [9]).p50 == Duration(2)
     assert Durations.of([1, 2], [0.5]).p50 == Duration(1, censored=True)
     assert Durations.of([1, 2], [0.5]).max == Duration(2, censored=True)
+
+
+@pytest.mark.parametrize("event", ['restart = "all"', 'leave = "all"', "join = 6"])
+def test_a_staggered_event_must_fit_into_the_run(event):
+    """Otherwise a rolling deploy would pass although most peers were never restarted."""
+    with pytest.raises(ScenarioError, match=r"after 2 of its 6 peers.* --set duration=71"):
+        run(f"at = 1, {event}, apart = 10")
+
+
+def test_the_last_round_of_a_repeated_event_may_be_cut_short():
+    """The timeline says so."""
+    report = run("at = 1, every = 3, join = 2, apart = 2", duration=5)
+
+    assert report.timeline[-1].what.endswith("only 1 before the end")
+
+
+def test_a_restart_that_is_not_over_has_no_recovery_time():
+    """The recovery of the first peer says nothing about the second."""
+    event = 'at = 1, restart = "a", apart = 4, down = 2'
+    report = run(event, expect='{ measure = "healing_max", at_most = 9 }', duration=6)
+
+    assert report.expectations[0].reason == "a fault never ended"

@@ -70,7 +70,7 @@ class Calls:
 
     def sample(self) -> None:
         """Note which callers run; call this at each sample of the report."""
-        running = frozenset(peer for peer, active in enumerate(self._world.active) if active)
+        running = self._running_peers()
         # Mostly nothing has changed, and then the samples share one set.
         self._running.append(self._running[-1] if [running] == self._running[-1:] else running)
 
@@ -113,13 +113,16 @@ class Calls:
             if self._is_running(call) and now - call.began >= SHORTEST_OUTAGE:
                 call.log.add(call.began, UNREACHED, now)
         self._waiting.clear()
+        running = self._running_peers()
         reaches, series = [], []
         for service in self._services:
             for zone in self._zones:
                 if logs := [
                     log for log in self._logs.get((service, zone), {}).values() if log.began
                 ]:
-                    reaches.append(summarize_calls(service, zone, logs, all_clear, zero, now))
+                    reaches.append(
+                        summarize_calls(service, zone, logs, all_clear, zero, now, running)
+                    )
                     series.append(self._series(service, zone, logs, zero, seconds))
         return reaches, series
 
@@ -191,6 +194,9 @@ class Calls:
             self._attempt(call, world.to_call(peer, own))
         else:
             call.log.add(call.began, UNREACHED, now)
+
+    def _running_peers(self) -> frozenset[int]:
+        return frozenset(peer for peer, active in enumerate(self._world.active) if active)
 
     def _is_running(self, call: _Call) -> bool:
         return self._world.registries[call.peer] is call.registry and self._world.active[call.peer]

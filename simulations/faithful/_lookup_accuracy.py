@@ -104,8 +104,8 @@ class LookupTally:
             setattr(other, name, value if isinstance(value, int) else value[:])
         return other
 
-    def result(self) -> LookupTotals:
-        """Return the totals."""
+    def result(self, finished: LookupTally) -> LookupTotals:
+        """Return the totals; `finished` is this tally without the errors that still last."""
         missing, verified, marked, behind = self._answers
         return LookupTotals(
             made=self._made,
@@ -121,6 +121,8 @@ class LookupTally:
             rate=self._wrong / self._made if self._made else None,
             wrong_for=Spread.of(self._wrong_for),
             dead_verified_for=Spread.of(self._verified),
+            still_wrong=len(self._wrong_for) - len(finished._wrong_for),
+            still_dead_verified=len(self._verified) - len(finished._verified),
         )
 
 
@@ -305,9 +307,9 @@ class AnswerChecks:
                     answer._replace(tallies=tuple(wanted)).end(self._clock.now)
         return [
             (
-                copies[id(tallies.whole)].result(),
+                copies[id(tallies.whole)].result(tallies.whole),
                 [
-                    ServiceLookups(service=name, lookups=copies[id(tally)].result())
+                    ServiceLookups(service=name, lookups=copies[id(tally)].result(tally))
                     for name, tally in tallies.services.items()
                 ],
             )

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from itertools import groupby
 from math import inf
 from typing import NamedTuple
@@ -54,6 +54,7 @@ class _Gap(NamedTuple):
     told_after: float | None
     last_call_after: float
     outcomes: list[int]
+    ongoing: bool
 
 
 def summarize_calls(
@@ -63,10 +64,14 @@ def summarize_calls(
     all_clear: Sequence[float],
     zero: float,
     end: float,
+    running: Container[int],
 ) -> Reach:
-    """Return what the callers of a zone got; `all_clear` is when all faults were over."""
+    """Return what the callers of a zone got.
+
+    `all_clear` is when all faults were over, and `running` has the peers that ran at the end.
+    """
     successes = [*sorted(time for log in logs for time in log.reached), end]
-    gaps = [gap for log in logs for gap in _gaps(log, successes, all_clear)]
+    gaps = [gap for log in logs for gap in _gaps(log, successes, all_clear, running)]
     worst = max(gaps, key=lambda gap: gap.seconds, default=None)
     groups = [
         group
@@ -94,18 +99,24 @@ def summarize_calls(
     )
 
 
-def _gaps(log: CallLog, successes: Sequence[float], all_clear: Sequence[float]) -> Iterator[_Gap]:
+def _gaps(
+    log: CallLog, successes: Sequence[float], all_clear: Sequence[float], running: Container[int]
+) -> Iterator[_Gap]:
     def streak(call: tuple[float, int]) -> tuple[int, int]:
         return bisect_left(log.reached, call[0]), bisect_right(all_clear, call[0])
 
-    for _, grouped in groupby(sorted(log.troubled), streak):
+    end = successes[-1]
+    unbroken = (len(log.reached), len(all_clear)) if log.peer in running else None
+    for key, grouped in groupby(sorted(log.troubled), streak):
         calls = list(grouped)
         since, last = calls[0][0], calls[-1][0]
         until, told = _next(successes, last), _next(log.doubted, since)
         if until > since:
             told_after = told - since if told < until else None
             outcomes = [outcome for _, outcome in calls]
-            yield _Gap(since, until - since, log.peer, told_after, last - since, outcomes)
+            # A rare caller's last failure may be long ago.
+            ongoing = key == unbroken and end - until < until - since
+            yield _Gap(since, until - since, log.peer, told_after, last - since, outcomes, ongoing)
 
 
 def _next(times: Sequence[float], start: float) -> float:
@@ -140,4 +151,5 @@ def _outage(group: Sequence[_Gap], zero: float) -> Outage:
         seconds=round(longest.seconds, 9),
         told_after=None if told_last.told_after is None else round(told_last.told_after, 9),
         callers=len({gap.peer for gap in group}),
+        ongoing=any(gap.ongoing for gap in group),
     )

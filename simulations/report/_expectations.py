@@ -10,7 +10,6 @@ from ._results import Checked, LookupTotals, RegionTotals, ServiceLookups, Simul
 
 # A value, a time that may be only a lower bound, or the reason why nothing was measured.
 _Reading = float | Duration | str
-_NO_LOOKUPS = "no lookups were made"
 
 
 def check_expectations(wanted: Sequence[Expectation], report: SimulationReport) -> list[Checked]:
@@ -49,15 +48,28 @@ def _of_the_run(wanted: Expectation, report: SimulationReport) -> _Reading:
             return alarms.suspicions - alarms.suspicions_by_cut
         case "false_deaths":
             return alarms.deaths - alarms.deaths_by_cut
-        case "outage" | "unreached" as name:
-            values = [
-                float(getattr(row, name))
-                for row in report.judged_reach()
-                if wanted.service in ("", row.service) and wanted.zone in ("", row.zone)
-            ]
-            return max(values) if values else "no calls were made"
-    value = _of_lookups(wanted, report.lookups, report.services)
-    return _NO_LOOKUPS if value is None else value
+        case "outage" | "unreached":
+            return _of_calls(wanted, report)
+    return _of_lookups(wanted, [_totals(wanted, report.lookups, report.services)])
+
+
+def _of_calls(wanted: Expectation, report: SimulationReport) -> _Reading:
+    rows = [
+        row
+        for row in report.judged_reach()
+        if wanted.service in ("", row.service) and wanted.zone in ("", row.zone)
+    ]
+    if not rows:
+        return "no calls were made"
+    if wanted.measure == "unreached":
+        return max(row.unreached for row in rows)
+    ongoing = any(outage.ongoing for row in rows for outage in row.outages)
+    return _so_far(wanted, max(row.outage for row in rows), ongoing=ongoing)
+
+
+def _so_far(wanted: Expectation, seconds: float, *, ongoing: bool) -> Duration:
+    """Harm that lasts until the end counts until then, which can miss a limit but not meet it."""
+    return Duration(seconds, censored=ongoing and seconds <= wanted.at_most)
 
 
 def _healing(report: SimulationReport) -> _Reading:
@@ -93,22 +105,29 @@ def _after_events(wanted: Expectation, report: SimulationReport) -> _Reading:
         return "no time passed before the next event"
     if wanted.measure in ("false_suspicions", "false_deaths"):
         return max(int(getattr(period, wanted.measure)) for period in periods)
-    values = [_of_lookups(wanted, period.lookups, period.services) for period in periods]
-    known = [value for value in values if value is not None]
-    return max(known) if known else _NO_LOOKUPS
+    totals = [_totals(wanted, period.lookups, period.services) for period in periods]
+    return _of_lookups(wanted, totals)
 
 
-def _of_lookups(
+def _totals(
     wanted: Expectation, lookups: LookupTotals | None, services: Sequence[ServiceLookups]
-) -> float | None:
+) -> LookupTotals:
     if wanted.service:
-        [lookups] = [each.lookups for each in services if each.service == wanted.service]
+        [lookups] = [row.lookups for row in services if row.service == wanted.service]
     assert lookups is not None, "the fast model refuses expectations"
+    return lookups
+
+
+def _of_lookups(wanted: Expectation, periods: Sequence[LookupTotals]) -> _Reading:
     match wanted.measure:
         # These two are read from the peers' views, so they need no lookups.
         case "wrong_for":
-            return lookups.wrong_for.max or 0.0
+            longest = max(period.wrong_for.max or 0.0 for period in periods)
+            ongoing = any(period.still_wrong for period in periods)
         case "dead_verified_for":
-            return lookups.dead_verified_for.max or 0.0
+            longest = max(period.dead_verified_for.max or 0.0 for period in periods)
+            ongoing = any(period.still_dead_verified for period in periods)
         case name:
-            return float(getattr(lookups, name)) if lookups.made else None
+            values = [float(getattr(period, name)) for period in periods if period.made]
+            return max(values) if values else "no lookups were made"
+    return _so_far(wanted, longest, ongoing=ongoing)

@@ -198,6 +198,7 @@ class Starts:
     """Time until all running peers had equal digests, unless a start or partition came first."""
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LookupTotals:
     """Answers to callers, compared with the true state of the whole mesh at that moment."""
@@ -226,6 +227,10 @@ class LookupTotals:
     """Lookups that returned an instance that had ended behind a partition."""
     dead_verified_for: Spread = Spread()
     """The periods in which one peer returned one ended instance as verified."""
+    still_wrong: int = 0
+    """The periods of `wrong_for` that lasted until the end, and so are lower bounds."""
+    still_dead_verified: int = 0
+    """The same for `dead_verified_for`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -251,6 +256,8 @@ class Outage:
     """The time from `at` until answers said that they were doubtful; None if none did."""
     callers: int = 0
     """The number of calling peers that it hit."""
+    ongoing: bool = False
+    """Whether it lasted until the end, so that `seconds` is a lower bound."""
 
 
 @has_grown

@@ -247,7 +247,8 @@ def _unreachable(rows: Sequence[Reach], lasts: float, *, whole: bool) -> str:
         outages = list(zip(*map(_outages, rows), strict=True))
         times = [
             f"for {_seconds([each.seconds for each in same])}"
-            f" (from second {min(each.at for each in same):,.0f})"
+            f" (from second {min(each.at for each in same):,.0f}"
+            f"{' to the end' if any(outage.ongoing for outage in same) else ''})"
             for same in outages
         ]
         if len(times) > _TIMES and not whole:

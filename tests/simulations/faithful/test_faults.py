@@ -77,6 +77,10 @@ def test_a_burst_ends():
         ('for = 2, crash = "p0", host = true', "detection_max", 0.5, "missed"),
         ('for = 2, crash = "p0", host = true', "detection_max", 100, "not measured"),
         ('crash = "p0"', "detection_max", 100, "met"),
+        ('crash = "b"', "outage", 100, "not measured"),
+        ('crash = "b"', "outage", 10, "missed"),
+        ('cut = ["p0", "rest"]', "outage", 100, "not measured"),
+        ('for = 14, cut = ["p0", "rest"]', "outage", 100, "met"),
     ],
 )
 def test_only_a_measured_expectation_is_met(event, measure, limit, status):
@@ -152,3 +156,12 @@ def test_a_restart_that_is_not_over_has_no_recovery_time():
     report = run(event, expect='{ measure = "healing_max", at_most = 9 }', duration=6)
 
     assert report.expectations[0].reason == "a fault never ended"
+
+
+@pytest.mark.parametrize("measure", ["wrong_for", "dead_verified_for"])
+def test_a_lookup_that_is_still_wrong_meets_no_limit(measure):
+    """The run ends before any peer has noticed the crash."""
+    expect = f'{{ measure = "{measure}", at_most = 1 }}'
+    [check] = run('at = 1.8, crash = "b", host = true', expect=expect, duration=2).expectations
+
+    assert (check.status, check.more_than) == ("not measured", pytest.approx(0.2))

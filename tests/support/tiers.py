@@ -16,6 +16,7 @@ import os
 import socket
 import subprocess
 from collections.abc import Callable, Iterator
+from importlib import import_module
 from importlib.util import find_spec
 from typing import Any
 
@@ -83,8 +84,11 @@ def _only_to_loopback(connect: Callable[..., Any]) -> Callable[..., Any]:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _enforced_marks() -> Iterator[None]:
+def _enforced_marks(request: pytest.FixtureRequest) -> Iterator[None]:
     """Keep real processes and sockets out of the tests that are not marked for them."""
+    if find_spec("matplotlib") and any("extras" in _marks(item) for item in request.session.items):
+        # On a new machine, this import runs `fc-list` to fill the font cache.
+        import_module("matplotlib.font_manager")
     starters = (
         (subprocess.Popen, "__init__"),
         (multiprocessing.process.BaseProcess, "start"),

@@ -204,7 +204,7 @@ def _finding(
 
 def _amount(estimate: Estimate, measure: Measure) -> str:
     assert estimate.mean is not None
-    if measure.bound:
+    if measure.bound or estimate.censored:
         return bounded(Duration(estimate.mean, estimate.censored > 0))
     return f"{digits(float(f'{estimate.mean * measure.factor:.3g}'))} {measure.unit}".rstrip()
 

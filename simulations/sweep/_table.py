@@ -119,6 +119,9 @@ class Measure:
 
     def is_censored(self, result: Result) -> bool:
         """Return whether the figure of one run is only a lower bound."""
+        if self.path == ("reach", "outage"):
+            outages = (outage for row in _judged_reach(result) for outage in row.get("outages", ()))
+            return any(outage.get("ongoing") for outage in outages)
         return self.bound is not None and bool(_at(result, (*self.bound, "censored")))
 
     def value(self, result: Result) -> float | None:
@@ -340,12 +343,15 @@ def _estimates(results: Sequence[Result]) -> dict[str, Estimate]:
     return estimates
 
 
+# As `SimulationReport.judged_reach`.
+def _judged_reach(result: Result) -> list[Mapping[str, Any]]:
+    named = {*(row["service"] for row in result["services"]), *result["uncalled"]}
+    return [row for row in result["reach"] if not named or row["service"] in named]
+
+
 def _at(result: Result, path: tuple[str, ...]) -> float | None:
     if path[0] == "reach":
-        # As `SimulationReport.judged_reach`.
-        named = {*(each["service"] for each in result["services"]), *result["uncalled"]}
-        rows = [row for row in result["reach"] if not named or row["service"] in named]
-        return max((float(row[path[1]]) for row in rows), default=None)
+        return max((float(row[path[1]]) for row in _judged_reach(result)), default=None)
     if path[0] == "converged":
         return float(not result["converged"])
     if path[0] == "false_accusations" and result.get("model") == "fast":

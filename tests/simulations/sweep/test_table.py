@@ -185,3 +185,4 @@ def test_changes_that_never_arrive_are_lower_bounds() -> None:
     p99 = row.measures["convergence_p99"]
     assert (p99.censored, row.measures["diverged"].mean) == (1, 1)
     assert p99.mean > 3
+    assert row.measures["outage"].censored == 1

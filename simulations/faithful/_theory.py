@@ -10,6 +10,9 @@ from gossamer.gossip import GossipConfig
 from gossamer.simulations.report import Convergence, Detection, Theory, Traffic
 from gossamer.simulations.scenario import Latency, Scenario
 
+# The next scheduled probe is half a period away on average, and fails after another one.
+_SCHEDULED_PERIODS = 1.5
+
 
 def theory(
     scenario: Scenario,
@@ -116,16 +119,21 @@ def _spread(n: int, config: GossipConfig, convergence: Convergence) -> Theory:
 
 
 def _detection(n: int, config: GossipConfig, detection: Detection) -> list[Theory]:
-    periods = first_failed_probe(n)
+    if config.probe_schedule:
+        periods = _SCHEDULED_PERIODS
+        probing = f"the probe schedule: {periods} periods to the first failed probe"
+    else:
+        periods = first_failed_probe(n)
+        probing = (
+            "SWIM: e/(e-1) periods to the first failed probe, in the limit (Das et al. 2002, "
+            "section 3)"
+        )
     probe = periods * config.probe_interval
     least = shortest_suspicion(n, config)
     longest = least * config.suspicion_max_multiplier
     if not detection.crashes:
         return []
-    source = (
-        "SWIM: e/(e-1) periods to the first failed probe, in the limit (Das et al. 2002, section "
-        "3); Lifeguard's shortest suspicion (Dadgar et al. 2017, section IV)"
-    )
+    source = f"{probing}; Lifeguard's shortest suspicion (Dadgar et al. 2017, section IV)"
     remark = (
         f"the suspicion takes from {least:.3g} s where others confirm to {longest:.3g} s where "
         "none does; a probe fails one period after it began"

@@ -26,6 +26,8 @@ _LOSS = 0.1
 _FAR = Latency(kind="uniform", low_ms=20.0, high_ms=60.0)
 # Above this size, one mesh has enough peers for the statistics, and takes long enough.
 _LARGE = 2000
+# Each crash needs a mesh of its own.
+_CRASH_PEERS = 32
 # About the size of a registration.
 _VALUE = bytes(180)
 # The default latency: 0.25 to 0.75 ms.
@@ -219,8 +221,7 @@ def main(arguments: Sequence[str]) -> None:
     for peers in sizes:
         for case in _cases(peers):
             rows += _show(compare_spread(case, repeats=20))
-    smallest = min(sizes)
-    crash = Case(name=f"{smallest}, crash", peers=smallest, seeds=tuple(range(1, 101)))
+    crash = Case(name=f"{_CRASH_PEERS}, crash", peers=_CRASH_PEERS, seeds=tuple(range(1, 101)))
     rows += _show(compare_detection(crash, repeats=20))
     apart = [row for row in rows if abs(row.difference) > _WITHIN]
     _print(f"\n{len(rows) - len(apart)} of {len(rows)} figures lie within {_WITHIN:.0%}.")

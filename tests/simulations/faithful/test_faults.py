@@ -165,3 +165,12 @@ def test_a_lookup_that_is_still_wrong_meets_no_limit(measure):
     [check] = run('at = 1.8, crash = "b", host = true', expect=expect, duration=2).expectations
 
     assert (check.status, check.more_than) == ("not measured", pytest.approx(0.2))
+
+
+@pytest.mark.parametrize(("schedule", "periods"), [("true", 1.5), ("false", 1.672)])
+def test_theory_follows_the_way_of_probing(schedule, periods):
+    """The shortest suspicion, of 4 s, comes on top."""
+    report = run('at = 1, crash = "p0", host = true', duration=2, probe_schedule=schedule)
+    expected = {row.quantity: row.expected for row in report.theory}
+
+    assert expected["crash first declared"] == pytest.approx(periods + 4, abs=0.01)

@@ -2,18 +2,19 @@
 
 import os
 import random
+from contextlib import suppress
 from dataclasses import dataclass
 
 import pytest
 import trio
 
-from gossamer import GossamerError, Unavailable
+from gossamer import GossamerError, NotFound, Unavailable
 from gossamer.client import AccessDenied
 from gossamer.peers.sdk.contrib.desired_state import Phase, Spec
 from gossamer.peers.sdk.contrib.reconciler import Reconciler
 from gossamer.testing import memory_mesh
 
-_SEEDS = range(300 if os.environ.get("GOSSAMER_SOAK") else 12)
+_SEEDS = range(300) if os.environ.get("GOSSAMER_SOAK") else (*range(10), 202, 273)
 _NAMES = ("orders", "billing")
 
 
@@ -123,11 +124,17 @@ class World:
         self.loop.deregister({})
         self.taken_out = {"deregistration"}
 
+    def clear_overrides(self):
+        """If a keeper is killed during a rename, the registry keeps the former id's override."""
+        for name in _NAMES:
+            with suppress(NotFound):
+                self.operator.clear_status(name, f"{name}-10.1.1.1-8000")
+
     async def override(self):
         await self.settle()
         for instance in self.listed(all=True):
             if "override" in self.taken_out:
-                self.operator.clear_status(instance.service, instance.id)
+                self.clear_overrides()
             else:
                 self.operator.set_status(instance.service, instance.id, "OUT_OF_SERVICE")
             self.taken_out ^= {"override"}

@@ -57,9 +57,9 @@ _GOES = {"ended", "died", "left", "forgotten", "deleted", "expired"}
 )
 @click.option(
     "--since",
-    metavar="ID|TIME",
+    metavar="WHEN",
     callback=not_empty,
-    help="Show the events after this one, or those of the last TIME, such as 10m.",
+    help="Show the events after this event id, or those of a recent period, such as 10m.",
 )
 @click.option("--follow", "-f", is_flag=True, help="Continue with new events as they happen.")
 @peer_options

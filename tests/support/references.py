@@ -32,6 +32,7 @@ _CONNECTION: Final = "Which peer to call"
 # Variables that no setting or option declares. A test looks for forgotten ones in the source.
 _OTHER_VARIABLES: Final = {
     "GOSSAMER_TOKEN": "Your token for the peer, unless you give `--token-file`.",
+    "GOSSAMER_TOKEN_FILE": "A file with your token for the peer.",
     "GOSSAMER_DEBUG": "If it is set, a command that fails also prints the traceback.",
     "GOSSAMER_SERVICE": "`gossamer watch --exec` sets it for your command: the service's name.",
     "GOSSAMER_EVENT GOSSAMER_EVENT_NAME GOSSAMER_EVENT_SENDER GOSSAMER_EVENT_SELF"

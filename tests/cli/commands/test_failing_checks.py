@@ -28,6 +28,7 @@ def answers(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
         "/v1/services/orders": {"instances": [INSTANCE]},
         "/v1/services/orders/instances/one": INSTANCE,
         "/v1/services/orders/instances/one/checks": NegativeAnswer("ask host-5", {"field": "id"}),
+        "/v1/info": {},
     })  # fmt: skip
 
 

@@ -25,6 +25,7 @@ def answers(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
         "/v1/services/seats-db/instances/one/heartbeat": UNKNOWN,
         "/v1/services": {"services": [{"name": "search-db"}]},
         "/v1/events": {"events": []},
+        "/v1/info": {},
     })  # fmt: skip
 
 

@@ -23,6 +23,8 @@ from .state import (
     ClockRefused as ClockRefused,
     ConditionChanged as ConditionChanged,
     Coordinate as Coordinate,
+    Doubt as Doubt,
+    DoubtChanged as DoubtChanged,
     EpochLowered as EpochLowered,
     EpochRaised as EpochRaised,
     Event as Event,

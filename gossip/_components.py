@@ -21,6 +21,7 @@ from .join import JoinDiagnosis, Joining, JoinRefusal, MeshMerge, PartitionHeali
 from .membership import (
     ClockSkewMonitor,
     Coordinates,
+    Doubts,
     GracefulLeave,
     LocalMember,
     Membership,
@@ -117,6 +118,7 @@ class Components:
         self.responder = PingResponder(
             context, self.broadcaster, self.membership, self.paths, self.coordinates
         )
+        self.doubts = Doubts(context, self.broadcaster, sequence, self.membership, self.overload)
         self.prober = Prober(
             context,
             self.broadcaster,
@@ -125,6 +127,7 @@ class Components:
             self.paths,
             sequence,
             self.coordinates,
+            self.doubts,
         )
         self.local_state = LocalState(
             context, self.broadcaster, overtaken=self.local_member.overtaken

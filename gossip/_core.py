@@ -587,5 +587,6 @@ class Gossip:
             self._components.local_member.name_conflict.absences.suspended(lag, now)
             self._components.name_claims.abandon()
             self._components.relays.abandon()
+            self._components.doubts.abandon(now)
             self._components.prober.abandon(now)
             self._components.membership.suspicions.postpone(lag, now)

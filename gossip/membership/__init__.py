@@ -6,6 +6,7 @@ _membership.py, which decide what follows.
 
 from ._clock_skew import ClockSkewMonitor as ClockSkewMonitor
 from ._coordinates import Coordinates as Coordinates, coordinate_bytes as coordinate_bytes
+from ._doubts import Doubts as Doubts
 from ._graceful_leave import GracefulLeave as GracefulLeave
 from ._indirect_probes import PingResponder as PingResponder, Relays as Relays
 from ._local_member import LocalMember as LocalMember

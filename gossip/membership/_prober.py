@@ -45,6 +45,7 @@ from gossamer.gossip.state import (
 from gossamer.gossip.util import BoundedMap, Histogram, Metric, Timer, measured
 
 from ._coordinates import Coordinates
+from ._doubts import Doubts
 from ._extra_probes import RecentDeaths, UrgentProbe, UrgentProbes
 from ._membership import Membership
 from ._probe_order import ProbeOrder
@@ -152,10 +153,12 @@ class Prober(Component):
         paths: PathFaults,
         sequence: SequenceNumbers,
         coordinates: Coordinates,
+        doubts: Doubts,
     ) -> None:
         super().__init__(context)
         self._coordinates = coordinates
         self._paths = paths
+        self._doubts = doubts
         self._sequence = sequence
         self._endpoint = context.endpoint
         self._clock = context.clock
@@ -480,6 +483,9 @@ class Prober(Component):
             return
         self._end(probe)
         self._verdicts.conclude(probe, now)
+        row = self._table.get(probe.target)
+        if probe.in_turn and row is not None and row.epoch == probe.epoch:
+            self._doubts.probed(row, now, answered=probe.by_datagram or probe.by_stream)
 
     def _end(self, probe: ActiveProbe) -> None:
         for timer in probe.timers:

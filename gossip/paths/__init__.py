@@ -1,6 +1,7 @@
 """Paths between peers: which packets pass, and whether members reach announced addresses."""
 
 from ._path_faults import PathFaults as PathFaults
+from ._path_test import Pass as Pass, PathProbes as PathProbes, Transport as Transport
 from ._reachability import (
     OutOfReach as OutOfReach,
     SelfReachability as SelfReachability,

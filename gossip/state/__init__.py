@@ -18,6 +18,8 @@ from ._events import (
     ClockDiffers as ClockDiffers,
     ClockRefused as ClockRefused,
     ConditionChanged as ConditionChanged,
+    Doubt as Doubt,
+    DoubtChanged as DoubtChanged,
     EpochLowered as EpochLowered,
     EpochRaised as EpochRaised,
     Event as Event,

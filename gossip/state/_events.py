@@ -4,6 +4,7 @@ The classes have slots and are not frozen: creating a frozen object takes 2.5 ti
 """
 
 from collections.abc import Mapping
+from enum import IntFlag
 from math import inf
 from typing import NamedTuple
 
@@ -154,6 +155,26 @@ class EpochLowered:
     """This peer took the epoch of its clock, because the mesh refused its earlier, higher one."""
 
     epoch: int
+
+
+class Doubt(IntFlag):
+    """Why callers should avoid a member; a greater value is worse."""
+
+    NONE = 0
+    UNSTABLE = 1
+    """It was silent a moment ago, or keeps being suspected."""
+    UNREACHABLE = 2
+    """This peer cannot reach it directly; others may."""
+    SILENT = 4
+    """It is suspected, and has not refuted in time."""
+
+
+@slotted
+class DoubtChanged:
+    """This peer's doubt about a member began, changed or ended."""
+
+    name: str
+    doubt: Doubt
 
 
 @slotted
@@ -460,6 +481,7 @@ Event = (
     | Refuted
     | EpochRaised
     | EpochLowered
+    | DoubtChanged
     | IsolationChanged
     | PathChanged
     | MissingChanged

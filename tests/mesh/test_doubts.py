@@ -1,0 +1,78 @@
+"""When a peer doubts a member that is not dead, and when it must not."""
+
+import pytest
+
+from gossamer.gossip import Doubt, DoubtChanged, MemberFailed
+from gossamer.simulations import Loss, Mesh
+
+
+@pytest.fixture
+def mesh():
+    mesh = Mesh(1, trace=False)
+    mesh.settle(6)
+    mesh.run_for(2)
+    return mesh
+
+
+def doubts(peer):
+    return [
+        (event.name, event.doubt) for _, event in peer.history if isinstance(event, DoubtChanged)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("accusers", "expected"),
+    [("23", []), ("2222", []), ("232", [("p1", Doubt.UNSTABLE), ("p1", Doubt.NONE)])],
+)
+def test_refuted_suspicions_count_only_if_several_peers_repeat_them(mesh, accusers, expected):
+    for number in accusers:
+        accuser = mesh[f"p{number}"]
+        accuser.gossip.inside.membership.accuse("p1", mesh.now)
+        accuser.drain()
+        mesh.run_for(2)
+    mesh.run_for(32)
+    assert doubts(mesh["p0"]) == expected
+    assert not mesh["p0"].gossip.inside.doubts._records
+
+
+def test_an_isolated_peer_doubts_nobody(mesh):
+    lonely, *others = mesh
+    mesh.cut([lonely], others)
+    mesh.run_for(25)
+    assert doubts(lonely) == []
+
+
+def test_an_overloaded_peer_doubts_nobody(mesh):
+    mesh["p0"].gossip.inside.overload.note(1.0, mesh.now)
+    mesh["p1"].crash(host=True)
+    mesh.run_for(5)
+    assert doubts(mesh["p0"]) == []
+    assert doubts(mesh["p2"]) != []
+
+
+def test_a_path_that_carries_streams_is_not_doubted(mesh):
+    mesh.cut_one_way([mesh["p0"]], [mesh["p1"]], kind="udp")
+    mesh.run_for(30)
+    assert mesh.events(DoubtChanged) == []
+
+
+def test_a_new_process_starts_without_doubt(mesh):
+    mesh["p1"].crash(host=True)
+    mesh.run_for(3)
+    mesh["p1"].restart(seeds=[mesh["p0"].address])
+    mesh.run_for(3)
+    assert doubts(mesh["p0"])[-1] == ("p1", Doubt.NONE)
+
+
+@pytest.mark.long
+def test_a_lossy_host_stays_doubted_and_its_victims_do_not(mesh):
+    mesh.fabric.add(Loss(0.8, [mesh["p1"].address[0]]))
+    mesh.run_for(120)
+    assert {(name, bool(doubt)) for name, doubt in doubts(mesh["p0"])} == {("p1", True)}
+
+
+@pytest.mark.long
+def test_ordinary_loss_raises_no_doubt(mesh):
+    mesh.fabric.add(Loss(0.05))
+    mesh.run_for(300)
+    assert mesh.events(DoubtChanged, MemberFailed) == []

@@ -31,6 +31,7 @@ from gossamer.cli.common.options import (
 from gossamer.cli.common.output import Column, Row, moment, natural, note, print_json, say, show
 from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_option
 from gossamer.peers.inputs import Json, describe_end, routes
+from gossamer.peers.inputs.ranking import JsonInstance, keep_best, rank_of, tier_of
 
 from .rtt import milliseconds, without_coordinates
 
@@ -109,7 +110,7 @@ def lookup(
     find_regions(client, region)
     line = asked(all=all, portless=portless, nearest=nearest, region=region)
     try:
-        found = _ask_for_caller(client, line) if one and region is None else client.ask(line)
+        found = ask_for_caller(client, line) if one and region is None else client.ask(line)
     except NegativeAnswer as answer:
         # The peer may lack records: programs find the reasons in the document.
         is_degraded = answer.document.get("degraded")
@@ -165,7 +166,8 @@ def lookup(
 _ROUTE = "register it with --region-address, or start the bridges of its region with --routed"
 
 
-def _ask_for_caller(client: PeerClient, line: routes.RequestLine) -> Json:
+def ask_for_caller(client: PeerClient, line: routes.RequestLine) -> Json:
+    """Send a lookup that follows the traffic rule `failover`."""
     try:
         return client.ask(line.with_query(region=FAILOVER))
     except UserError:  # peers before 0.10.0 refuse the parameter; other errors come again
@@ -217,7 +219,7 @@ def _place(instance: Json, near: str | None, regions: Sequence[str]) -> tuple[An
     """Return a key that sorts instances as the peer does, but `web-2` before `web-10`."""
     is_far = near is not None and instance.get("zone") != near
     region = regions.index(instance.get("region"))
-    return not instance.get("verified"), is_far, region, natural(instance["id"])
+    return tier_of(JsonInstance(instance)), is_far, region, natural(instance["id"])
 
 
 # The same rules as `peer.choose`, whose import would take longer than the rest of the command.
@@ -228,8 +230,7 @@ def choose(instances: Sequence[Json], near: str | None, *, nearest: bool = False
     instances = [each for each in instances if each.get("routed", True)]
     if not instances:
         return []
-    candidates = [each for each in instances if each.get("verified")] or instances
-    candidates = [each for each in candidates if each.get("weight")] or candidates
+    candidates = keep_best(instances, lambda instance: rank_of(JsonInstance(instance)))
     if near:
         candidates = [each for each in candidates if each.get("zone") == near] or candidates
     if nearest and candidates[0].get("rtt") is not None:
@@ -283,6 +284,8 @@ def remark(row: Row) -> str:
     said = []
     if row.get("verified") is False:
         said.append("unverified: its peer does not answer")
+    elif row.get("suspect"):
+        said.append("suspect: its peer is hard to reach")
     own, failing = row.get("own_status"), [*_failing(row)]
     # The output of checks is shown only when they fail.
     output = None if row.get("checks") else row.get("output")

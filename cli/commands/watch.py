@@ -42,12 +42,13 @@ _IMPORTANT = (
     "ttl",
     "owner",
     "verified",
+    "suspect",
     "override",
     "region_address",
     "routed",
 )
 # Fields that each line shows anyway, or that its remark explains.
-_SHOWN = {"status", "override", "verified", "routed"}
+_SHOWN = {"status", "override", "verified", "suspect", "routed"}
 _SIGNS = {"added": ("+", "green"), "removed": ("-", "red"), "changed": ("~", "yellow")}
 _EVIDENT = {"registered", "found"}
 

@@ -10,7 +10,7 @@ import trio
 
 from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.peers import Instance, Lookup, NotFound, Peer, PeerConfig, Unavailable, open_peer
-from gossamer.peers.model import full_name
+from gossamer.peers.model import FAILOVER, full_name
 
 from ._needed_services import InstanceAddress, missing
 from ._specs import CommandSpec
@@ -72,15 +72,14 @@ class OwnPeer:
         found: Lookup | None = None
         with trio.move_on_after(_PATIENCE if patience is None else patience):
             await self._peer.joined()  # before that, it lists only its own instances
-            while not (found := self._peer.lookup(service)):
+            while not (found := self._peer.lookup(service, region=FAILOVER)):
                 if patience is None and not found.reasons:
                     break
                 await trio.sleep(_PAUSE)
         if not found:
             why = "; ".join(each.text for each in found.reasons) if found is not None else ""
             raise NegativeAnswer(missing(service, patience, why))
-        # The command keeps this address for its whole life, so it does not fail over.
-        chosen = self._peer.choose(service, region=self._peer.region)
+        chosen = self._peer.choose(service)
         return InstanceAddress(chosen.address, chosen.port), [
             InstanceAddress(e.address, e.port) for e in found
         ]

@@ -15,7 +15,7 @@ from typing import Any
 import click
 import trio
 
-from gossamer.cli.commands.lookup import choose
+from gossamer.cli.commands.lookup import ask_for_caller, choose
 from gossamer.cli.common.client import PeerAt, PeerClient, says_starting
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer
 from gossamer.cli.common.output import note
@@ -80,7 +80,8 @@ class RunningPeer:
         )
         while True:
             try:
-                answer = await self._ask(routes.lookup(service))
+                ask = partial(ask_for_caller, self._client, routes.lookup(service))
+                answer = await trio.to_thread.run_sync(ask, abandon_on_cancel=True)
             except NegativeAnswer as error:
                 answer = dict(error.document)
             found: list[Json] = answer.get("instances", [])

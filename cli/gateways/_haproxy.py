@@ -13,7 +13,7 @@ from typing import Literal, NamedTuple
 
 from gossamer.peers.model import Instance
 
-from ._pools import Pools
+from ._pools import DRAINED, Pools
 
 State = Literal["ready", "drain", "maint"]
 
@@ -42,9 +42,7 @@ def servers_of(instances: Iterable[Instance], up: Iterable[Instance]) -> dict[st
     servers: dict[str, HaproxyServer] = {}
     for each in instances:
         if name := name_of(each):
-            servers[name] = HaproxyServer(
-                "drain" if each.status == "OUT_OF_SERVICE" else "maint", 1
-            )
+            servers[name] = HaproxyServer("drain" if each.status in DRAINED else "maint", 1)
     weights = {name: each.weight for each in up if (name := name_of(each))}
     # Scale weights down to HAProxy's maximum, but none to 0, which would exclude the server.
     scale = min(1.0, _HEAVIEST / max(1, *weights.values(), 1))
@@ -144,5 +142,5 @@ def answer(pools: Pools, service: str, which: str) -> str:
     for each in pools.lookup(service, all=True):
         if which in {each.id, each.netloc, each.ip_netloc}:
             # Draining keeps the sessions that are bound to the server.
-            return "up drain" if each.status == "OUT_OF_SERVICE" else f"down #{each.status}"
+            return "up drain" if each.status in DRAINED else f"down #{each.status}"
     return "maint"

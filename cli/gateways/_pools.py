@@ -18,6 +18,7 @@ from dataclasses import replace
 from typing import Unpack
 
 from gossamer.gossip import BoundedMap
+from gossamer.peers.inputs.ranking import keep_best, tier_of
 from gossamer.peers.model import (
     FAILOVER,
     Effect,
@@ -37,6 +38,9 @@ from gossamer.peers.model import (
 
 LookupQuery = tuple[str, str | None, Filter, bool]
 """Service, region, filter, and whether to include instances that are not `UP`."""
+
+DRAINED = ("OUT_OF_SERVICE", "UP")
+"""An instance outside the pool keeps its sessions with these statuses; `UP` means doubtful."""
 
 # The most pools to remember for degraded answers.
 _REMEMBERED = 4096
@@ -71,13 +75,20 @@ def lend_weights(instances: tuple[Instance, ...]) -> tuple[Instance, ...]:
     """Return the instances, with weights that let a gateway use at least one of them.
 
     In Gossamer, weight 0 means "only if there is no other instance", but gateways never use such a
-    server. So weight 0 becomes 1 if no other instance is `UP`, verified, and has an IP address.
+    server. So weight 0 becomes 1 if no other `UP` instance of the best tier has an IP address.
     """
     usable = [each for each in instances if each.status == "UP" and each.ip is not None]
-    usable = [each for each in usable if each.verified] or usable
+    usable = keep_best(usable, tier_of)
     if any(each.weight for each in usable):
         return instances
     return tuple([replace(each, weight=each.weight or 1) for each in instances])
+
+
+def _without_last_resorts(up: tuple[Instance, ...]) -> tuple[Instance, ...]:
+    """Drop doubtful instances if there is a better one that every gateway can call."""
+    tiers = [tier_of(instance) for instance in up if instance.ip is not None]
+    best = min(tiers or map(tier_of, up), default=0)
+    return tuple(instance for instance in up if tier_of(instance) <= best)
 
 
 def is_newcomer(found: Lookup) -> bool:
@@ -167,7 +178,7 @@ class Pools:
         return sorted(name for namespace, name in names if namespace == self._namespace)
 
     def lookup(self, service: str, *, all: bool = False, **filters: Unpack[FilterFields]) -> Lookup:
-        """Return the instances of a service that are `UP`, or all, as `Peer.lookup` does.
+        """Return the instances of a service that should get calls, or all of them.
 
         The weights come from `lend_weights`.
         Raises `PoolUnknown`, `PoolUncertain`, and `BadInput` for an invalid filter.
@@ -187,6 +198,7 @@ class Pools:
             raise PoolUnknown(service, self._region)
         question = service, self._region, wanted, all
         chosen = wanted.select(tuple([each for each in found if all or each.status == "UP"]))
+        chosen = chosen if all else _without_last_resorts(chosen)
         pool = Lookup(service, lend_weights(chosen), reasons=found.reasons, filter=wanted)
         if not pool and may_lack(pool, is_degraded=pool.degraded) and not self.is_trusting:
             before = self.remembered.get(question)

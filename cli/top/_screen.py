@@ -60,6 +60,8 @@ def _reasons(instance: Json) -> Iterator[tuple[str, str]]:
     """Yield the reasons for the status."""
     if instance.get("verified") is False:
         yield "unverified", "its peer does not answer, so it may be gone"
+    elif instance.get("suspect"):
+        yield "suspect", "its peer is hard to reach, so it is a last resort"
     if override := instance.get("override"):
         until = f", until {moment(override['expires_at'])}" if override.get("expires_at") else ""
         why = f": {override['reason']}" if override.get("reason") else ""

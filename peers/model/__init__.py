@@ -92,6 +92,11 @@ from ._event import (
     HistoryEvent as HistoryEvent,
     is_important_change as is_important_change,
 )
+from ._failover import (
+    best_rank as best_rank,
+    fail_over_subset as fail_over_subset,
+    regions_of_rule as regions_of_rule,
+)
 from ._foreign_values import (
     NO_HOST as NO_HOST,
     can_be_called as can_be_called,

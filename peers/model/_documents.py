@@ -101,6 +101,8 @@ class InstanceJson(TypedDict):
     source: str
     owner: str
     verified: bool
+    suspect: NotRequired[bool]
+    """Whether the failure detector doubts its owner; older peers leave it out."""
     registered_at: Moment
     updated_at: Moment
     stamp: str

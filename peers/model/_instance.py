@@ -111,6 +111,8 @@ class Instance(Copyable):
     """False for an instance of another region that yours cannot call; it is never chosen."""
     region_address: str | None = None
     """The `HOST:PORT` at which other regions call it, if it was registered with one."""
+    suspect: bool = False
+    """Whether the failure detector doubts its owner; it is then chosen only as a last resort."""
 
     def __post_init__(self) -> None:
         """Set `ip` if the address is numeric."""
@@ -205,6 +207,7 @@ class Instance(Copyable):
             ttl=shown["ttl"],
             owner=shown["owner"],
             verified=shown["verified"],
+            suspect=shown.get("suspect", False),
             registered_at=read_moment(shown["registered_at"]),
             updated_at=read_moment(shown["updated_at"]),
             override=None if override is None else Override.from_json(override),
@@ -240,6 +243,7 @@ class Instance(Copyable):
             "source": self.source,
             "owner": self.owner,
             "verified": self.verified,
+            "suspect": self.suspect,
             "registered_at": show_moment(self.registered_at),
             "updated_at": show_moment(self.updated_at),
             "stamp": self.stamp,

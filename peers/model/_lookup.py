@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Annotated, NamedTuple, Self, TypedDict, TypeVar, overload
 
 from gossamer.gossip import Reason
+from gossamer.peers.inputs.ranking import tier_of
 
 from ._arguments import check_arguments
 from ._documents import LookupJson
@@ -86,8 +87,13 @@ class Filter(NamedTuple):
             None if near is None else one_name(check_text("near", near, ZONE_LENGTH)),
         )
 
+    @property
+    def is_subset(self) -> bool:
+        """Whether it selects by tags or metadata, so that its instances fail over on their own."""
+        return bool(self.tags or self.metadata) and self.zone is None
+
     def select(self, instances: tuple[Instance, ...]) -> tuple[Instance, ...]:
-        """Return the instances that match, in the order of answers: verified, near, by id."""
+        """Return the instances that match, in the order of answers: healthy, near, by id."""
         for tag, wanted in self.tags:
             instances = tuple([each for each in instances if (tag in each.tags) is wanted])
         for key, value, wanted in self.metadata:
@@ -101,9 +107,7 @@ class Filter(NamedTuple):
         if self.near is None:
             return instances
         # They come sorted by id, and stay so within each group.
-        return tuple(
-            sorted(instances, key=lambda each: (not each.verified, each.zone != self.near))
-        )
+        return tuple(sorted(instances, key=lambda each: (tier_of(each), each.zone != self.near)))
 
     def __str__(self) -> str:
         """Return the conditions as words, for the error of a lookup that found nothing."""
@@ -179,7 +183,7 @@ _UNEXPLAINED = Reason("degraded", "this answer was made as a degraded one")
 
 
 class Lookup(Sequence[Instance]):
-    """The immutable answer to a lookup: instances, verified ones first.
+    """The immutable answer to a lookup: instances, healthy ones first.
 
     Tests may build one: `Lookup("orders", [make_instance()])`.
     """

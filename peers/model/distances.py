@@ -12,6 +12,7 @@ from math import inf
 from typing import Self
 
 from gossamer.gossip import set_module
+from gossamer.peers.inputs.ranking import tier_of
 
 from ._documents import DistancesJson
 from ._instance import Instance
@@ -57,12 +58,12 @@ class Distances:
     def rank(
         self, instances: Iterable[Instance], near: str | None
     ) -> list[tuple[Instance, float | None]]:
-        """Return instances with their estimates: the verified, the zone `near`, the nearest."""
+        """Return instances with their estimates: the healthy, the zone `near`, the nearest."""
         found = [*instances]
         return sorted(
             zip(found, self.to(found), strict=True),
             key=lambda each: (
-                not each[0].verified,
+                tier_of(each[0]),
                 near is not None and each[0].zone != near,
                 inf if each[1] is None else each[1],
             ),

@@ -25,6 +25,7 @@ from gossamer.peers.balancing.policies import (
     name_slip,
     read_policy,
 )
+from gossamer.peers.inputs.ranking import HEALTHY
 from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
@@ -36,10 +37,12 @@ from gossamer.peers.model import (
     Lookup,
     NoInstanceError,
     Traffic,
+    best_rank,
     check_name,
     check_seconds,
     check_subject,
     check_text,
+    fail_over_subset,
     full_name,
     read_region,
 )
@@ -266,6 +269,8 @@ class Balancer:
         self._service = _read_service(service, namespace)
         region = read_region(region)
         self._region = None if region == FAILOVER else region
+        # The last lookup in which the filter matched a healthy instance.
+        self._sufficient: Lookup | None = None
         _check_whole("subset", subset, 1)
         _check_whole("eject_after", eject_after, 0)
         check_seconds("slow_start", slow_start, 0, _SLOW_START_MOST)
@@ -376,6 +381,8 @@ class Balancer:
                 found = self._peer.lookup(self._service)
             else:
                 found = self._find_in(region=self._region or FAILOVER)
+                if rules.failover and self._region is None and self._rules.filter.is_subset:
+                    found = self._for_subset(found, rules.failover)
             try:
                 return self._pool.begin_call(found, now, key, names, rules.canary), now
             except NoInstanceError as error:
@@ -395,6 +402,17 @@ class Balancer:
     def _find_in(self, **region: str) -> Lookup:
         # `Finder` has no `region`, so that the objects in tests of users still are one.
         return self._peer.lookup(self._service, **region)
+
+    def _for_subset(self, serving: Lookup, rule: tuple[str, ...]) -> Lookup:
+        select = self._rules.filter.select
+        if serving is self._sufficient or best_rank(select(serving[:])) == HEALTHY:
+            self._sufficient = serving
+            return serving
+
+        def lookup_in(region: str | None) -> Lookup:
+            return self._find_in(region=region) if region else self._find_in()
+
+        return fail_over_subset(serving, select, rule, lookup_in)
 
     def _home(self) -> str | None:
         # In tests of users, the peer may be an object with `lookup` alone.

@@ -5,6 +5,7 @@ from random import Random
 from string import ascii_lowercase
 from typing import TYPE_CHECKING, NamedTuple
 
+from gossamer.peers.inputs.ranking import keep_best, rank_of
 from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
@@ -75,12 +76,8 @@ def _weight(targets: Sequence[Target]) -> float:
 
 
 def prefer(targets: Sequence[Target], now: float) -> list[Target]:
-    """Return the targets that are verified, have a weight and are not ejected.
-
-    A condition that no target meets is ignored: a doubtful instance is better than none.
-    """
-    best = [each for each in targets if each.instance.verified] or list(targets)
-    best = [each for each in best if each.instance.weight] or best
+    """Return the targets of the best rank, without the ejected ones unless all are."""
+    best = keep_best(targets, lambda target: rank_of(target.instance))
     return [each for each in best if each.ejected_until <= now] or best
 
 
@@ -148,7 +145,7 @@ class Chooser:
     def choose(
         self, found: Lookup, policy: PolicyName | Policy, region: str | None = None
     ) -> Instance:
-        """Return an instance; prefer the verified, then those with a weight above 0, then the near.
+        """Return an instance of the best rank, if possible in the zone `near`.
 
         `region` is what the lookup has asked for.
         Raises `NoInstanceError` if there is none, `BadInput` for an unknown policy.

@@ -23,13 +23,14 @@ from typing import TYPE_CHECKING
 
 from gossamer.gossip import frozen
 from gossamer.peers.model import (
-    NEAREST,
     UNFILTERED,
     Canary,
     Filter,
     Instance,
     Lookup,
     NoInstanceError,
+    best_rank,
+    regions_of_rule,
 )
 
 from ._chooser import ZoneGroup, nearest, nothing, prefer, spread
@@ -223,9 +224,8 @@ def by_region(found: Lookup, failover: tuple[str, ...]) -> list[Lookup]:
     regions: dict[str | None, list[Instance]] = {}
     for each in found:
         regions.setdefault(each.region, []).append(each)
-    names = regions if failover == NEAREST else [each for each in failover if each in regions]
-    answers = [Lookup(found.service, regions[each]) for each in names]
-    return sorted(answers, key=lambda answer: not any(each.verified for each in answer))
+    answers = [Lookup(found.service, regions[name]) for name in regions_of_rule(found, failover)]
+    return sorted(answers, key=best_rank)
 
 
 class Pool:

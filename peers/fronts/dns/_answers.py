@@ -24,8 +24,10 @@ import dns.rcode
 import trio
 from dns.rdatatype import AAAA, ANY, CNAME, NS, PTR, SOA, SRV, TXT, A
 
+from gossamer.peers.inputs.ranking import HEALTHY, rank_of
 from gossamer.peers.model import (
     ALL_NAMESPACES,
+    ALL_REGIONS,
     FAILOVER,
     DnsConfig,
     Effect,
@@ -58,6 +60,7 @@ from ._records import (
     addresses,
     choose,
     leads_on,
+    matching,
     of_address,
     read_address,
     scale_of,
@@ -326,6 +329,8 @@ class DnsAnswers:
     ) -> DnsReply | Later:
         place = self._regions.place(asked, question.domain.is_consul)
         found, tag = self._look_up(asked, place.region)
+        if (tag or asked.word) and place.region == FAILOVER:
+            found = self._regions.for_subset(found, partial(matching, tag, asked))
         if kept is not None and kept.found is found and kept.place == place:
             return kept.reply
         chosen = self._choose(found, tag, asked, place) if found else []
@@ -410,9 +415,10 @@ class DnsAnswers:
         look_up = self._regions.look_up
         if len(asked.labels) > 1:
             *dotted, (_, tag) = asked.readings
+            known_in = ALL_REGIONS if asked.is_query and self._regions.others() else region
             for longer, before in dotted:
-                if "/" not in longer and self._catalog.knows(within + longer, region=region):
-                    return look_up(within + longer, region), before
+                if "/" not in longer and self._catalog.knows(within + longer, region=known_in):
+                    return look_up(within + longer, region, asked.is_query), before
         found = look_up(within + name, region, asked.is_query)
         if not found and not name.isascii():  # the service may be registered as browsers ask for it
             found = look_up(within + for_browsers(name), region, asked.is_query) or found
@@ -441,7 +447,7 @@ class DnsAnswers:
         offers: list[DnsOffer] = []
         if len(chosen) > _WHOLE:
             first = crc32(self._own()[0].encode()) % len(chosen)
-            chosen = [*chosen[first:], *chosen[:first]]
+            chosen = sorted([*chosen[first:], *chosen[:first]], key=lambda pair: rank_of(pair[0]))
         for number, (instance, port) in enumerate(chosen[:_OFFERS], 1):
             try:
                 offers.append(DnsOffer.read(instance, port))
@@ -455,6 +461,8 @@ class DnsAnswers:
         is_mixed = question.kind == ANY
         # A name with dots, or in another case, may mean another service later.
         is_direct = asked.labels == (found.service,)
+        # A last resort may give way to another region, without a change of this lookup.
+        is_direct &= HEALTHY in map(rank_of, offers)
         reply = DnsReply(
             records,
             flags=self._flags,

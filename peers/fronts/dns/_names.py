@@ -50,7 +50,7 @@ class AskedService:
     namespace: str = ""
     region: str | None = None
     is_query: bool = False
-    """Whether it is a prepared query of Consul, which has no tag."""
+    """Whether it is a prepared query of Consul."""
 
     @cached_property
     def readings(self) -> Sequence[tuple[str, str]]:
@@ -184,8 +184,7 @@ def _in_region(region: str, asked: Asked | None) -> Asked | None:
 def _read_query(labels: Sequence[str], zone: str | None) -> Asked | None:
     if not labels:
         return _BETWEEN if zone is None else AskedZone(zone)
-    name = ".".join(labels)
-    return None if "/" in name else AskedService((name,), zone, is_query=True)
+    return None if "/" in labels[-1] else AskedService(tuple(labels), zone, is_query=True)
 
 
 def _within(namespace: str, asked: Asked | None) -> Asked | None:

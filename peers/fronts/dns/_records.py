@@ -8,6 +8,7 @@ from typing import NamedTuple
 import dns.name
 import dns.rdatatype
 
+from gossamer.peers.inputs.ranking import HEALTHY, keep_best, rank_of, tier_of
 from gossamer.peers.model import Instance, Lookup
 
 from ._consul import weight_of
@@ -44,10 +45,17 @@ def choose(
     if asked.zone is None and near is not None and least:
         mine = {each.id for each in _in_zone(instances, near)}
         close = [each for each in offered if each[0].id in mine]
-        usable = [each for each, _ in close if each.verified and each.weight and each.ip]
+        usable = [each for each, _ in close if rank_of(each) == HEALTHY and each.ip]
         if len(usable) >= least:
             return close
     return offered
+
+
+def matching(tag: str, asked: AskedService, instances: Iterable[Instance]) -> Iterator[Instance]:
+    """Yield the instances with the tag and the port of a question."""
+    for instance in instances:
+        if (not tag or _has_tag(instance, tag)) and _at_asked_port([instance], asked):
+            yield instance
 
 
 def _at_asked_port(instances: Sequence[Instance], asked: AskedService) -> Offered:
@@ -88,8 +96,7 @@ def _at_port(instances: Iterable[Instance], name: str) -> Offered:
 
 # The records by type
 #
-# For address records this file chooses as other clients do, in `peers/balancing/policies`:
-# instances whose owner does not answer, and instances with weight 0, only if there are no others.
+# Address records have only the instances of the best rank.
 # SRV records list all instances, since they have priorities.
 
 _WEIGHT_MOST = 65_535
@@ -107,6 +114,7 @@ class DnsOffer(NamedTuple):
     port: int
     weight: int
     verified: bool
+    suspect: bool
     texts: tuple[bytes, ...]
     """Its metadata, without pairs that are too long for DNS."""
 
@@ -117,7 +125,9 @@ class DnsOffer(NamedTuple):
         name = b"" if address else encode_name(dns.name.from_text(instance.address))
         pairs = (f"{key}={value}".encode() for key, value in instance.metadata.items())
         texts = tuple(each for each in pairs if len(each) <= _TEXT_BYTES)
-        return cls(address, name, port, weight_of(instance), instance.verified, texts)
+        return cls(
+            address, name, port, weight_of(instance), instance.verified, instance.suspect, texts
+        )
 
 
 def addresses(offers: Sequence[DnsOffer], version: int, ttl: int) -> list[DnsRecord]:
@@ -127,15 +137,13 @@ def addresses(offers: Sequence[DnsOffer], version: int, ttl: int) -> list[DnsRec
     with an alias has no other records, also no SRV (RFC 2181, section 10.1).
     """
     best = _best(offers)
-    best = [each for each in best if each.weight] or best
     found = dict.fromkeys(each.address for each in best if each.address)
     return [of_address(ASKED, ttl, each) for each in found if each.version == version]
 
 
 def _best(offers: Sequence[DnsOffer]) -> list[DnsOffer]:
-    """Return the offers with an address, and if possible only the ones whose owner answers."""
-    known = [each for each in offers if each.address]
-    return [each for each in known if each.verified] or known
+    """Return the offers of the best rank among those with an address."""
+    return keep_best((offer for offer in offers if offer.address), rank_of)
 
 
 def of_address(owner: bytes, ttl: int, address: IPv4Address | IPv6Address) -> DnsRecord:
@@ -153,7 +161,11 @@ def services(
     Weights are multiplied by `scale`. For HAProxy 0 means "never", so weights are at least 1 if
     all of the best offers have 0.
     """
-    least = 0 if any(each.weight for each in _best(offers)) else 1
+    if not any(offer.weight for offer in _best(offers)):
+        offers = [offer._replace(weight=offer.weight or 1) for offer in offers]
+    # Priority 1 is for healthy instances, and the other ranks follow without gaps.
+    ranks = sorted(set(map(rank_of, offers)))
+    first = 1 if HEALTHY in map(tier_of, offers) else 2
     for each in offers:
         target, address = each.name, b""
         if each.address is not None:
@@ -161,9 +173,9 @@ def services(
             owner = bytes((len(label),)) + label + b"\x04addr"
             target = owner + domain
             address = of_address(owner + pointer, ttl, each.address).wire
-        weight = min(max(each.weight, least) * scale, _WEIGHT_MOST)
+        weight = min(each.weight * scale, _WEIGHT_MOST)
         # Clients try the lowest number first; for nginx, weight 0 alone is a small share.
-        priority = 1 + (not each.verified) + (not weight)
+        priority = first + ranks.index(rank_of(each))
         data = struct.pack("!HHH", priority, weight, each.port) + target
         yield DnsRecord(encode(ASKED, dns.rdatatype.SRV, ttl, data), address)
 

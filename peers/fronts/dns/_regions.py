@@ -7,11 +7,11 @@ or else `dc1` or the name of the own one. Names are read anew for each question,
 them while it runs.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from typing import NamedTuple
 
-from gossamer.peers.model import ALL_REGIONS, FAILOVER, Lookup
+from gossamer.peers.model import ALL_REGIONS, FAILOVER, Instance, Lookup, fail_over_subset
 from gossamer.peers.model.api import Catalog
 
 from ._names import AskedService
@@ -88,11 +88,21 @@ class DnsRegions:
             return catalog.lookup(service, portless=True, region=FAILOVER) if is_known else found
         return found
 
+    def for_subset(
+        self, serving: Lookup, select: Callable[[Iterable[Instance]], Iterable[Instance]]
+    ) -> Lookup:
+        """Return the instances of the region that serves a tag of a service."""
+        rules = self._catalog.traffic(serving.service)
+        if rules is None or rules.failover is None:
+            return serving
+        lookup_in = partial(self.look_up, serving.service)
+        return fail_over_subset(serving, select, rules.failover, lookup_in)
+
     def finder(self, asked: AskedService, place: Place, found: Lookup) -> Callable[[], object]:
         """Return a function that returns `found` while a name leads to this place and lookup."""
         catalog, service, region = self._catalog, found.service, place.region
         if region is None or (region == FAILOVER and not self._fails_over(service)):
-            # A rule that comes later changes nothing while the own region has these instances.
+            # A rule that comes later changes nothing while the own region has healthy instances.
             find = partial(catalog.lookup, service, portless=True)
         else:
             find = partial(self.look_up, service, region, asked.is_query)

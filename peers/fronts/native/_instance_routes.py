@@ -55,6 +55,7 @@ class RegistrationJson(RegistrationFields, total=False):
     own_status: InstanceStatus
     owner: str
     verified: bool
+    suspect: bool
     source: str
     foreign: str | None
     registered_at: str

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from math import inf
 from typing import Final
 
+from gossamer.peers.inputs.ranking import rank_of, tier_of
 from gossamer.peers.model import FAILOVER, Instance, format_address, split_name
 from gossamer.peers.model.api import Catalog, Metric, counter
 
@@ -52,14 +53,15 @@ def rank(service: str, catalog: Catalog) -> tuple[bool, float, str]:
 def one_per_address(found: Iterable[Instance]) -> tuple[list[Instance], dict[str, str]]:
     """Return the instances that get calls, and the reason for each that another one hides.
 
-    Those of weight 0 get calls only if there are no others. gRPC refuses an address that comes
+    Those of weight 0 get calls only if none ranks higher. gRPC refuses an address that comes
     twice; mostly a program has started again under a new id, so the newest one counts.
     """
     reachable = [each for each in found if each.ip is not None]
-    usable = [each for each in reachable if each.weight] or reachable
+    top = min(map(rank_of, reachable), default=None)
+    usable = [instance for instance in reachable if instance.weight or rank_of(instance) == top]
     best = {
         (each.ip, each.port): each
-        for each in sorted(usable, key=lambda each: (each.verified, each.registered_at, each.id))
+        for each in sorted(usable, key=lambda each: (-tier_of(each), each.registered_at, each.id))
     }
     if len(best) == len(usable):
         return usable, {}

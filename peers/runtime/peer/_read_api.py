@@ -288,7 +288,7 @@ class Lookups(Reading):
         It does not hear how the call ends: policies that go by that choose at random here, and
         `gossamer.balance.Balancer` is for them.
         The filters are those of `lookup`. With `near`, an instance of another zone is chosen only
-        while no instance of that zone is verified.
+        while no instance of that zone is healthy.
         Without `region`, it follows the traffic rule `failover`.
         """
         if filters:
@@ -374,6 +374,7 @@ class Lookups(Reading):
     ) -> Lookup:
         """Return the lookup of a service as soon as it has that many instances `UP`.
 
+        Without `region`, it follows the traffic rule `failover`. Doubtful instances come last.
         A peer that is not ready waits until it is, unless its own instances are enough.
         Raises `BadInput` for what would never come.
         """
@@ -381,7 +382,7 @@ class Lookups(Reading):
         service = full_name(service, namespace)
         check_whole("count", count, 0, sys.maxsize)
         self._life.check_process()
-        with self.watch(service, region=region) as watch:
+        with self.watch(service, region=region or FAILOVER) as watch:
             async for found in watch:
                 if self._count_certain(found) >= count:
                     return found

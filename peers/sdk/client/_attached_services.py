@@ -39,6 +39,7 @@ from gossamer.peers.model import (
     check_namespace,
     check_subject,
     check_whole,
+    fail_over_subset,
     full_name,
     one_name,
     read_region,
@@ -130,11 +131,20 @@ class AttachedServices:
             found = self._replica.lookup(topic, topic.name, all=all)
         if wanted is None:
             return found
+        index, instances, rules = found.index, found[:], self._rules.get(found.service)
+        if region == FAILOVER and wanted.is_subset and rules and rules.failover:
+            found = fail_over_subset(
+                found,
+                wanted.select,
+                rules.failover,
+                lambda other: self.lookup(service, all=all, region=other),
+            )
+            instances = tuple(instance for instance in found if instance.routed)
         return Lookup(
             found.service,
-            wanted.select(found[:]),
+            wanted.select(instances),
             reasons=found.reasons,
-            index=found.index,
+            index=index,
             filter=wanted,
             meant=found.meant,
         )
@@ -246,7 +256,7 @@ class AttachedServices:
     ) -> Wait[Lookup]:
         service = full_name(check_subject(service, "id")[0], namespace)
         check_whole("count", count, 0, 2**63)
-        name, region = check_subject(service, "id")[0], read_region(region)
+        name, region = check_subject(service, "id")[0], read_region(region) or FAILOVER
 
         def is_enough() -> bool:
             topic = self._topic(name, region, wait=False)

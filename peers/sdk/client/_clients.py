@@ -16,12 +16,14 @@ from gossamer.gossip import set_module
 from gossamer.peers.api_client import ApiRequest, Failure, Reply
 from gossamer.peers.inputs import Credentials, Json, Server, clean_token, routes
 from gossamer.peers.model import (
+    FAILOVER,
     BadInput,
     EventFields,
     EventFilter,
     HistoryEvent,
     KeyValue,
     Lookup,
+    Unavailable,
     WaitTimeout,
     check_whole,
     full_name,
@@ -309,9 +311,17 @@ class Client(_Methods, Handle):
         """Poll a service until it has that many instances `UP`; raises `WaitTimeout`."""
         service = full_name(service, namespace)
         pauses = _poll_pauses(service, check_whole("count", count, 0, 2**63), seconds(timeout))
-        while len(lookup := self.lookup(service, region=region)) < count:
+        while len(lookup := self._lookup_for_caller(service, region)) < count:
             time.sleep(next(pauses))
         return lookup
+
+    def _lookup_for_caller(self, service: str, region: str | None) -> Lookup:
+        try:
+            return self.lookup(service, region=region or FAILOVER)
+        except Unavailable as error:
+            if region or error.field != "release":
+                raise
+            return self.lookup(service)  # the peer is too old to have regions
 
     def watch(
         self, service: str | None = None, *, namespace: str | None = None, region: str | None = None
@@ -411,9 +421,17 @@ class AsyncClient(_Methods, AsyncHandle):
         """Poll a service until it has that many instances `UP`; raises `WaitTimeout`."""
         service = full_name(service, namespace)
         pauses = _poll_pauses(service, check_whole("count", count, 0, 2**63), seconds(timeout))
-        while len(lookup := await self.lookup(service, region=region)) < count:
+        while len(lookup := await self._lookup_for_caller(service, region)) < count:
             await sleep(next(pauses))
         return lookup
+
+    async def _lookup_for_caller(self, service: str, region: str | None) -> Lookup:
+        try:
+            return await self.lookup(service, region=region or FAILOVER)
+        except Unavailable as error:
+            if region or error.field != "release":
+                raise
+            return await self.lookup(service)  # the peer is too old to have regions
 
     def watch(
         self, service: str | None = None, *, namespace: str | None = None, region: str | None = None

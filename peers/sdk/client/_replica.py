@@ -20,6 +20,7 @@ from typing import Any, Protocol
 from weakref import WeakSet
 
 from gossamer.peers.inputs import Json
+from gossamer.peers.inputs.ranking import tier_of
 from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
@@ -83,9 +84,9 @@ class Service:
         """The ids that the present peer has not sent."""
         self.keeps_rules = False
 
-    def place(self, instance: Instance) -> tuple[bool, int, str]:
+    def place(self, instance: Instance) -> tuple[int, int, str]:
         """Return a key that sorts instances as the peer does."""
-        return not instance.verified, self.regions.get(instance.region, 0), instance.id
+        return tier_of(instance), self.regions.get(instance.region, 0), instance.id
 
 
 class Topic:

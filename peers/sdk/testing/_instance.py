@@ -24,6 +24,7 @@ class InstanceFields(TypedDict, total=False):
     ttl: float | None
     owner: str
     verified: bool
+    suspect: bool
     registered_at: float
     updated_at: float
     override: Override | None

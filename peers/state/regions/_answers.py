@@ -17,6 +17,7 @@ from operator import attrgetter
 from typing import Any, Protocol, Unpack
 
 from gossamer.gossip import BoundedMap, Reason
+from gossamer.peers.inputs.ranking import tier_of
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     SERVICE_LENGTH,
@@ -182,8 +183,8 @@ class ImportedService:
         return found
 
 
-def _rank(instance: Instance) -> tuple[bool, str]:
-    return not instance.verified, instance.id
+def _rank(instance: Instance) -> tuple[int, str]:
+    return tier_of(instance), instance.id
 
 
 class OtherRegion:

@@ -178,6 +178,8 @@ class Exports:
 
     def _abroad(self, each: Instance) -> Instance:
         """Return an instance as other regions see it."""
+        if each.suspect and not self._registry.suspects.is_shared(each.owner):
+            each = replace(each, suspect=False)  # callers there take other paths
         subject = each.service, each.id + _ABROAD
         if each.region_address is not None:
             address, port = parse_address(each.region_address, "region_address")

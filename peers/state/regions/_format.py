@@ -278,16 +278,19 @@ def instance_body(each: Instance) -> bytes:
         each.output, each.source, each.stamp, [*each.ports.items()], each.scheme,
         [[*check[:3], _ms(check.since)] for check in each.checks], each.foreign,
         None if each.ip == each.address else each.ip, each.permanent,
+        # Only if set, so that bridges of all versions export a healthy instance alike.
+        *([True] if each.suspect else []),
     ])  # fmt: skip
 
 
 def read_instance(region: str, service: str, row: Row, *, verified: bool = True) -> Instance:
     """Return the instance in a row; give `verified=False` while its region is lost."""
+    items = _body_items(row)
     (
         address, port, routed, status, own_status, tags, metadata, weight, zone, ttl, owner,
         registered, later, override, output, source, stamp, ports, scheme, checks, foreign, ip,
         permanent,
-    ) = _body(row, 23)  # fmt: skip
+    ) = _first(items, 23)  # fmt: skip
     if override is not None:
         wanted, reason, by, expires = _first(override, 4)
         override = Override(_status(wanted), _maybe(reason), _typed(by, str), _seconds(expires))
@@ -304,7 +307,7 @@ def read_instance(region: str, service: str, row: Row, *, verified: bool = True)
         ports=MappingProxyType({_typed(x, str): read_whole(y, 65535) for x, y in named_ports}),
         scheme=_maybe(scheme), checks=tuple(map(_check, read_list(checks))),
         foreign=_typed(foreign, str), ip=_maybe(ip), permanent=_typed(permanent, bool),
-        region=region, routed=_typed(routed, bool),
+        region=region, routed=_typed(routed, bool), suspect=items[23:24] == [True],
     )  # fmt: skip
 
 
@@ -337,8 +340,12 @@ def _items(value: bytes, count: int) -> list[object]:
 
 
 def _body(row: Row, count: int) -> list[Any]:
+    return _first(_body_items(row), count)
+
+
+def _body_items(row: Row) -> list[Any]:
     try:
-        return _first(decode(row.body), count)
+        return read_list(decode(row.body))
     except Malformed as error:
         raise RecordRefused(str(error)) from None
 

@@ -1,9 +1,10 @@
 """The one place that decides which region serves a service with the traffic rule `failover`.
 
-- The own region serves while it has an instance `UP`. Else the first region of the rule does that
-  has a routed one; `nearest` has them in the order of the directory. Lost regions come last.
-- A region that has nothing, or is lost, is left at once.
-- A better region takes over after a *hold*, which doubles with each loss until all is calm.
+- The region with the best instance serves (`inputs/ranking.py`). Among equals that is the own one,
+  then the first of the rule; `nearest` has them in the order of the directory, lost ones last.
+- A region is left at once if another has an instance of a better rank.
+- A lookup by tags or metadata compares only the instances that match.
+- A preferred region takes over after a *hold*, which doubles with each loss until all is calm.
 - Among regions that are about equally far, `nearest` stays where it is.
 
 An index here is that of the registry, plus the number of changes that only these answers had.
@@ -21,6 +22,7 @@ from math import inf
 from typing import TYPE_CHECKING, Protocol, Unpack
 
 from gossamer.gossip import BoundedMap, Quarantine, Reason, slotted
+from gossamer.peers.inputs.ranking import HEALTHY, first_best
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     ALL_REGIONS,
@@ -34,6 +36,8 @@ from gossamer.peers.model import (
     LookupFields,
     ServiceSummary,
     Traffic,
+    best_rank,
+    fail_over_subset,
     one_name,
     ruled_service,
     split_name,
@@ -72,6 +76,8 @@ class _Service:
     region: str = _OWN
     seen: int = 0
     """The index of the service in that region, if it is another one."""
+    has_subsets: bool = False
+    """Whether a filtered lookup has depended on other regions, so that all their changes count."""
     changes: int = 0
     better: str | None = None
     """The region that takes over at `held_until`."""
@@ -135,9 +141,21 @@ class Failover:
         if not filters:
             return found
         wanted = Filter.read(**filters)
+        index, is_home = found.index, other is None
+        if state.rule and wanted.is_subset:
+
+            def lookup_in(region: str | None) -> Lookup:
+                state.has_subsets = True
+                answers = self._directory.answers(region) if region else None
+                return (answers or self._registry).lookup(service, all=all, portless=portless)
+
+            best = fail_over_subset(found, wanted.select, state.rule, lookup_in)
+            if best is not found:
+                found, is_home = best, best is lookup_in(None)
         # A zone of another region is not near, even if it has the name of the caller's.
-        chosen = (wanted if other is None else wanted._replace(near=None)).select(tuple(found))
-        return Lookup(service, chosen, reasons=found.reasons, index=found.index, filter=wanted)
+        usable = tuple(instance for instance in found if instance.routed)
+        chosen = (wanted if is_home else wanted._replace(near=None)).select(usable)
+        return Lookup(service, chosen, reasons=found.reasons, index=index, filter=wanted)
 
     def peek(self, service: str, wanted: Wanted = None) -> Iterator[Instance]:
         other = self._serving(service, self._find(service))
@@ -189,13 +207,16 @@ class Failover:
         return self._best(service, state.rule)
 
     def _best(self, service: str, rule: tuple[str, ...]) -> OtherRegion | None:
-        if not rule or self._registry.lookup(service, portless=True):
+        if not rule or self._rank(service, None) == HEALTHY:
             return None
         others = self._directory.others
         if rule != NEAREST:
             others = [each for each in others if each.name in rule]
             others.sort(key=lambda each: (not each.verified, rule.index(each.name)))
-        return next((each for each in others if _has_routed(each, service)), None)
+        return first_best([None, *others], lambda region: self._rank(service, region))
+
+    def _rank(self, service: str, region: OtherRegion | None) -> int:
+        return best_rank((region or self._registry).lookup(service, portless=True))
 
     # Deciding
 
@@ -233,7 +254,7 @@ class Failover:
         before, region = state.region, self._choose(service, state, now)
         seen = self._directory.other(region).index_of(service) if region else 0
         state.is_rule_new = False
-        if (region, seen) != (before, state.seen):
+        if state.has_subsets or (region, seen) != (before, state.seen):
             state.region, state.seen = region, seen
             state.changes += 1
             self._changes += 1
@@ -269,7 +290,8 @@ class Failover:
             return wanted
         if waited not in (None, wanted) and wanted != _OWN:
             _unsettle(state, now)
-        if not present.verified and (best is None or best.verified):
+        is_outranked = self._rank(service, best) < self._rank(service, present)
+        if is_outranked or (not present.verified and (best is None or best.verified)):
             return wanted
         if best is not None and (best is present or self._is_as_good(present, best, state.rule)):
             return present.name
@@ -289,7 +311,9 @@ class Failover:
 
     def _tell(self, service: str, state: _Service, before: str) -> None:
         if state.region:
-            text = f"{service} has no instance UP here: calls go to the region {state.region}"
+            is_up = self._registry.lookup(service, portless=True)
+            lacking = "healthy instance" if is_up else "instance UP"
+            text = f"{service} has no {lacking} here: calls go to the region {state.region}"
             self._report(state.region, "failed-over", "warning", text, service)
         elif not state.rule or self._registry.lookup(service, portless=True):
             text = f"calls of {service} come back from the region {before}"

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
-from gossamer.gossip import STRICT, BoundedMap, Quarantine, Reason
+from gossamer.gossip import STRICT, BoundedMap, Doubt, Quarantine, Reason
 from gossamer.peers.model import (
     SERVICE_LENGTH,
     Instance,
@@ -23,6 +23,7 @@ from gossamer.peers.state.records import InstanceKey
 
 from ._packed import PackedInstance, Shown
 from ._snapshots import DegradedAnswers, Snapshot, is_unverified
+from ._suspects import Suspects
 
 
 class Listing:
@@ -235,6 +236,7 @@ class LookupIndex:
         self._packed: set[str] = set()
         self.snapshots: Mapping[str, Snapshot] = self._snapshots
         self.spellings = Spellings()
+        self.suspects = Suspects()
         self.replaced: dict[InstanceKey, Shown | None] | None = None
         """The instances before the unreported changes; None if there is no follower."""
         self.failed = deque[InstanceKey](maxlen=_FAILED)
@@ -244,10 +246,11 @@ class LookupIndex:
         """Return an instance as lookups show it."""
         service = self._services.get(subject[0])
         found = None if service is None else service.shown.get(subject[1])
+        found = found and self.suspects.marked(subject[0], found)
         return found.kept() if isinstance(found, PackedInstance) else found
 
     def shown(self, subject: InstanceKey) -> Shown | None:
-        """As `find`, but leave a packed instance as it is."""
+        """As `find`, but leave a packed instance as it is, and add no mark `suspect`."""
         service = self._services.get(subject[0])
         return None if service is None else service.shown.get(subject[1])
 
@@ -309,6 +312,14 @@ class LookupIndex:
                         self.replaced.setdefault((name, key), before.get(key))
             self.instances += len(service.shown) - instances
             self.unverified += service.unverified - unverified
+
+    def set_doubt(self, owner: str, doubt: Doubt, instances: Iterable[InstanceKey]) -> None:
+        """Update the marks `suspect` in the services of an owner with these instances."""
+        self.suspects.set_doubt(owner, doubt)
+        for name in dict.fromkeys(one_name(service) for service, _ in instances):
+            service = None if name in self._dirty else self._services.get(name)
+            if service is not None and self.suspects.update(name, service.up.freeze()):
+                self._dirty[name] = None
 
     def counts(self, name: str) -> tuple[int, int, int]:
         """Return how many instances of a service are `UP`, unverified of these, and there."""
@@ -423,6 +434,7 @@ class LookupIndex:
             return
         self._services.pop(name, None)
         self._packed.discard(name)
+        self.suspects.update(name, ())
         if self._snapshots.pop(name, None) is not None:
             self.spellings.remove(name)
             forgotten = self._emptied.keep(name, self.index)
@@ -434,6 +446,9 @@ class LookupIndex:
         failed = self.failed.append if service.packed else None
         every = service.every.freeze()
         up = service.up.freeze() if service.hidden else every
+        self.suspects.update(name, up)
+        every = self.suspects.ranked(name, every)
+        up = self.suspects.ranked(name, up) if service.hidden else every
         whole = Snapshot(name, every, up, reasons=reasons, index=self.index, failed=failed)
         if not service.portless:
             return whole

@@ -46,6 +46,9 @@ class PackedInstance:
         "verified",
     )  # fmt: skip
 
+    suspect = False
+    """A suspect instance is always an object."""
+
     def __init__(
         self,
         subject: InstanceKey,

@@ -103,6 +103,7 @@ class Registry:
         self.readiness = inside.readiness
         self.maintenances = inside.maintenances
         self.lost_services = inside.lost_services
+        self.suspects = inside.view.services.suspects
         self.drains = inside.view.drains
         self.permanents = inside.permanents
         self.follow = inside.changes.follow

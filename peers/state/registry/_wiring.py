@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from gossamer.gossip import (
+    DoubtChanged,
     Event,
     Joined,
     LeasesRenewed,
@@ -205,6 +206,8 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
             _resume_maintenance(inside, {}, now)
         case TimeCorrected(seconds):
             inside.reconciler.correct(round(seconds * 1000), now)
+        case DoubtChanged(owner, doubt):
+            inside.view.services.set_doubt(owner, doubt, inside.view.instances_of(owner))
         case LeasesRenewed():
             inside.own.renew_marked(event, now)
         case RenewalsHeard():

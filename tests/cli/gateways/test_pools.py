@@ -48,7 +48,8 @@ def test_weight_0_means_only_if_there_is_no_other() -> None:
         make_instance(port=4, verified=False),
     ):
         pools.store_lookup(orders(*spares, unusable))
-        assert [each.weight for each in pools.lookup("orders")] == [1, 1, 1]
+        expected = [1, 1, 1] if unusable.verified else [1, 1]
+        assert [each.weight for each in pools.lookup("orders")] == expected
 
 
 def test_a_pool_is_not_emptied_by_doubts() -> None:

@@ -8,6 +8,7 @@ from hypothesis import given, settings, strategies as st
 from virtual.cores import EPOCH, Bench, about, address_of
 
 from gossamer.gossip import (
+    DoubtChanged,
     EpochRaised,
     MemberFailed,
     MemberForgotten,
@@ -101,7 +102,7 @@ def test_each_turn_has_its_event(
     bench.sent()
     _hear(bench, [item])
     assert _row(bench) == after
-    events = [e for e in bench.events() if not isinstance(e, MemberJoined)]
+    events = [e for e in bench.events() if not isinstance(e, MemberJoined | DoubtChanged)]
     assert [type(e) for e in events] == [event]
     bench.run(0.006)
     assert item.encode() in bench.updates()

@@ -17,11 +17,20 @@ from zlib import crc32
 
 import trio
 
+from gossamer.peers.inputs.ranking import ABSENT, tier_of
 from gossamer.peers.model import Instance, full_name, split_name
 from gossamer.peers.model.api import Reading
 from gossamer.peers.system.http import HttpError, ResponseCache, encode_json
 
-from ._documents import Node, show_checks, show_in_catalog, show_own, show_service, tags_of
+from ._documents import (
+    UNREACHABLE,
+    Node,
+    show_checks,
+    show_in_catalog,
+    show_own,
+    show_service,
+    tags_of,
+)
 from ._filter import CHECK, ENTRY, IN_CATALOG, NODE, SERVICE, Predicate, read_filter
 from ._indexes import Indexes, Version
 from ._local_id_index import IdIndex
@@ -364,7 +373,13 @@ class ListCache:
             found_all.append([server_instance(self._registry, self._nodes.own)])
         if question.kind.startswith("health"):
             found_all.append(self._nodes.lost(services[0], exact=question.service is None))
-        for instance in chain.from_iterable(found_all):
+        instances: Iterable[Instance] = chain.from_iterable(found_all)
+        # Clients call whatever passes, so they get doubtful instances only as a last resort.
+        is_ranked = question.passing and question.kind == "health/service"
+        listed_tier = ABSENT
+        for instance in sorted(instances, key=tier_of) if is_ranked else instances:
+            if tier_of(instance) > listed_tier:
+                return
             try:
                 found = self._show(instance, question, fits)
             except HttpError:
@@ -372,6 +387,8 @@ class ListCache:
             except Exception as error:  # noqa: BLE001 - one instance must not hide the others
                 self._registry.set_aside(instance, error, by="consul")
                 found = ()
+            if found and is_ranked:
+                listed_tier = tier_of(instance)
             yield from found or (None,)
 
     def _show_own(self, instance: Instance, kind: str, fits: Predicate) -> Sequence[ListItem]:
@@ -425,6 +442,8 @@ def show_entry(instance: Instance, node: Node, *, is_lost: bool) -> Document:
     # Lookups show an instance of a dead peer only as long as it is to be called.
     # The instances of a peer in maintenance have checks that say so.
     alive = [each if is_lost else {**each, "Status": "passing"} for each in node.checks[:1]]
+    if not instance.verified:
+        alive = [{**check, "Output": UNREACHABLE} for check in alive]
     checks = [*alive, *node.own_checks, *show_checks(instance, node.name)]
     return {"Node": node.document, "Service": show_service(instance, node), "Checks": checks}
 

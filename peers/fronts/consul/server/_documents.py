@@ -16,6 +16,8 @@ from gossamer.peers.model import (
 
 from ._mapping import BY_NODE_CHECK, Document, unpack
 
+UNREACHABLE = "Agent not live or unreachable"
+
 
 class Node(NamedTuple):
     """A peer, or another host for which a client has registered services."""
@@ -73,7 +75,7 @@ def _show_node(name: str, host: str, zone: str | None, region: str, since: int) 
 
 
 def _show_serf(node: str, status: str, since: int, *, answers: bool) -> Document:
-    said = "Agent alive and reachable" if answers else "Agent not live or unreachable"
+    said = "Agent alive and reachable" if answers else UNREACHABLE
     return _show_check(node, "serfHealth", "Serf Health Status", status, output=said, since=since)
 
 

@@ -1,11 +1,12 @@
 """Prepared queries: each service has one with its name, which follows the rule `failover`.
 
-The answer has the instances that are `UP` and can be called, in random order.
+The answer has the instances of the best rank that can be called, in random order.
 """
 
 from collections.abc import Sequence
 from random import sample
 
+from gossamer.peers.inputs.ranking import keep_best, rank_of
 from gossamer.peers.model import FAILOVER, NEAREST, Instance, Traffic, full_name
 from gossamer.peers.system.http import HttpError, Request, Response, current_caller, encode_json
 
@@ -35,6 +36,7 @@ def execute(registry: OwnRegistry, own: Nodes, others: Datacenters, request: Req
     while nodes.refresh(1):
         yield
     nodes.renew()
+    found = keep_best(found, rank_of)
     found = sample(found, len(found))
     near = query.get("near", "")
     if near == "_ip":  # the node of the client

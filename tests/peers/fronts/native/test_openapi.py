@@ -31,7 +31,7 @@ from gossamer.peers.system.http import (
 )
 
 # A registration may be the document of an instance; these fields of it are ignored.
-IGNORED = {"verified", "source", "registered_at", "updated_at", "output", "stamp", "rtt"}
+IGNORED = {"verified", "suspect", "source", "registered_at", "updated_at", "output", "stamp", "rtt"}
 
 
 class Noted(dict[str, Any]):

@@ -83,6 +83,30 @@ def test_an_attached_program_knows_its_region(world):
         assert [each.name for each in next(program.watch_regions())] == ["eu", "us"]
 
 
+@pytest.fixture
+def db(world):
+    """The primary of `db` is in `us`, and `eu` has only a last resort."""
+    world.eu.register("db", id="1", port=1, weight=0)
+    world.us.register("db", id="1", port=80, region_address="127.0.0.1:2", tags=["primary"])
+    world.eu.kv.put("gossamer/failover/db", 'failover = "us"')
+    until(lambda: world.eu.choose("db").port == 2)
+    yield
+    world.eu.kv.delete("gossamer/failover/db")
+    for peer in world.eu, world.us:
+        peer.deregister("db", "1")
+    until(lambda: not world.eu.lookup("db", region="*"))
+
+
+@pytest.mark.parametrize("connect", [Client, lambda http: attach(http, first_wait=20)])
+def test_waiting_and_tags_follow_the_failover(world, db, connect):
+    with connect(world.http) as client:
+        assert ports(client.wait_for("db", timeout=20)) == [2]
+        assert ports(client.wait_for("db", timeout=20, region="eu")) == [1]
+        world.eu.register("db", id="1", port=1)
+        until(lambda: ports(client.lookup("db", region=FAILOVER)) == [1])
+        assert ports(client.lookup("db", region=FAILOVER, tag="primary")) == [2]
+
+
 def test_a_peer_without_regions_never_answers_for_another(world, monkeypatch):
     stream, read = _attach_stream._Session.stream, _attach_stream._read_topics
     asked = []

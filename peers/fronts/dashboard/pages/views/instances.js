@@ -86,8 +86,9 @@ export function addressOf({ address, port }) {
 }
 
 /** An instance that was `UP` may be gone if its peer does not answer. */
-export function statusOf({ status, verified, checks = [] }) {
+export function statusOf({ status, verified, suspect, checks = [] }) {
   if (status === "UP" && !verified) return { value: "UP, unverified", kind: "unverified" };
+  if (status === "UP" && suspect) return { value: "UP, suspect", kind: "warn" };
   if (status === "UP" && checks.some((check) => check.status === "warning")) return { value: "UP, warning", kind: "warn" };
   return { value: status, kind: status.toLowerCase() };
 }
@@ -97,7 +98,7 @@ function pairs(metadata) {
 }
 
 /** The reasons for the status of an instance. */
-function why({ override, output, own_status: own, status, verified, checks = [] }) {
+function why({ override, output, own_status: own, status, verified, suspect, checks = [] }) {
   const until = override?.expires_at ? `, until ${moment(override.expires_at)}` : "";
   const failing = checks.filter((check) => check.status !== "passing");
   return [
@@ -106,6 +107,7 @@ function why({ override, output, own_status: own, status, verified, checks = [] 
     ...failing.map((check) => html`<div>${check.name === "check" ? "its check" : `check ${check.name}`} is ${check.status}${check.output && `: ${check.output}`}</div>`),
     !failing.length && output && html`<div class="quiet">${output}</div>`,
     !verified && html`<div class="quiet">its peer does not answer, so it may be gone</div>`,
+    suspect && html`<div class="quiet">its peer is hard to reach, so it is a last resort</div>`,
   ];
 }
 

@@ -1,0 +1,78 @@
+"""The mark `suspect`: turns doubts about members into marks on the instances of lookups.
+
+Marks are added when a snapshot is made, so they cannot affect records, ownership or leases.
+At most half of a service's `UP` instances are marked, rounded up, the worst first: if more seem
+bad, the observer may be at fault, and the rest could break under the load.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import NamedTuple
+
+from gossamer.gossip import Doubt
+from gossamer.peers.inputs.ranking import tier_of
+from gossamer.peers.model import Instance
+
+from ._packed import Shown, unpacked
+
+
+class _Mark(NamedTuple):
+    source: Shown
+    marked: Instance
+    is_shared: bool
+
+
+class Suspects:
+    """The doubted members, and the marked instances of each service."""
+
+    def __init__(self) -> None:
+        self._doubts: dict[str, Doubt] = {}
+        self._marks: dict[str, dict[str, _Mark]] = {}
+
+    def set_doubt(self, owner: str, doubt: Doubt) -> None:
+        """Note the doubt about a member; call `update` for each of its services afterwards."""
+        if doubt:
+            self._doubts[owner] = doubt
+        else:
+            self._doubts.pop(owner, None)
+
+    def is_shared(self, owner: str) -> bool:
+        """Whether a member is doubted for more than this peer's own path to it."""
+        return bool(self._doubts.get(owner, Doubt.NONE) & ~Doubt.UNREACHABLE)
+
+    def update(self, service: str, up: Sequence[Shown]) -> bool:
+        """Choose the marks among the `UP` instances of a service; return whether they changed."""
+        doubts, before = self._doubts, self._marks.get(service, {})
+        if not doubts and not before:
+            return False
+        doubted = [instance for instance in up if instance.owner in doubts and instance.verified]
+        doubted.sort(key=lambda instance: (-doubts[instance.owner], instance.id not in before))
+        marks = {}
+        for instance in doubted[: (len(up) + 1) // 2]:
+            with suppress(Exception):  # a lookup reports the record that cannot be unpacked
+                marks[instance.id] = self._mark(instance, before.get(instance.id))
+        if marks:
+            self._marks[service] = marks
+        else:
+            self._marks.pop(service, None)
+        return marks != before
+
+    def _mark(self, instance: Shown, before: _Mark | None) -> _Mark:
+        # Exports and caches detect a change by the identity of the object.
+        is_shared = self.is_shared(instance.owner)
+        if before is not None and before.source is instance and before.is_shared == is_shared:
+            return before
+        return _Mark(instance, replace(unpacked(instance), suspect=True), is_shared)
+
+    def marked(self, service: str, instance: Shown) -> Shown:
+        """Return an instance with its mark, if it has one."""
+        mark = self._marks.get(service, {}).get(instance.id)
+        return mark.marked if mark is not None and mark.source is instance else instance
+
+    def ranked(self, service: str, instances: tuple[Shown, ...]) -> tuple[Shown, ...]:
+        """Return instances with their marks, the suspect ones behind the healthy ones."""
+        if service not in self._marks:
+            return instances
+        marked = [self.marked(service, instance) for instance in instances]
+        return tuple(sorted(marked, key=tier_of))

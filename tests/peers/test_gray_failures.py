@@ -1,0 +1,202 @@
+"""Calls reach a healthy instance whenever there is one: faults against the ways to find one."""
+
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+from vendors.consul import open_client
+from virtual.resolvers import open_resolver
+from virtual.whole_peers import until, vanish
+from virtual.whole_regions import open_regions
+
+from gossamer.balance import Balancer
+from gossamer.cli.commands.lookup import choose
+from gossamer.cli.gateways._pools import Pools
+from gossamer.peers.model import FAILOVER, Lookup
+from gossamer.simulations import Loss
+from gossamer.testing import memory_mesh
+
+pytestmark = pytest.mark.long
+
+RULE = "gossamer/failover/db", 'failover = "nearest"'
+
+
+def ip(peer):
+    return peer.address[0]
+
+
+def suspects(peer, **filters):
+    return [instance.owner for instance in peer.lookup("db", **filters) if instance.suspect]
+
+
+def balanced(balancer):
+    with balancer.call() as instance:
+        return instance.address
+
+
+@asynccontextmanager
+async def open_callers(peer):
+    """Yield a function that returns the addresses which each kind of caller would call now."""
+    pytest.importorskip("envoy")
+    from vendors.xds_streams import ENDPOINTS, discovering
+
+    resolver, balancer = open_resolver(peer), Balancer(peer, "db", policy="round-robin")
+
+    async def destinations():
+        document = peer.lookup("db", region=FAILOVER).to_json()
+        pools = Pools()
+        pools.store_lookup(Lookup.from_json(document))
+        (records,) = (await resolver.ask("db.service.gossamer")).answer
+        stream = connect()
+        (assignment,) = await stream.ask(ENDPOINTS, "db", node={"id": "caller"})
+        stream.close()
+        query = await consul.read("query/db/execute")
+        passing = await consul.read("health/service/db?passing")
+        return {
+            "choose": {peer.choose("db").address for _ in range(40)},
+            "balancer": {balanced(balancer) for _ in range(40)},
+            "command": {choose(document["instances"], None)[0]["address"] for _ in range(40)},
+            "gateway": {instance.address for instance in pools.lookup("db")},
+            "dns": set(map(str, records)),
+            "query": {entry["Service"]["Address"] for entry in query["Nodes"]},
+            "passing": {entry["Service"]["Address"] for entry in passing},
+            "xds": {
+                endpoint["endpoint"]["address"]["socketAddress"]["address"]
+                for locality in assignment["endpoints"]
+                for endpoint in locality["lbEndpoints"]
+                if not locality.get("priority")
+            },
+        }
+
+    async with open_client(peer) as consul, discovering(peer) as connect:
+        yield destinations
+
+
+def all_go_to(destinations, *peers):
+    assert destinations == dict.fromkeys(destinations, frozenset(map(ip, peers)))
+
+
+# What happens to peer 1, and within how many seconds the callers at peer 0 avoid it.
+FAULTS = {
+    "killed": (lambda mesh: mesh.crash(1), 1.5),
+    "silent": (lambda mesh: vanish(mesh.network, mesh.peers[1]), 3),
+    "lossy": (lambda mesh: mesh.network.fabric.add(Loss(0.8, [ip(mesh.peers[1])])), 10),
+    "one-way": (
+        lambda mesh: mesh.network.fabric.cut_one_way([ip(mesh.peers[1])], [ip(mesh.peers[0])]),
+        10,
+    ),
+    "partial-partition": (lambda mesh: mesh.cut([0], [1]), 10),
+}
+
+
+@pytest.mark.extras
+@pytest.mark.parametrize("fault", FAULTS)
+async def test_all_callers_avoid_a_faulty_host(autojump_clock, fault):
+    inject, limit = FAULTS[fault]
+    async with memory_mesh(8, seed=1) as mesh:
+        caller, faulty, healthy, *_ = mesh.peers
+        for owner in faulty, healthy:
+            owner.register("db", port=80)
+        await trio.sleep(3)
+        async with open_callers(caller) as destinations:
+            all_go_to(await destinations(), faulty, healthy)
+            inject(mesh)
+            await trio.sleep(limit)
+            for _ in range(6):
+                all_go_to(await destinations(), healthy)
+                await trio.sleep(5)
+
+
+@pytest.mark.extras
+async def test_a_dead_zone_does_not_block_the_failover(autojump_clock):
+    async with open_regions(eu=2, us=1, settings={"zone": "a"}) as world:
+        caller, abroad = world["eu"][1], world["us"][0]
+        zone = [await world.start("eu", zone="b") for _ in range(2)]
+        for owner in *zone, abroad:
+            owner.register("db", port=80)
+        caller.kv.put(*RULE)
+        await trio.sleep(70)
+        async with open_callers(caller) as destinations:
+            all_go_to(await destinations(), *zone)
+            for owner in zone:
+                vanish(world.network, owner)
+            # Only half can be suspect, and with a single witness a death takes 11 s more.
+            await trio.sleep(16)
+            now = await destinations()
+            assert now.pop("passing") <= set(map(ip, zone))
+            all_go_to(now, abroad)
+            assert [instance.owner for instance in await caller.wait_for("db")] == [abroad.name]
+            await until(lambda: [db.verified for db in caller.lookup("db")] == [False] * 2, 30)
+        async with open_client(caller) as consul:
+            assert "alive and reachable" not in str(await consul.read("health/service/db"))
+
+
+async def test_a_suspect_instance_is_listed_last_and_returns(autojump_clock):
+    async with memory_mesh(5, seed=1) as mesh:
+        caller, far, near, bystander, _ = mesh.peers
+        far.register("db", id="a", port=80)
+        near.register("db", id="b", port=80)
+        mesh.cut([0], [1])
+        await until(lambda: suspects(caller), 10)
+        listed = [(db.id, db.verified, db.suspect) for db in await caller.wait_for("db", 2)]
+        assert listed == [("b", True, False), ("a", True, True)]
+        assert caller.find("db", "a").to_json()["suspect"] is True
+        assert not suspects(bystander)
+        near.deregister("db", "b")
+        await until(lambda: len(caller.lookup("db")) == 1, 5)
+        assert caller.choose("db").id == "a"
+        mesh.heal()
+        assert await until(lambda: not suspects(caller), 15) > 2
+
+
+async def test_at_most_half_are_demoted_the_worst_first(autojump_clock):
+    async with memory_mesh(8, seed=1) as mesh:
+        caller, owners = mesh.peers[0], mesh.peers[1:4]
+        for owner in owners:
+            owner.register("db", port=80)
+        mesh.cut([0], [1, 2, 3])
+        await trio.sleep(30)
+        (spared,) = [owner for owner in owners if owner.name not in suspects(caller)]
+        vanish(mesh.network, spared)
+        await until(lambda: spared.name in suspects(caller), 5)
+        assert len(suspects(caller)) == 2
+
+
+async def test_a_bridge_exports_suspicions_but_not_its_own_bad_paths(autojump_clock):
+    async with open_regions(eu=4, us=1) as world:
+        (bridge, owner, *_), (abroad,) = world["eu"], world["us"]
+        owner.register("db", port=80)
+        world.mesh.cut([0], [1])
+        await trio.sleep(12)
+        assert suspects(bridge) == [owner.name]
+        assert [db.suspect for db in abroad.lookup("db", region="eu")] == [False]
+        vanish(world.network, owner)
+        await until(lambda: suspects(abroad, region="eu"), 5)
+
+
+async def test_weight_zero_is_a_last_resort_across_regions(autojump_clock):
+    async with open_regions(eu=1, us=1) as world:
+        (eu,), (us,) = world["eu"], world["us"]
+        eu.register("db", port=80, weight=0)
+        us.register("db", id="a", port=80)
+        eu.kv.put(*RULE)
+        await until(lambda: eu.choose("db").region == "us", 5)
+        us.register("db", id="a", port=80, weight=0)
+        await until(lambda: eu.choose("db").region == "eu", 10)
+
+
+async def test_a_tag_fails_over_on_its_own(autojump_clock):
+    async with open_regions(eu=1, us=1) as world:
+        (eu,), (us,) = world["eu"], world["us"]
+        eu.register("db", port=80, tags=["replica"])
+        eu.kv.put(*RULE)
+        resolver, balancer = open_resolver(eu), Balancer(eu, "db", tag="primary")
+        for owner, address in (us, "10.2.9.1"), (us, "10.2.9.2"), (eu, "10.1.9.1"):
+            index = eu.lookup("db", tag="primary", region=FAILOVER).index
+            owner.register("db", id="primary", address=address, port=80, tags=["primary"])
+            await trio.sleep(3)
+            assert eu.index("db", region=FAILOVER) > index
+            assert eu.choose("db", tag="primary").address == balanced(balancer) == address
+            for name in "primary.db.query.consul", "_db._primary.service.gossamer":
+                assert list(map(str, (await resolver.ask(name)).answer[0])) == [address]
+            assert eu.choose("db").region == "eu"

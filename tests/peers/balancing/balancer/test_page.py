@@ -29,7 +29,7 @@ async def test_the_examples_run() -> None:
     peer = Shown(*(instance(port, zone="eu-1a") for port in (1, 2)))
     names: dict[str, Any] = {"peer": peer, "fetch": fetch, "fetch_async": fetch_async}
     blocks = re.findall(r"^```python\n(.*?)^```$", _PAGE, re.DOTALL | re.MULTILINE)
-    assert len(blocks) == 9
+    assert len(blocks) == 6
     for block in blocks:
         exec(block, names)
     assert await names["price"]() == "/price"

@@ -318,6 +318,10 @@ class Gossip:
         """The parts that could not be fetched for 30 s or more, up to a limit."""
         return self._components.missing.overdue
 
+    def missing_since(self, owner: str) -> float | None:
+        """Return since when the replica of a live owner is known to be behind, if it is."""
+        return self._components.missing.since(owner)
+
     @property
     def clock(self) -> MeshClock:
         """This host's wall clock, the members' clocks, and the mesh's time."""

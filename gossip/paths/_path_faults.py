@@ -28,6 +28,7 @@ from gossamer.gossip.context import Component, Context, SequenceNumbers
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Ping, PingFlags
 from gossamer.gossip.state import (
+    NO_DIRECT_PATH,
     Address,
     ConditionChanged,
     Member,
@@ -60,7 +61,7 @@ class Fault:
         """The fault as users see it."""
         udp, tcp = self.lost[Transport.UDP], self.lost[Transport.TCP]
         if udp & tcp & Pass.SMALL:
-            return "no direct path"
+            return NO_DIRECT_PATH
         if udp and tcp and not (udp | tcp) & Pass.SMALL:
             return "large packets lost"
         return ", ".join(

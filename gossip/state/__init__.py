@@ -84,6 +84,7 @@ from ._member import (
     INCARNATION_JUMP as INCARNATION_JUMP,
     INCARNATION_LIMIT as INCARNATION_LIMIT,
     MEMBER as MEMBER,
+    NO_DIRECT_PATH as NO_DIRECT_PATH,
     NONCE_LIMIT as NONCE_LIMIT,
     Coordinate as Coordinate,
     Member as Member,

@@ -39,6 +39,9 @@ from ._extensions import EPOCH_LIMIT, TAIL_LIMIT, Capability, MemberExtensions, 
 
 Label = Literal["alive", "suspect", "dead", "left"]
 
+NO_DIRECT_PATH: Final = "no direct path"
+"""The path fault of a live member that only relays reach."""
+
 _LABELS: Final[tuple[Label, ...]] = ("alive", "suspect", "dead", "left")
 
 

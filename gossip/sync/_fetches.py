@@ -189,6 +189,11 @@ class MissingParts(Component):
             f"the registrations of {owners} have been missing since {_time_of_day(since)}: {why}",
         )
 
+    def since(self, owner: str) -> float | None:
+        """Return since when a known update of an owner is missing; None if none is."""
+        part = self._parts.get(owner)
+        return part.since if part and self._replicas.lacks(owner, *part.lacked) else None
+
     def note(self, owner: str, head: Head, source: str, now: float) -> None:
         """Note that a part is newer than the replica here."""
         part = self._parts.get(owner)

@@ -16,7 +16,7 @@ class RegionInfo:
     rtt: float | None = None
     """Seconds for a round trip between its bridges and ours; 0 for the own region."""
     age: float | None = None
-    """Seconds since it was last known to be up to date; 0 while it is `up`."""
+    """Seconds since its copy was last known to be current; 0 unless it is stale or lost."""
     services: int = 0
     instances: int = 0
     bridges: tuple[str, ...] = ()

@@ -48,6 +48,7 @@ from ._format import (
     read_pack,
     read_status,
 )
+from ._status import Link
 
 # Services without instances whose last index is kept by name.
 _EMPTIED = 1024
@@ -196,6 +197,7 @@ class OtherRegion:
         self.name = name
         self.reasons = reasons
         self.verified = verified
+        self.link = Link.DIRECT if verified else Link.LOST
         self.index = self._unknown_index = index
         self.services: dict[str, ImportedService] = {}
         self._emptied = BoundedMap[str, int](_EMPTIED)

@@ -2,16 +2,18 @@
 
     in the own mesh
     gb                   [1, region, since, accepted, problems, incarnation, epoch]
-    gr \\n REGION         [1, complete, lost, given up, rtt, bridges, left out, count, reasons]
+    gr \\n REGION         [1, complete, lost, given up, rtt, bridges, left out, count, reasons,
+                          behind, indirect, faults]
     gp \\n REGION \\n N    [1, service, rows]                          a pack of imports
     gg \\n REGION         [1, moment]                                 any peer gives a region up
 
     in the mesh of bridges
     gh                   [1, region, peer, mesh ids, since, complete, settings, left out, count,
-                          reasons, alone, incarnation]
+                          reasons, alone, incarnation, heartbeat]
     gp \\n REGION \\n N    as above: a pack of exports
 
 These items are frozen, as are those of a row and of its body; add new ones behind them.
+Older bridges omit the last three of `gr`, and the last one of `gh`.
 
 A *row* is `[id, version, state, body]`: one instance, or one key in the service `KEYS`.
 A *pack* has some rows of one service, and usually fits into a datagram. Its number means nothing:
@@ -33,6 +35,7 @@ Moments are Unix milliseconds in the time of the mesh that has the record.
 """
 
 from collections.abc import Iterable, Mapping
+from math import inf
 from types import MappingProxyType
 from typing import Any, NamedTuple, TypeVar, get_args
 
@@ -55,6 +58,8 @@ KEYS = ""
 GONE, UNVERIFIED, VERIFIED = range(3)
 NAMED_MOST = 32
 """How many names of what was left out a record has."""
+TOGETHER = 5000
+"""In milliseconds: copies that stopped getting updates within this time are equally good."""
 
 _WHOLE_MOST = (1 << 64) - 1
 _T = TypeVar("_T")
@@ -116,10 +121,17 @@ class RegionState(NamedTuple):
     left_out_count: int = 0
     reasons: tuple[Reason, ...] = ()
     """Why all answers about the region are degraded, besides `lost` and `left_out`."""
+    behind: int = 0
+    """The moment since which this copy lacks updates of live bridges; 0 while it is current."""
+    indirect: bool = False
+    """Whether this bridge reaches the region only through other bridges."""
+    faults: tuple[Reason, ...] = ()
+    """Faults of its paths to the region's bridges; they degrade no response."""
 
     def encode(self) -> bytes:
         """Return its record."""
-        return encode([FORM, *self[:7], _pairs(self.reasons)])
+        link = self.behind, self.indirect, _pairs(self.faults)
+        return encode([FORM, *self[:7], _pairs(self.reasons), *link])
 
 
 class Header(NamedTuple):
@@ -141,6 +153,8 @@ class Header(NamedTuple):
     alone: bool = False
     """Whether its mesh has no other living member, or had none a moment ago."""
     incarnation: int = 0
+    heartbeat: int = 0
+    """Never read: its changes reveal lost updates (_links.py)."""
 
     def encode(self) -> bytes:
         """Return its record."""
@@ -180,8 +194,10 @@ def counted(states: Mapping[str, tuple[RegionState, bool]]) -> list[str]:
         return state.complete, is_living, not state.lost, state.given_up
 
     best = max(map(worth, states), default=())
-    found = [name for name in states if worth(name) == best]
-    return sorted(found, key=lambda name: (-states[name][0].lost, name))
+    equals = {name: state for name, (state, _) in states.items() if worth(name) == best}
+    newest = max((state.behind or state.lost or inf for state in equals.values()), default=inf)
+    names = [name for name, state in equals.items() if (state.behind or inf) + TOGETHER >= newest]
+    return sorted(names, key=lambda name: (-equals[name].lost, name))
 
 
 def own_region(bridges: Iterable[BridgeState]) -> str | None:
@@ -234,10 +250,11 @@ def read_bridge(value: bytes) -> BridgeState:
 def read_region(value: bytes) -> RegionState:
     """Return a record of the family `REGION`."""
     complete, lost, given_up, rtt, bridges, left_out, count, reasons = _items(value, 8)
+    behind, indirect, faults = _first(read_list(decode(value))[9:] or [0, False, []], 3)
     return RegionState(
         _typed(complete, bool), _moment(lost), _typed(given_up, bool),
         None if rtt is None else _moment(rtt), _texts(bridges), _texts(left_out), _moment(count),
-        _reasons(reasons),
+        _reasons(reasons), _moment(behind), _typed(indirect, bool), _reasons(faults),
     )  # fmt: skip
 
 

@@ -2,7 +2,8 @@
 
 The copies that count are those of a region's bridges that are reached and complete; if some of them
 doubt their view, only the others. One that no longer counts still does for `_GRACE`, so that a
-slower one can catch up, and for as long as the others doubt.
+slower one can catch up, and for as long as the others doubt. A replica that lacks updates counts
+only if no other is newer; the region is then *stale*.
 
 Without any, the region is *lost*, and its imports stay as they are. A bridge takes them from
 another bridge of its own mesh that has newer ones, or from its own earlier life.
@@ -16,7 +17,8 @@ from typing import NamedTuple
 from gossamer.gossip import Capacity, Gossip, Member, Status
 from gossamer.peers.state.records import quota_limit, used_quota
 
-from ._format import NAMED_MOST, PACK, REGION, Header, RegionState, counted, region_key
+from ._format import NAMED_MOST, PACK, REGION, TOGETHER, Header, RegionState, counted, region_key
+from ._links import behind_since, is_indirect, path_faults, stale_reason
 from ._packs import Copies, Packer, Source, take, unpack
 
 REGIONS_MOST = 256
@@ -32,8 +34,6 @@ _GRACE = 10.0
 _SUSPECT_FOR = 3.0
 # A bridge that restarts without seeds and disk is a mesh of its own, until its members find it.
 _FOUND_AFTER = 45.0
-# In milliseconds: two bridges that lost a region within this time have lost it together.
-_TOGETHER = 5000
 # In milliseconds: until then, a bridge that still has news may only be slower to notice the loss.
 _NOTICED = 20_000
 
@@ -64,7 +64,7 @@ class ImportedRegion:
     """One other region at this bridge."""
 
     def __init__(self, name: str, inner: Gossip, outer: Gossip) -> None:
-        self._inner, self._outer = inner, outer
+        self._name, self._inner, self._outer = name, inner, outer
         self.key = region_key(REGION, name)
         self.copies = Copies(name)
         self.packer = Packer(name)
@@ -118,7 +118,7 @@ class ImportedRegion:
             state.given_up
             or given_up >= state.lost
             or any(
-                each.given_up and (lives or each.lost + _TOGETHER >= state.lost)
+                each.given_up and (lives or each.lost + TOGETHER >= state.lost)
                 for each, lives in siblings.values()
             )
         )
@@ -156,7 +156,8 @@ class ImportedRegion:
         return found
 
     def _follow_exporters(self, usable: Sequence[Exporter], now: float) -> None:
-        best = [each for each in usable if not each.header.reasons] or usable
+        newest, behind = self._newest(usable, now)
+        best = [bridge for bridge in newest if not bridge.header.reasons] or newest
         sources = {
             x.member.name: Source(self._outer.parts[x.member.name].records, True) for x in best
         }
@@ -180,10 +181,33 @@ class ImportedRegion:
             self._up_since = now
         self._copied_at = -inf
         header = min((each.header for each in best), key=lambda x: (x.left_out_count, x.peer))
+        names = [bridge.member.name for bridge in usable]
+        stale = (stale_reason(self._name),) if behind else ()
         self._next = RegionState(
-            True, 0, False, self._round_trip(usable), (*sorted(x.header.peer for x in usable),),
-            header.left_out, header.left_out_count, header.reasons,
-        )  # fmt: skip
+            complete=True,
+            rtt=self._round_trip(usable),
+            bridges=tuple(sorted(bridge.header.peer for bridge in usable)),
+            left_out=header.left_out,
+            left_out_count=header.left_out_count,
+            reasons=header.reasons + stale,
+            behind=behind,
+            indirect=is_indirect(self._outer, names),
+            faults=path_faults(self._outer, names),
+        )
+
+    def _newest(self, usable: Sequence[Exporter], now: float) -> tuple[list[Exporter], int]:
+        """Return the bridges with the newest replicas, and since when these are behind, or 0."""
+        as_of = {}
+        for bridge in usable:
+            since = behind_since(self._outer, bridge.member.name, now)
+            as_of[bridge.member.name] = inf if since is None else self._moment(since, now)
+        latest = max(as_of.values())
+        newest = [bridge for bridge in usable if as_of[bridge.member.name] + TOGETHER >= latest]
+        if latest == inf:
+            return newest, 0
+        # Small corrections of the mesh's clock must not cause new records.
+        published = self._coming.behind
+        return newest, published if abs(latest - published) < TOGETHER else int(latest)
 
     def _round_trip(self, usable: Sequence[Exporter]) -> int | None:
         """Return the milliseconds to publish, which change only if the round trip changes much."""
@@ -209,7 +233,7 @@ class ImportedRegion:
         name = next(iter(counted(siblings)), None)
         other, lives = siblings[name] if name else (RegionState(), False)
         lost = self.state.lost
-        is_newer = not self.state.complete or (lives and other.lost > lost + _TOGETHER)
+        is_newer = not self.state.complete or (lives and other.lost > lost + TOGETHER)
         if lives and other.complete and not other.lost:
             if self.state.complete and self._moment(now, now) < lost + _NOTICED:
                 return {}

@@ -10,10 +10,13 @@ A peer knows another region only from the copies that the bridges of its own reg
 """
 
 from collections.abc import Mapping
-from enum import Enum, auto
+from enum import Enum, IntEnum, auto
 from typing import NamedTuple
 
+from gossamer.gossip import Reason
+
 from ._format import RegionState, counted
+from ._links import stale_reason
 
 LONG_AGO = 1
 """The `silent_since` of a bridge that this process has never heard of."""
@@ -51,6 +54,17 @@ class RegionStatus(Enum):
     """Its first copy is still arriving."""
 
 
+class Link(IntEnum):
+    """How well another region is connected; failover prefers the lowest."""
+
+    DIRECT = auto()
+    STALE = auto()
+    """Its instances may have changed."""
+    INDIRECT = auto()
+    """Updates arrive through other regions, which carry no calls."""
+    LOST = auto()
+
+
 class Choice(NamedTuple):
     """The best copies, which are equally good."""
 
@@ -84,6 +98,28 @@ def decide(copies: Mapping[str, BridgeCopy], memory: Memory, time: int) -> Verdi
     else:
         status = RegionStatus.UNKNOWN
     return Verdict(status, best, lost_since, is_estimate)
+
+
+def rate_link(
+    region: str, copies: Mapping[str, BridgeCopy], verdict: Verdict
+) -> tuple[Link, tuple[Reason, ...]]:
+    """Return how well a region is connected, and the path faults that live bridges report."""
+    if verdict.lost_since or verdict.best.state is None:
+        return Link.LOST, ()
+    live = [copy.state for _, copy in sorted(copies.items()) if not copy.silent_since]
+    connected = [state for state in live if state.complete and not state.lost]
+    faults = tuple(fault for state in connected for fault in state.faults)
+    if all(state.indirect for state in connected):
+        return Link.INDIRECT, faults
+    is_stale = stale_reason(region) in verdict.best.state.reasons
+    return Link.STALE if is_stale else Link.DIRECT, faults
+
+
+def as_received(region: str, state: RegionState, missing_since: int | None) -> RegionState:
+    """Return a bridge's state, marked stale if this peer cannot fetch that bridge's updates."""
+    if missing_since is None or state.behind or state.lost:
+        return state
+    return state._replace(behind=missing_since, reasons=(*state.reasons, stale_reason(region)))
 
 
 def _choose(copies: Mapping[str, BridgeCopy], memory: Memory) -> Choice:

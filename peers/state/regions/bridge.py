@@ -49,6 +49,7 @@ from ._format import (
     region_in,
 )
 from ._imports import REGIONS_MOST, Exporter, ImportedRegion, share_room, sibling_source
+from ._links import heartbeat, path_faults, stale_reason
 from ._packs import Source
 
 __all__ = ["Bridge", "BridgeSettings", "bridge_config"]
@@ -151,7 +152,7 @@ class Bridge:
         self.outer_follower: Follower = _Side(self, self._on_outer)
         self.deadline = self._rested = 0.0
         self.problems: tuple[Reason, ...] = ()
-        """Mistakes of the settings, here or at other bridges."""
+        """Mistakes of the settings, here or at other bridges, and some path faults."""
         self.has_started = False
         """Whether it has once exported and imported all that there was, or was refused."""
         store = start_store() if settings.key_prefixes else None
@@ -356,6 +357,8 @@ class Bridge:
             if doubts := Effect.MAYBE_PARTITIONED in effects:
                 text = f"the bridges of region {region} may be cut off from some of its peers"
                 reasons = (Reason("loss", text),)
+            if Effect.UNFETCHED in effects:
+                reasons += (stale_reason(region),)
             heard = (member.status is Status.ALIVE for member in inner.members.values())
             is_cut_off = inner.isolated or (doubts and not any(heard))
             is_done = exports.work(
@@ -370,7 +373,7 @@ class Bridge:
         header = Header(
             region, inner.name, inner.mesh_ids, self._mesh.since, self._is_complete,
             self._settings.checksum, *exports.packer.left_out, reasons, self._alone_at > -inf,
-            self._outer.incarnation,
+            self._outer.incarnation, heartbeat(self._outer, now),
         )  # fmt: skip
         self._publish(self._outer, {**exports.packer.take_changes(), HEADER: header.encode()}, now)
         return is_done
@@ -403,6 +406,10 @@ class Bridge:
             where = format_address(self._outer.rival)
             text = f"a bridge at {where} also has the name {name} in a region {region}"
             problems.append(Reason(CONFLICT, f"{text}; {_TWO_NAMESAKES}"))
+        # The state of an imported region has the faults of its own paths.
+        members = self._outer.members.values()
+        unlisted = (member.name for member in members if member.zone not in self._regions)
+        problems += path_faults(self._outer, unlisted)
         before, self.problems = self.problems, (*problems[:_PROBLEMS_MOST],)
         for problem in self.problems:
             if problem not in before:

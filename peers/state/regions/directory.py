@@ -60,7 +60,17 @@ from ._format import (
     region_in,
     region_key,
 )
-from ._status import LONG_AGO, BridgeCopy, Choice, Memory, RegionStatus, decide
+from ._status import (
+    LONG_AGO,
+    BridgeCopy,
+    Choice,
+    Link,
+    Memory,
+    RegionStatus,
+    as_received,
+    decide,
+    rate_link,
+)
 from ._subscribers import RegionSubscription, Subscribers
 
 __all__ = ["Answers", "Directory", "RegionSubscription", "Report"]
@@ -122,6 +132,8 @@ class _Known:
     given_up: int = 0
     reported: str = ""
     distance: float = inf
+    link: Link = Link.DIRECT
+    faults: tuple[Reason, ...] = ()
 
     def fade_out(self, best: Sequence[str], now: float, *, was_up: bool) -> None:
         """Keep the sources that are no longer among the best, until the others have caught up."""
@@ -197,7 +209,7 @@ class Directory:
 
     @property
     def others(self) -> Sequence[OtherRegion]:
-        """The other regions, the nearest first; lost ones are last, and not `verified`."""
+        """The other regions, by their `link` and then the nearest first; lost ones are not `verified`."""
         return self._all.others
 
     def answers(self, region: str) -> Answers:
@@ -238,16 +250,17 @@ class Directory:
         for region in every.others:
             known = self._known.get(region.name) or _Known()
             state, lost = known.state, known.lost
+            as_of = state.behind or lost or time
             regions.append(
                 RegionInfo(
                     region.name,
                     "lost" if lost else "up",
-                    None if state.rtt is None or lost else state.rtt / 1000,
-                    max(0, time - lost) / 1000 if lost else 0.0,
+                    None if state.rtt is None or known.link >= Link.INDIRECT else state.rtt / 1000,
+                    max(0, time - as_of) / 1000,
                     len(sizes := region.sizes()),
                     sum(sizes),
                     bridges=() if lost else state.bridges,
-                    reasons=region.reasons,
+                    reasons=region.reasons + known.faults,
                     left_out=state.left_out,
                     left_out_count=state.left_out_count,
                 )
@@ -459,8 +472,14 @@ class Directory:
         self, name: str, known: _Known, ended: Callable[[str], int], now: float
     ) -> None:
         known.copies = {key: copy for key, copy in known.copies.items() if copy.state or copy.packs}
+        offset = self._gossip.clock.time(now) - self._gossip.clock.wall(now)
+        missing = {owner: since * 1000 + offset for owner, since, _ in self._gossip.missing}
         copies = {
-            bridge: BridgeCopy(copy.state, ended(bridge), copy.state.lost == copy.outdated)
+            bridge: BridgeCopy(
+                as_received(name, copy.state, missing.get(bridge)),
+                ended(bridge),
+                copy.state.lost == copy.outdated,
+            )
             for bridge, copy in known.copies.items()
             if copy.state
         }
@@ -468,6 +487,7 @@ class Directory:
         memory = Memory(is_shown, known.was_complete, known.lost, known.is_estimate, known.given_up)
         verdict = decide(copies, memory, self._mesh.clock.time(now))
         known.lost, known.is_estimate = verdict.lost_since, verdict.is_estimate
+        known.link, known.faults = rate_link(name, copies, verdict)
         if memory.lost_since and not verdict.lost_since:
             for copy in known.copies.values():
                 copy.outdated = (copy.state.lost or None) if copy.state else None
@@ -503,7 +523,7 @@ class Directory:
     def _show(self, name: str, known: _Known) -> None:
         """Give the answers of a region their reasons, and report what has changed."""
         state, before = known.state, known.shown
-        reasons = (*self._doubts, *state.reasons)
+        reasons = (*self._doubts, *dict.fromkeys(state.reasons))
         if state.left_out_count:
             text = f"some services or keys of the region {name} did not fit: see gossamer regions"
             reasons += (Reason("region-partial", text),)
@@ -518,10 +538,11 @@ class Directory:
             self._report_change(name, known, "appeared", f"the region {name} has appeared")
         else:
             self._report_change(name, known, "returned", f"the region {name} is back")
-        if before is None or before.reasons != reasons:
+        if before is None or (before.reasons, before.link) != (reasons, known.link):
             self._index += 1
             region = before or OtherRegion(name, (), self._index)
             known.shown = region.doubted(reasons, self._index, verified=not known.lost)
+            known.shown.link = known.link
         rtt, distance = state.rtt, known.distance
         if rtt is not None and abs(rtt - distance) > max(_DRIFT_MS, _DRIFT * rtt):
             known.distance = rtt
@@ -565,7 +586,7 @@ class Directory:
     def _list_regions(self, *, is_changed: bool) -> None:
         """Let readers see the regions, if their names, reasons or order have changed."""
         ranked = sorted(
-            (bool(known.lost), known.distance, name, known.shown)
+            (known.link, known.distance, name, known.shown)
             for name, known in self._known.items()
             if known.shown is not None and name != self.name
         )
@@ -577,7 +598,8 @@ class Directory:
                 own = OwnRegion(self._registry, self.name)
             self._all = AllRegions(own, others, self._first, self._index)
             self._subscribers.notify_all(before)
-        outline = self._all, self._own_bridges, self._problems
+        faults = [fault for known in self._known.values() for fault in known.faults]
+        outline = self._all, self._own_bridges, self._problems, faults
         if outline != self._outline:
             self._outline = outline
             self._changed()

@@ -1,0 +1,106 @@
+"""Faulty links between live bridges: stale copies, and regions without a direct path."""
+
+import pytest
+from virtual.regions import Regions
+
+from gossamer.peers.state.regions._exports import GONE_FOR
+from gossamer.simulations.network import Block, Loss
+
+pytestmark = pytest.mark.long
+
+
+def two_regions():
+    world = Regions()
+    eu, us = world.add("eu"), world.add("us")
+    world.settle()
+    world.register(us[2], "orders", "old")
+    world.mesh.run_for(1)
+    return world, eu, us
+
+
+def block(world, peers, above=0):
+    hosts = [peer.address[0] for peer in peers]
+    kinds = ("stream", "udp") if above else ("stream",)
+    return [world.mesh.fabric.add(Block(kind, hosts, above=above)) for kind in kinds]
+
+
+def replace_after_a_large_change(world, peer):
+    world.register(peer, "large", "a", metadata=dict.fromkeys("abcd", "x" * 500))
+    world.mesh.run_for(0.1)
+    world.deregister(peer, "orders", "old")
+    world.register(peer, "orders", "new")
+
+
+def info(world, peer, name):
+    return next(row for row in world.directory(peer).regions(peer.now) if row.name == name)
+
+
+@pytest.mark.parametrize("above", [0, 1400], ids=["closed TCP", "small MTU"])
+def test_a_frozen_copy_is_degraded_and_ages_until_the_link_is_fixed(above):
+    world, eu, us = two_regions()
+    rules = block(world, [world.outer[peer] for peer in eu[:2]], above)
+    replace_after_a_large_change(world, us[2])
+    world.mesh.run_for(8)
+    assert world.codes(eu[2], "us") == {"region-stale"}
+    world.mesh.run_for(52)
+    region = info(world, eu[2], "us")
+    assert (region.status, region.age) == ("up", pytest.approx(60, abs=2))
+    assert {reason.code for reason in region.reasons} == {"region-stale", "bridge-path"}
+    for rule in rules:
+        world.mesh.fabric.remove(rule)
+    world.mesh.run_until(lambda: not info(world, eu[2], "us").reasons, 60, 1)
+    assert [*world.imported(eu[2], "us", "orders")] == ["new"]
+    assert info(world, eu[2], "us").age == 0
+
+
+@pytest.mark.parametrize("stuck", ["importer", "exporter", "inside us", "inside eu"])
+def test_a_stuck_copy_loses_to_a_current_one(stuck):
+    world, eu, us = two_regions()
+    outer = {"importer": world.outer[eu[0]], "exporter": world.outer[us[0]]}
+    block(world, [{**outer, "inside us": us[0], "inside eu": eu[0]}[stuck]])
+    replace_after_a_large_change(world, us[2])
+    world.mesh.run_until(lambda: [*world.imported(eu[2], "us", "orders")] == ["new"], 30, 1)
+    answers = world.record(eu[2], "us", "orders")
+    world.mesh.run_for(GONE_FOR + 15)
+    assert answers == [{"new": "UP"}]
+    assert not world.codes(eu[2], "us")
+
+
+def test_a_lost_update_is_noticed_although_no_other_follows():
+    world = Regions()
+    (eu,), (us,) = world.add("eu", 1, 1), world.add("us", 1, 1)
+    world.settle()
+    block(world, [world.outer[eu]], above=600)
+    world.register(us, "orders", "a", metadata={"key": "x" * 500})
+    world.mesh.run_until(lambda: world.codes(eu, "us") == {"region-stale"}, 60, 1)
+
+
+def test_packet_loss_makes_no_copy_stale():
+    world, eu, us = two_regions()
+    world.mesh.fabric.add(Loss(0.05))
+    for number in range(30):
+        world.register(us[2], "orders", str(number))
+        world.mesh.run_for(1)
+        assert not info(world, eu[2], "us").reasons
+
+
+def test_a_region_without_a_direct_path_comes_later():
+    world = Regions()
+    eu, ap, _ = (world.add(name, 2) for name in ("eu", "ap", "us"))
+    world.settle()
+    world.mesh.run_for(10)
+
+    def order():
+        return [region.name for region in world.directory(eu[0]).others]
+
+    assert order() == ["ap", "us"]
+    world.mesh.cut(*([world.outer[peer] for peer in peers] for peers in (eu, ap)))
+    t = eu[0].now
+    world.mesh.run_until(lambda: info(world, eu[0], "ap").rtt is None, 90, 1)
+    print("TOOK", eu[0].now - t)
+    region = info(world, eu[0], "ap")
+    assert (order(), region.status) == (["us", "ap"], "up")
+    assert "no direct path" in region.reasons[0].text
+    assert not world.codes(eu[0], "ap")
+    world.mesh.heal()
+    world.mesh.run_until(lambda: order() == ["ap", "us"], 30, 1)

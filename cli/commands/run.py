@@ -43,7 +43,7 @@ _SECTIONS = {
         "http_token_file", "http_cert", "http_key", "http_client_ca", "allow_scripts",
     ),
     "Sources of services": ("services_dir", "containers", "kubernetes"),
-    "Handlers": ("on", "on_timeout"),
+    "Handlers": ("on", "on_timeout", "on_parallel", "on_json"),
     "DNS and other interfaces": ("dns", "dns_domain", "dns_recursor", "consul", "nacos", "xds"),
     "Output": ("log_level", "log_format", "audit_log", "as_json"),
 }  # fmt: skip
@@ -249,6 +249,18 @@ _SECTIONS = {
     type=SECONDS,
     metavar="SECONDS",
     help="End a command of --on after this time.  [default: 30]",
+)
+@click.option(
+    "--on-parallel",
+    is_flag=True,
+    default=None,
+    help="Give each handler its own queue.  [default: one handler runs at a time]",
+)
+@click.option(
+    "--on-json",
+    is_flag=True,
+    default=None,
+    help="Give service: handlers a JSON array of instances.  [default: tab-separated lines]",
 )
 @click.option(
     "--data-dir",

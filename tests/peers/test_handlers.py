@@ -1,5 +1,6 @@
 """Handlers from the shell: real commands, at peers on loopback."""
 
+import json
 import os
 from pathlib import Path
 
@@ -173,3 +174,29 @@ async def test_all_forms_of_the_shell_are_accepted():
     commands = ["cd /; ./later", "A=b cat", "2>x cat", "f () { :; }; f", "if :; then :; fi", "$X/a"]
     on = [f"member={each}" for each in commands]
     await _handlers.check_handlers(PeerConfig(bind="localhost", on=on))
+
+
+async def test_a_handler_gets_the_id_and_the_time_of_a_broadcast():
+    async with peer_with("broadcast:a=echo $GOSSAMER_EVENT_ID $GOSSAMER_EVENT_AT > out") as peer:
+        sent = peer.broadcast("a")
+        await has("out", f"{sent.id} {sent.at:.3f}\n".encode())
+
+
+async def test_parallel_handlers_do_not_wait_for_each_other_and_a_stop_logs_lost_runs(caplog):
+    async with peer_with(GATE, "query:q=printf ok", on_parallel=True) as peer:
+        for _ in range(3):
+            peer.broadcast("gate")
+        await until(Path("waits").exists, 20)
+        assert (await peer.query("q", timeout=20)).texts == {"a": "ok"}
+    assert "broadcast:gate was interrupted" in caplog.text
+    assert "broadcast:gate drops waiting runs (2)" in caplog.text
+
+
+async def test_a_failed_service_handler_is_retried_and_json_keeps_separators():
+    on = "service:orders=grep port > seen || exit 0; mkdir failed && exit 1; mv seen out"
+    fields = {"tags": ["a,b"], "metadata": {"hosts": "x,role=primary", "path": "C:\\new"}}
+    async with peer_with(on, on_json=True) as peer:
+        peer.register("orders", port=80, **fields)
+        await until(Path("out").exists, 20)
+    (instance,) = json.loads(read("out"))
+    assert {name: instance[name] for name in fields} == fields

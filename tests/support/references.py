@@ -36,7 +36,7 @@ _OTHER_VARIABLES: Final = {
     "GOSSAMER_DEBUG": "If it is set, a command that fails also prints the traceback.",
     "GOSSAMER_SERVICE": "`gossamer watch --exec` sets it for your command: the service's name.",
     "GOSSAMER_EVENT GOSSAMER_EVENT_NAME GOSSAMER_EVENT_SENDER GOSSAMER_EVENT_SELF"
-    " GOSSAMER_EVENT_MISSED": (
+    " GOSSAMER_EVENT_MISSED GOSSAMER_EVENT_ID GOSSAMER_EVENT_AT": (
         "A peer sets them for its [handlers](../guides/run/broadcasts.md#handlers)."
     ),
     "NO_COLOR": "If it is set, messages and the log have no colours.",

@@ -2,8 +2,9 @@
 
 - A command is the user's own text, run by `sh`. What comes from the mesh is only on its standard
   input and in variables.
-- All handlers share one queue, and run one at a time. A full queue drops its oldest broadcast; the
-  next run of that handler is told.
+- All handlers share one queue, and run one at a time; with `on_parallel` each has its own. A full
+  queue drops its oldest broadcast; the next run of that handler is told.
+- A handler of a service describes a state, so it is retried with backoff until it succeeds.
 - A handler of members or of a service waits in the queue at most once, and gets all that has
   changed until it starts. It pauses between runs, so a burst of changes starts few processes.
 - A query leaves the queue when its asker stops waiting. A command that has started goes on, since
@@ -11,13 +12,16 @@
 - A peer on which strangers could start commands does not start.
 """
 
+import json
 import os
 import re
 import shutil
 from collections import Counter, deque
-from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
+from itertools import cycle
+from math import inf
 from pathlib import Path
 
 import trio
@@ -25,6 +29,7 @@ import trio
 from gossamer.gossip import slotted
 from gossamer.peers.inputs import at_home
 from gossamer.peers.model import (
+    FAILOVER,
     ConfigError,
     GossamerError,
     Instance,
@@ -48,7 +53,11 @@ CHANGE_LIMIT = 16_384
 _SHOWN = 500
 # In seconds: before and after a run for members or a service, and from SIGTERM to SIGKILL.
 _SETTLE, _PAUSE, _GRACE = 0.1, 1.0, 1.0
+# In seconds.
+_MAX_RETRY_DELAY = 60.0
 _SHELL = "/bin/sh"
+# Without timestamps and check output, whose changes must not start a handler.
+_JSON_FIELDS = ("id", "address", "port", "zone", "weight", "tags", "metadata", "region")
 _CHANGES = ("joined", "moved", "suspected", "died", "left", "returned", "forgotten")
 # Of the peer's variables, a handler gets only these: others are secrets, or settings of this peer.
 _PASSED_ON = ("GOSSAMER_HTTP", "GOSSAMER_CACERT", "GOSSAMER_NAMESPACE")
@@ -108,8 +117,26 @@ class _Run:
     """Returns the input when it is the run's turn; None if there is nothing to do."""
     sender: str
     done: trio.Event
+    broadcast: Broadcast | None = None
     answer: bytes = b""
     fault: str | None = None
+
+
+class _Queue(deque[_Run]):
+    """The runs that wait for one worker."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._worker = trio.lowlevel.ParkingLot()
+
+    def put(self, run: _Run) -> None:
+        self.append(run)
+        self._worker.unpark()
+
+    async def get(self) -> _Run:
+        while not self:
+            await self._worker.park()
+        return self.popleft()
 
 
 class Handlers:
@@ -118,8 +145,8 @@ class Handlers:
     def __init__(self, peer: Peer) -> None:
         self._peer = peer
         self._all = read_handlers(peer.config.on)
-        self._queue = deque[_Run]()
-        self._has_runs = trio.Event()
+        self._queues = [_Queue() for _ in range(len(self._all) if peer.config.on_parallel else 1)]
+        self._queue_of = dict(zip(self._all, cycle(self._queues)))
         self._missed = Counter[Handler]()
         self._environment = _environment(peer)
         # A program that embeds the peer may change its directory later.
@@ -138,7 +165,8 @@ class Handlers:
             def keep(task: Callable[[], Awaitable[None]]) -> None:
                 nursery.start_soon(peer.supervisor.keep, "handlers", task)
 
-            keep(self._work)
+            for queue in self._queues:
+                keep(partial(self._work, queue))
             if any(each.kind == "broadcast" for each in self._all):
                 keep(partial(self._follow_broadcasts, peer.broadcasts(since="")))
             for handler in self._all:
@@ -160,15 +188,15 @@ class Handlers:
                 if found.missed:
                     self._miss(handler, found.missed, "they did not reach this peer in time")
                 if found.name == handler.name:
-                    self._submit(handler, partial(bytes, found.payload), found.sender)
+                    self._submit(handler, partial(bytes, found.payload), found.sender, found)
 
     async def _answer(self, handler: Handler, query: Query) -> bytes:
         run = self._submit(handler, lambda: query.payload, query.sender)
         try:
             await run.done.wait()
         finally:
-            if run in self._queue:
-                self._queue.remove(run)
+            if run in self._queue_of[handler]:
+                self._queue_of[handler].remove(run)
                 self._miss(handler, 1, "the asker stopped waiting while other handlers ran")
         if run.fault is not None:
             raise LoggedFailure(run.fault)
@@ -179,17 +207,19 @@ class Handlers:
         lines = deque([_line(peer.name, format_address(peer.address), "joined")], CHANGE_LIMIT)
         changed = trio.Event()
 
-        async def wait() -> None:
-            nonlocal changed
-            while not lines:
-                changed = trio.Event()
-                await changed.wait()
-
         def read() -> bytes:
             return b"".join([lines.popleft() for _ in range(len(lines))])
 
+        async def repeat() -> None:
+            nonlocal changed
+            while peer.is_running:
+                while not lines:
+                    changed = trio.Event()
+                    await changed.wait()
+                await self._run_debounced(handler, read)
+
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._repeat, handler, wait, read)
+            nursery.start_soon(repeat)
             async for event in peer.watch_events(kind="member"):
                 if event.kind == "missed" or len(lines) == CHANGE_LIMIT:
                     self._miss(handler, 1, "members change faster than it runs")
@@ -209,36 +239,47 @@ class Handlers:
         def read() -> bytes | None:
             nonlocal last
             watch.skip()
-            earlier, last = last, b"".join(_instance_lines(self._peer.lookup(handler.name)))
+            instances = self._peer.lookup(handler.name, region=FAILOVER)
+            earlier, last = last, render(instances)
             return None if last == earlier else last
 
-        with self._peer.watch(handler.name) as watch:
-            await self._repeat(handler, watch.wait, read)
+        render = _instances_as_json if self._peer.config.on_json else _instances_as_lines
+        retry_delay = 0.0
+        with self._peer.watch(handler.name, region=FAILOVER) as watch:
+            while self._peer.is_running:
+                with trio.move_on_after(retry_delay or inf):
+                    await watch.wait()
+                if await self._run_debounced(handler, read):
+                    retry_delay = 0.0
+                else:
+                    last, retry_delay = None, min(2 * retry_delay or _PAUSE, _MAX_RETRY_DELAY)
 
-    async def _repeat(
+    async def _run_debounced(self, handler: Handler, read: Callable[[], bytes | None]) -> bool:
+        """Run a handler between two pauses; return False if it failed."""
+        await trio.sleep(_SETTLE)
+        run = self._submit(handler, read)
+        await run.done.wait()
+        await trio.sleep(_PAUSE)
+        return run.fault is None
+
+    # The queues
+
+    def _submit(
         self,
         handler: Handler,
-        wait: Callable[[], Awaitable[None]],
         read: Callable[[], bytes | None],
-    ) -> None:
-        while self._peer.is_running:
-            await wait()
-            await trio.sleep(_SETTLE)
-            await self._submit(handler, read).done.wait()
-            await trio.sleep(_PAUSE)
-
-    # The queue
-
-    def _submit(self, handler: Handler, read: Callable[[], bytes | None], sender: str = "") -> _Run:
-        if len(self._queue) >= QUEUE_LIMIT:
+        sender: str = "",
+        broadcast: Broadcast | None = None,
+    ) -> _Run:
+        queue = self._queue_of[handler]
+        if len(queue) >= QUEUE_LIMIT:
             # There is one, since the other kinds are fewer than the limit.
-            oldest = next(each for each in self._queue if each.sender)
-            self._queue.remove(oldest)
+            oldest = next(run for run in queue if run.sender)
+            queue.remove(oldest)
             oldest.fault = f"{QUEUE_LIMIT} runs of handlers are waiting"
             oldest.done.set()
             self._miss(oldest.handler, 1, oldest.fault)
-        self._queue.append(run := _Run(handler, read, sender, trio.Event()))
-        self._has_runs.set()
+        queue.put(run := _Run(handler, read, sender, trio.Event(), broadcast))
         return run
 
     def _miss(self, handler: Handler, count: int, why: str) -> None:
@@ -249,15 +290,17 @@ class Handlers:
         extra = {"peer": self._peer.name, "event": "Handler", "about": handler, "topic": topic}
         logger.warning("the handler of %s %s", handler.event, text, extra=extra)
 
-    async def _work(self) -> None:
+    async def _work(self, queue: _Queue) -> None:
         while True:
-            while not self._queue:
-                self._has_runs = trio.Event()
-                await self._has_runs.wait()
-            run = self._queue.popleft()
+            run = await queue.get()
             try:
                 if (given := run.read()) is not None:
                     await self._run(run, given)
+            except trio.Cancelled:
+                self._warn(run.handler, "interrupted", "was interrupted: the peer stops")
+                for handler, count in Counter(waiting.handler for waiting in queue).items():
+                    self._warn(handler, "dropped", f"drops waiting runs ({count}): the peer stops")
+                raise
             finally:
                 run.done.set()
 
@@ -270,6 +313,9 @@ class Handlers:
             "GOSSAMER_EVENT_SELF": self._peer.name,
             "GOSSAMER_EVENT_MISSED": str(self._missed.pop(handler, 0)),
         }
+        if run.broadcast is not None:
+            facts["GOSSAMER_EVENT_ID"] = run.broadcast.id
+            facts["GOSSAMER_EVENT_AT"] = f"{run.broadcast.at:.3f}"
         errors = b""
         scope = trio.move_on_after(limit)
 
@@ -323,11 +369,20 @@ def _environment(peer: Peer) -> dict[str, str]:
     return found
 
 
-def _instance_lines(instances: Iterable[Instance]) -> Iterator[bytes]:
-    for each in sorted(instances, key=lambda each: each.id):
-        metadata = ",".join(f"{key}={value}" for key, value in sorted(each.metadata.items()))
-        tags = ",".join(each.tags)
-        yield _line(each.id, each.address, each.port, each.zone, each.weight, tags, metadata)
+def _instances_as_json(instances: Iterable[Instance]) -> bytes:
+    documents = (instance.to_json() for instance in instances)
+    rows = [{field: document.get(field) for field in _JSON_FIELDS} for document in documents]
+    return json.dumps(rows).encode() + b"\n"
+
+
+def _instances_as_lines(instances: Iterable[Instance]) -> bytes:
+    return b"".join(map(_instance_line, instances))
+
+
+def _instance_line(instance: Instance) -> bytes:
+    metadata = ",".join(f"{key}={value}" for key, value in sorted(instance.metadata.items()))
+    location = instance.address, instance.port, instance.zone
+    return _line(instance.id, *location, instance.weight, ",".join(instance.tags), metadata)
 
 
 def _line(*fields: object) -> bytes:

@@ -264,6 +264,12 @@ class PeerConfig:
     """For how many seconds, up to 900, other peers keep listing the instances of `gossamer run`,
     unverified, after a signal has stopped it; it needs `data_dir`."""
 
+    on_parallel: bool = False
+    """Whether each handler has its own queue, so that a slow one does not delay the others."""
+
+    on_json: bool = False
+    """Whether `service:` handlers get a JSON array of instances, instead of lines."""
+
     if not TYPE_CHECKING:  # type checkers find a wrong name themselves
 
         def __new__(cls, *_, **given):
@@ -538,7 +544,7 @@ class PeerConfig:
             raise ConfigError(
                 "profile", f"profile must be one of {known}, not {show_value(self.profile)}"
             )
-        for name in ("allow_scripts", "kubernetes", "routed"):
+        for name in ("allow_scripts", "kubernetes", "routed", "on_parallel", "on_json"):
             value = getattr(self, name)
             # Text is refused, since "no" would mean yes.
             if value is not None and not isinstance(value, int):

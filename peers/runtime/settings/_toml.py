@@ -86,11 +86,11 @@ def _typed(key: str, value: object, path: str | os.PathLike[str]) -> object:
             return {str(name).replace("-", "_"): each for name, each in value.items()}
         case "service", list() if all(type(each) is dict for each in value):
             return value  # the source of the services checks it
-        case "kubernetes" | "routed", bool():
+        case "kubernetes" | "routed" | "on_parallel" | "on_json", bool():
             return value
         case ("service", _):
             wanted = "tables with two brackets, [[service]]"
-        case ("kubernetes" | "routed", _):
+        case ("kubernetes" | "routed" | "on_parallel" | "on_json", _):
             wanted = "true or false"
         case "bootstrap_wait" | "on_timeout" | "restart_grace", int() | float() | str() if (
             type(value) is not bool

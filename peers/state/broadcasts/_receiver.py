@@ -4,6 +4,10 @@ For each sending process, this peer remembers the last number that it has read, 
 next one in the replica. So deltas, snapshots and repairs are all alike, and a disk plays no part.
 If the next one is missing and the mark is beyond it, the readers get a notice.
 
+The unread broadcasts of all senders are merged by time. After a partition, the senders' records
+arrive one by one, so a late broadcast waits briefly for the others.
+A live sender withdraws its expired broadcasts; those of a sender that is gone become notices here.
+
 A sender that restarts writes the mark for as many as its seed has. If this peer has read more, and
 no other has written that mark after a while, it writes the mark into its own part.
 
@@ -18,7 +22,9 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from hashlib import blake2b
+from heapq import heappop, heappush
 from math import inf
+from typing import NamedTuple
 from zlib import crc32
 
 from gossamer.gossip import BoundedMap, Event, Gossip, PreviousLife
@@ -28,7 +34,7 @@ from gossamer.peers.state.records import RecordRefused, RecordUnknown
 from gossamer.peers.state.registry import Registry
 
 from ._filters import Filters
-from ._format import Sent, key_of, parse_key, read_broadcast, read_mark
+from ._format import KEPT_FOR, Sent, key_of, parse_key, read_broadcast, read_mark
 from ._inbox import Inbox
 from ._sender import Sender
 
@@ -44,6 +50,20 @@ _JUMP = 1000
 # grows with the members, so that few write the same.
 _MARK_AFTER, _FOR_A_MEMBER, _MARK_WITHIN = 1.0, 0.1, 30.0
 _UNMARKED = 1024
+# In seconds: a broadcast of this age is late, and then waits so long for others.
+_LATE_AFTER, _MERGE_WINDOW = 2.0, 0.5
+
+_Source = tuple[str, str]
+"""The owner of the records, and the process that sent them."""
+
+
+class _Unread(NamedTuple):
+    """The next broadcast of a process; without a name, a gap up to `number`."""
+
+    sent: Sent
+    number: int
+    name: str = ""
+    payload: bytes = b""
 
 
 class Broadcasts:
@@ -73,7 +93,11 @@ class Broadcasts:
         # By life, if its broadcasts are gone without a mark: when to write that.
         self._unmarked = BoundedMap[str, float](_UNMARKED)
         # By owner and life with changed records: whether this peer had joined before the change.
-        self._changed: dict[tuple[str, str], bool] = {}
+        self._changed: dict[_Source, bool] = {}
+        # The same for those with unread broadcasts, which are in a heap by the time of the next.
+        self._queued: dict[_Source, bool] = {}
+        self._heap: list[tuple[int, _Source]] = []
+        self._held_until = began
         self._now, self._left = began, 0
         self.received = self.missed = 0
 
@@ -137,7 +161,8 @@ class Broadcasts:
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
         own = self._now if self._changed else min(self._unmarked.values(), default=inf)
-        return min(own, self.sender.deadline, self.inbox.deadline)
+        unread = max(self._now, self._held_until) if self._heap else inf
+        return min(own, unread, self.sender.deadline, self.inbox.deadline)
 
     def tick(self, now: float) -> None:
         """Read some of the new broadcasts, and drop old ones."""
@@ -148,47 +173,73 @@ class Broadcasts:
             read = self._read.get(life)
             if read and not any(self._is_known(life, each) for each in self._gossip.parts):
                 self.sender.write_mark(life, read[0], read[2], now)
+        self._queue_changed(now)
         self._left = _SLICE
-        while self._changed and self._left > 0:
-            source = next(iter(self._changed))
-            had_joined = self._changed.pop(source)
-            while self._left > 0 and self._read_next(source, had_joined, now):
-                self._left -= 1
-            if self._left <= 0:
-                self._changed[source] = had_joined  # behind the other senders
+        while self._heap and self._left > 0 and now >= self._held_until:
+            _, source = heappop(self._heap)
+            had_joined = self._queued.pop(source)
+            self._left -= 1
+            if unread := self._peek(source):
+                self._accept(source, unread, had_joined, now)
+                self._queue(source, had_joined)
 
-    def _read_next(self, source: tuple[str, str], had_joined: bool, now: float) -> bool:
-        """Read the next broadcast of a process, or the gap; return False if there is neither."""
+    def _queue_changed(self, now: float) -> None:
+        was_idle = not self._heap
+        changed, self._changed = self._changed, {}
+        for source, had_joined in changed.items():
+            self._queue(source, had_joined)
+        if was_idle and self._heap:
+            oldest, source = self._heap[0]
+            if self._queued[source] and self._age(oldest, now) > _LATE_AFTER:
+                self._held_until = now + _MERGE_WINDOW
+
+    def _queue(self, source: _Source, had_joined: bool) -> None:
+        if source not in self._queued and (unread := self._peek(source)):
+            self._queued[source] = had_joined
+            heappush(self._heap, (unread.sent.mesh, source))
+
+    def _peek(self, source: _Source) -> _Unread | None:
         owner, life = source
         part = self._gossip.parts.get(owner)
         if part is None:
-            return False
-        last, is_new, _ = self._read.get(life, (0, False, now))
-        number, name, payload = last + 1, "", b""
-        value = part.records.get(key_of(life, number))
-        try:
-            if value is not None:
+            return None
+        number = self._read.get(life, (0,))[0] + 1
+        if (value := part.records.get(key_of(life, number))) is not None:
+            try:
                 sent, name, payload = read_broadcast(value)
-            elif (mark := part.records.get(key_of(life))) is not None:
-                sent, number = read_mark(mark)
-            else:
-                return False
-        except (RecordRefused, RecordUnknown):
-            if value is None:
-                return False
-            sent = Sent(1 << 60, 1 << 60)  # it is missed, and its time is unknown
-        if number <= last:
-            return False
+            except (RecordRefused, RecordUnknown):
+                return _Unread(Sent(1 << 60, 1 << 60), number)  # its time is unknown
+            return _Unread(sent, number, name, payload)
+        with suppress(KeyError, RecordRefused, RecordUnknown):
+            gap = _Unread(*read_mark(part.records[key_of(life)]))
+            if gap.number >= number:
+                return gap
+        return None
+
+    def _accept(self, source: _Source, unread: _Unread, had_joined: bool, now: float) -> None:
+        """Mark a broadcast or a gap as read, and deliver it unless it predates this process."""
+        (owner, life), (sent, number, name, payload) = source, unread
+        last, is_new, _ = self._read.get(life, (0, False, now))
         is_new = is_new or self._is_after_start(owner, sent, had_joined, now)
         self._read.keep(life, (number, is_new, now))
-        if is_new:
-            missed = 0 if name else number - last
-            self.received += bool(name)
-            self.missed += missed
-            at = min(sent.mesh, self._gossip.clock.time(now)) if missed else sent.mesh
-            found = Broadcast(name, payload, owner, f"{life}-{number}", at / 1000, missed)
-            self._deliver(found, now)
-        return True
+        if not is_new:
+            return
+        if self._has_expired(owner, sent, now):
+            name, payload = "", b""
+        missed = 0 if name else number - last
+        self.received += bool(name)
+        self.missed += missed
+        at = min(sent.mesh, self._gossip.clock.time(now)) if missed else sent.mesh
+        self._deliver(Broadcast(name, payload, owner, f"{life}-{number}", at / 1000, missed), now)
+
+    def _has_expired(self, owner: str, sent: Sent, now: float) -> bool:
+        # If a live sender's broadcast seems expired, a clock is wrong.
+        member = self._gossip.members.get(owner)
+        is_gone = member is None or not member.status.living
+        return is_gone and self._age(sent.mesh, now) > KEPT_FOR
+
+    def _age(self, timestamp: int, now: float) -> float:
+        return (self._gossip.clock.time(now) - timestamp) / 1000
 
     def _is_after_start(self, owner: str, sent: Sent, had_joined: bool, now: float) -> bool:
         """Whether a broadcast was sent after this process began.

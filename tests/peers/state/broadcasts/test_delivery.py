@@ -364,3 +364,31 @@ def test_a_damaged_broadcast_counts_as_missed_and_blocks_no_later_one():
     a.publish("b\nlife\n3", encode([1, 1 << 52, now, "x", b"no date can show its time"]))
     world.mesh.run_for(1)
     assert world.got(b) == [1, "good", 1]
+
+
+@pytest.mark.parametrize("first", [0, 1])
+def test_broadcasts_that_arrive_together_are_merged_by_time(first):
+    world = World(3)
+    *senders, reader = world.peers
+    world.mesh.cut(senders, [reader])
+    for number in range(4):
+        world.send(senders[(first + number) % 2], number)
+        world.mesh.run_for(2.5)
+    world.mesh.heal()
+    world.mesh.run_for(15)
+    assert world.got(reader) == texts(4)
+
+
+@pytest.mark.long
+def test_an_expired_broadcast_of_a_sender_that_left_becomes_a_notice():
+    world = World(3)
+    job, other, reader = world.peers
+    world.mesh.cut([job, other], [reader])
+    world.send(job, "old")
+    world.mesh.run_for(1)
+    job.leave()
+    world.mesh.run_for(320)
+    world.send(other, "new")
+    world.mesh.heal()
+    world.mesh.run_for(40)
+    assert world.got(reader) == [1, "new"]

@@ -11,14 +11,14 @@ import json
 import logging
 import ssl
 from contextlib import suppress
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import NamedTuple
 
 import trio
 from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
@@ -29,6 +29,8 @@ _log = logging.getLogger("gossamer.sidecar")
 _LOOK = 0.5  # seconds
 _FILE_BYTES = 1024 * 1024
 _RSA_BITS = 2048
+# Warn in this last share of a lifetime, by when an automatic renewal is overdue.
+_WARNING_SHARE, _MAX_WARNING = 0.2, timedelta(days=14)
 _PEM = serialization.Encoding.PEM
 
 
@@ -73,13 +75,27 @@ class Certificates:
         self._name = name
         self._folder = folder
         self._in_use = self._seen = files.read()
-        self._end = self._hand_over(self._in_use, datetime.now(UTC))
+        self._limiting = self._hand_over(self._in_use, datetime.now(UTC))
         self._said = ""
+
+    @property
+    def expires_at(self) -> datetime:
+        """The earliest expiry in the chain that Envoy has, including its CA."""
+        return self._limiting.not_valid_after_utc
+
+    def expiry_warning(self, now: datetime) -> str | None:
+        """Return a message if the chain has expired, or is about to."""
+        lifetime = self.expires_at - self._limiting.not_valid_before_utc
+        if self.expires_at - now > min(lifetime * _WARNING_SHARE, _MAX_WARNING):
+            return None
+        verb = "expired" if now > self.expires_at else "expires"
+        subject = self._limiting.subject.rfc4514_string() or self._name
+        return f"the TLS chain in use {verb} at {_show(self.expires_at)}; renew {subject}"
 
     @property
     def has_expired(self) -> bool:
         """Whether callers refuse the certificate that Envoy has."""
-        return datetime.now(UTC) > self._end
+        return datetime.now(UTC) > self.expires_at
 
     async def follow(self) -> None:
         """Take over each change of the files, until it is cancelled."""
@@ -95,21 +111,23 @@ class Certificates:
             if self._seen != before:  # half a bundle would look like a whole one
                 return
             if self._seen != self._in_use:
-                self._end = self._hand_over(self._seen, now)
+                self._limiting = self._hand_over(self._seen, now)
                 self._in_use = self._seen
                 # Who has seen the problem also sees its end.
                 level = logging.WARNING if self._said else logging.INFO
-                _log.log(level, "Envoy has the new certificates, valid until %s", _show(self._end))
+                _log.log(
+                    level, "Envoy has the new certificates, valid until %s", _show(self.expires_at)
+                )
         except (BadCertificate, OSError) as error:
             problems.append(f"Envoy keeps the certificates that it has: {error}")
-        if now > self._end:
-            problems.append(f"the certificate in use expired at {_show(self._end)}; renew it")
+        if warning := self.expiry_warning(now):
+            problems.append(warning)
         said, self._said = self._said, "; ".join(problems)
         if problems and self._said != said:
             _log.warning("%s", self._said)
 
-    def _hand_over(self, contents: list[bytes], now: datetime) -> datetime:
-        """Check the contents and write the copies; return when the certificate expires."""
+    def _hand_over(self, contents: list[bytes], now: datetime) -> x509.Certificate:
+        """Check the contents and write the copies; return the certificate that expires first."""
         of_chain, of_key, of_authorities = self._files.names()
         chain = _read_certificates(contents[0], of_chain)
         key = _read_key(contents[1], of_key, chain[0])
@@ -128,7 +146,7 @@ class Certificates:
             ) from None
         self._write("authorities", "validation_context", trusted_ca=trusted)
         self._write("certificate", "tls_certificate", certificate_chain=own, private_key=key)
-        return chain[0].not_valid_after_utc
+        return _first_to_expire(chain, authorities)
 
     def _write(self, name: str, kind: str, **texts: str) -> None:
         secret = {
@@ -140,6 +158,41 @@ class Certificates:
         draft.touch(0o600)
         draft.write_text(json.dumps({"resources": [secret]}))
         draft.replace(self._folder / f"{name}.json")  # Envoy notices only a rename
+
+
+def _first_to_expire(
+    chain: list[x509.Certificate], authorities: list[x509.Certificate]
+) -> x509.Certificate:
+    """Return the certificate that limits the longest-lasting path from the leaf to a CA.
+
+    A bundle may have unrelated CAs, or both the old and the renewed form of one.
+    """
+
+    def expiry(certificate: x509.Certificate) -> datetime:
+        return certificate.not_valid_after_utc
+
+    # By the end of each path so far: its limiting certificate.
+    paths, unused = {chain[0]: chain[0]}, dict.fromkeys([*chain[1:], *authorities])
+    while paths:
+        end = max(paths, key=lambda end: expiry(paths[end]))
+        limiting = paths.pop(end)
+        issuers = [candidate for candidate in unused if _is_issued_by(end, candidate)]
+        if end in authorities:
+            # Verification goes on to the root, if the bundle has it.
+            issuers = [issuer for issuer in issuers if issuer in authorities]
+            if not issuers or end.issuer == end.subject:
+                return limiting
+        for issuer in issuers:
+            del unused[issuer]
+            paths[issuer] = min(limiting, issuer, key=expiry)
+    return min(chain, key=expiry)
+
+
+def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+    with suppress(ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+        certificate.verify_directly_issued_by(issuer)
+        return True
+    return False
 
 
 def _read_certificates(content: bytes, file: str) -> list[x509.Certificate]:
@@ -180,15 +233,19 @@ def _check_own(certificate: x509.Certificate, file: str, name: str, now: datetim
         extensions = [each.value for each in certificate.extensions]
     except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType) as error:
         raise BadCertificate(f"{file} cannot be read ({error})") from None
-    names = []
+    names, uris = [], []
     for each in extensions:
         if isinstance(each, x509.SubjectAlternativeName):
             names = each.get_values_for_type(x509.DNSName)
+            uris = each.get_values_for_type(x509.UniformResourceIdentifier)
         elif isinstance(each, x509.KeyUsage) and not each.digital_signature:
             raise BadCertificate(f"{file} lacks digitalSignature in its keyUsage")
     if name not in names:
-        has = ", ".join(names) or "none"
-        raise BadCertificate(f"{file} lacks DNS:{name} in its subjectAltName (it has {has})")
+        has = ", ".join([*names, *(f"URI:{uri}" for uri in uris)]) or "no DNS name"
+        advice = "; a URI is not enough, so have the issuer add this DNS name" if uris else ""
+        raise BadCertificate(
+            f"{file} lacks DNS:{name} in its subjectAltName (it has {has}){advice}"
+        )
     if now > certificate.not_valid_after_utc:
         raise BadCertificate(f"{file} expired at {_show(certificate.not_valid_after_utc)}")
     if now < certificate.not_valid_before_utc:

@@ -23,6 +23,11 @@ class NamedPort(NamedTuple):
     at: Address
     """Where Envoy listens for it."""
 
+    @property
+    def is_http(self) -> bool:
+        """Whether Envoy parses its traffic as HTTP."""
+        return self.name.lower().partition("-")[0] == "http"
+
 
 def program_section(
     at: Address, port: int, scheme: str | None, named: Sequence[NamedPort]
@@ -34,7 +39,7 @@ def program_section(
     sections = [tcp_inbound_section(at, port) if is_tcp else inbound_section(at, port, scheme)]
     sections += [
         inbound_section(each.at, each.port, name=each.name)
-        if each.name.lower().partition("-")[0] == "http"
+        if each.is_http
         else tcp_inbound_section(each.at, each.port, each.name)
         for each in named
     ]

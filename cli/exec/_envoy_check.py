@@ -3,7 +3,7 @@
 1. The user's check passes. Unless it names another place, it goes straight to the program.
 2. The program accepts connections where Envoy sends the calls, and speaks HTTP if Envoy does.
 3. Envoy answers at the published address; `cli/envoy/probe.py` has its side.
-4. If all callers must speak TLS, its certificate has not expired.
+4. Its certificate chain has not expired; see `TlsHealth`.
 
 Each run also looks for named ports that have opened, so that they are listed when it passes.
 """
@@ -12,7 +12,9 @@ from __future__ import annotations
 
 import socket
 import struct
+from collections.abc import Callable
 from contextlib import suppress
+from datetime import UTC, datetime
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -51,6 +53,25 @@ def bind_source(host: str, port: int) -> socket.socket:
     return found
 
 
+class TlsHealth:
+    """An expired chain fails the check, unless plain calls still work: then TLS is not offered."""
+
+    def __init__(
+        self, certificates: Certificates, offer: Callable[[bool], None], *, is_required: bool
+    ) -> None:
+        self._certificates, self._offer, self._is_required = certificates, offer, is_required
+        self._is_offered = True
+
+    def check(self) -> None:
+        """Raise `CheckFailed`, or call `offer` if the chain has expired or was renewed."""
+        is_valid = not self._certificates.has_expired
+        if self._is_required and not is_valid:
+            raise CheckFailed(str(self._certificates.expiry_warning(datetime.now(UTC))))
+        if is_valid != self._is_offered:
+            self._offer(is_valid)
+            self._is_offered = is_valid
+
+
 class ThroughEnvoy:
     """Passes if the program is well, and callers reach it."""
 
@@ -63,7 +84,7 @@ class ThroughEnvoy:
         inbound: Address,
         source_port: int,
         needs_http: bool,
-        certificates: Certificates | None,
+        tls: TlsHealth | None,
     ) -> None:
         """`port` is the program's main port, and `ports` are its named ones."""
         self._check = check
@@ -71,7 +92,7 @@ class ThroughEnvoy:
         self._ports = ports
         self._inbound = inbound
         self._source_port = source_port
-        self._certificates = certificates
+        self._tls = tls
         self._forwarded_at = -inf
         self._is_at_port = (
             isinstance(check, HttpCheck | GrpcCheck | TcpCheck)
@@ -102,8 +123,8 @@ class ThroughEnvoy:
                     await self._ports.look(host)
 
     async def _check_way(self, program: CheckTarget, published: CheckTarget) -> None:
-        if self._certificates is not None and self._certificates.has_expired:
-            raise CheckFailed("the certificate of --tls-cert has expired, so callers refuse it")
+        if self._tls is not None:
+            self._tls.check()
         if not self._is_at_port:
             await TcpCheck().run(program)
         if self._doubts_http:

@@ -32,13 +32,14 @@ from gossamer.cli.envoy.parts import Address
 from gossamer.cli.envoy.program_ports import NamedPort
 from gossamer.cli.envoy.proxy_variables import outside_names, read_outside, variables_for
 from gossamer.cli.envoy.supervised import listening_ports, supervised
-from gossamer.peers import Peer
+from gossamer.cli.envoy.tls_errors import with_tls_errors
+from gossamer.peers import Instance, Peer, Registration
 from gossamer.peers.inputs import Credentials
 from gossamer.peers.model import TLS_MARK, format_address, is_loopback, is_wildcard, numeric
 from gossamer.peers.runtime.health import GrpcCheck, HttpCheck, as_check
 
 from ._envoy_admin import EnvoyAdmin
-from ._envoy_check import ThroughEnvoy, bind_source
+from ._envoy_check import ThroughEnvoy, TlsHealth, bind_source
 from ._proxy_ports import ListedPorts, find_port, open_named_ports, publish_ports
 from ._specs import CommandSpec, ProxySpec
 
@@ -130,6 +131,8 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
     node = describe_node(peer.name, peer.config.zone, namespace)
     # Its peer gives it routes to outside hosts before the join.
     node = {**node, "metadata": {**node.get("metadata", {}), "sidecar": True}}
+    if spec.verified:
+        node["metadata"]["verify_https"] = json.dumps(spec.verified)
     _check_access(peer, spec.access, namespace)
     await _await_seed(peer)
     document = configure_envoy(
@@ -151,6 +154,9 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
     if spec.tls is not None:
         mutual, certificates = spec.tls.prepare(peer.config.dns_config().domain, spec.folder)
         document = with_mutual_tls(document, mutual)
+        _warn_of_unfiltered_ports(named)
+    if spec.tls is not None or spec.verified:
+        document = with_tls_errors(document)
     if inbound is not None and (spec.tls is None or spec.tls.mode == "optional"):
         _warn_of_open_port(
             inbound, named, "without TLS" if spec.tls is None else "with --tls optional"
@@ -167,7 +173,7 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
                 if spec.metrics is not None:
                     from ._sidecar_metrics import serve_metrics
 
-                    await nursery.start(serve_metrics, peer, admin, spec.metrics)
+                    await nursery.start(serve_metrics, peer, admin, spec.metrics, certificates)
                 if certificates is not None:
                     nursery.start_soon(certificates.follow)
                 has_started = trio.Event()
@@ -202,6 +208,15 @@ def _warn_of_open_port(inbound: Address, named: Sequence[NamedPort], why: str) -
         " come from 127.0.0.1; the header X-Forwarded-For of HTTP ends with the true caller."
         + "".join(f" Port {each.at[1]} opens its port {each.name} too." for each in named)
     )
+
+
+def _warn_of_unfiltered_ports(named: Sequence[NamedPort]) -> None:
+    for port in named:
+        if not port.is_http:
+            note(
+                f"Warning: the port {port.name} passes raw TCP, so callers can forge the header"
+                f" X-Forwarded-Client-Cert there. If it speaks HTTP, name it http-{port.name}."
+            )
 
 
 def _tls(peer: Peer, access: Credentials) -> ClientTls | None:
@@ -306,15 +321,24 @@ async def _await_seed(peer: Peer) -> None:
 
 
 def through(
-    spec: CommandSpec, proxy: RunningProxy, relist: Callable[[Mapping[str, int]], None]
+    spec: CommandSpec,
+    proxy: RunningProxy,
+    edit: Callable[[Callable[[Instance], Registration]], None],
 ) -> CommandSpec:
     """Return a command that others reach through its proxy, and whose check covers that.
 
-    `relist` gets the named ports when their numbers change.
+    `edit` applies a change to the registered instance.
     """
     assert spec.proxy is not None, "the command has no proxy"
     if proxy.inbound is None or spec.proxy.port is None:
         return spec
+
+    def relist(ports: Mapping[str, int]) -> None:
+        edit(lambda instance: instance.change(ports=ports))
+
+    def offer_tls(is_offered: bool) -> None:
+        edit(lambda instance: _with_tls_mark(instance, is_offered=is_offered))
+
     (host, port), named = proxy.inbound, spec.proxy.named
     of_envoy = dict.fromkeys(named, port) | {each.name: each.at[1] for each in proxy.named}
     hidden = spec.proxy.inbound_ports if spec.proxy.tls is None else named
@@ -333,14 +357,24 @@ def through(
         fields["metadata"] = {**fields.get("metadata", {}), TLS_MARK: spec.proxy.tls.mode}
     if not is_wildcard(host):
         fields.setdefault("address", host)
-    tls = spec.proxy.tls
+    tls = None
+    if spec.proxy.tls is not None and proxy.certificates is not None:
+        is_required = spec.proxy.tls.mode == "required"
+        tls = TlsHealth(proxy.certificates, offer_tls, is_required=is_required)
     check = ThroughEnvoy(
         own,
         port=spec.proxy.port,
         ports=ports,
         inbound=proxy.inbound,
         source_port=proxy.check_port,
-        certificates=proxy.certificates if tls is not None and tls.mode == "required" else None,
+        tls=tls,
         needs_http=spec.proxy.scheme in _PLAIN_HTTP,
     )
     return replace(spec, fields=fields, check={**spec.check, "check": check})
+
+
+def _with_tls_mark(instance: Instance, *, is_offered: bool) -> Registration:
+    metadata = {**instance.metadata, TLS_MARK: "optional"}
+    if not is_offered:
+        del metadata[TLS_MARK]
+    return instance.change(metadata=metadata)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from functools import partial
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -25,9 +27,19 @@ from gossamer.peers.system.http import (
 
 from ._envoy_admin import EnvoyAdmin
 
+if TYPE_CHECKING:
+    from gossamer.cli.envoy.certificates import Certificates
+
 _UP = b"""# HELP gossamer_envoy_up Whether the sidecar's Envoy has given its metrics.
 # TYPE gossamer_envoy_up gauge
 gossamer_envoy_up %d
+"""
+TLS_METRICS = b"""# HELP gossamer_tls_expiry_timestamp_seconds The earliest expiry in the TLS chain.
+# TYPE gossamer_tls_expiry_timestamp_seconds gauge
+gossamer_tls_expiry_timestamp_seconds %d
+# HELP gossamer_tls_expiring Whether the TLS chain has expired, or is about to.
+# TYPE gossamer_tls_expiring gauge
+gossamer_tls_expiring %d
 """
 
 
@@ -37,7 +49,8 @@ class _MetricsMount:
     skips_empty = False
     remedies = Remedies(unknown_path="Prometheus reads /metrics")
 
-    def __init__(self, admin: EnvoyAdmin) -> None:
+    def __init__(self, admin: EnvoyAdmin, certificates: Certificates | None) -> None:
+        self._certificates = certificates
         self._admin = admin
         self._turn = trio.Lock()
 
@@ -52,6 +65,9 @@ class _MetricsMount:
         of_envoy = await self._admin.ask("GET", "/stats/prometheus?usedonly")
         # Always the classic text format: Envoy writes no OpenMetrics.
         found = await expose_metrics(catalog, self._turn, "text/plain")
+        if (certificates := self._certificates) is not None:
+            is_expiring = certificates.expiry_warning(datetime.now(UTC)) is not None
+            found.body += TLS_METRICS % (certificates.expires_at.timestamp(), is_expiring)
         # See `cluster_name` in `peers/fronts/xds/_clusters.py`.
         found.body += _UP % (of_envoy is not None) + (of_envoy or b"").replace(b"//dot/", b".")
         return found
@@ -64,12 +80,14 @@ async def serve_metrics(
     peer: Peer,
     admin: EnvoyAdmin,
     at: Address,
+    certificates: Certificates | None,
     *,
     task_status: trio.TaskStatus[Address] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve until cancelled; raises `UserError` if the address cannot be used."""
     try:
-        await HttpFront([_MetricsMount(admin)]).serve(peer, at, task_status=task_status)
+        front = HttpFront([_MetricsMount(admin, certificates)])
+        await front.serve(peer, at, task_status=task_status)
     except OSError as error:
         raise UserError(
             f"The metrics cannot be served at {format_address(at)} ({error.strerror}); choose"

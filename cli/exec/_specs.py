@@ -66,6 +66,8 @@ class ProxySpec:
     """What Envoy shows to the peer, if that has tokens or TLS."""
     tls: TlsSpec | None = None
     """Mutual TLS with other sidecars."""
+    verified: Sequence[tuple[str, str, str]] = ()
+    """The service, server name and CA file of each `--verify-https`."""
     metrics: Address | None = None
     access_log: str | None = None
     """An absolute path, or `TERMINAL`."""

@@ -1,7 +1,8 @@
-"""The options of `gossamer sidecar` for mutual TLS, and what they mean."""
+"""The options of `gossamer sidecar` for TLS, and what they mean."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -39,7 +40,15 @@ TLS_OPTIONS = [
         help="Only these services may call the command; repeatable.  Write NAMESPACE/SERVICE for"
         " another namespace, and /SERVICE for the default one.  [default: all with a certificate]",
     ),
+    click.Option(
+        ["--verify-https"],
+        metavar="SERVICE=NAME:CA_FILE",
+        multiple=True,
+        help="Call SERVICE, which has no sidecar, only over TLS, and require a certificate for NAME"
+        " from this CA; repeatable.  [default: https instances are not verified]",
+    ),
 ]
+_VERIFIED = re.compile(r"([^=]+)=([A-Za-z0-9_.-]{1,253}):(.+)")
 
 
 class TlsSpec(NamedTuple):
@@ -82,13 +91,44 @@ def take_tls_options(given: dict[str, Any]) -> TlsSpec | None:
     namespace = given["namespace"]
     try:
         service = full_name(one_name(given["service"]), namespace)
-        allowed = [
-            each.removeprefix("/") if "/" in each else full_name(each, namespace) for each in names
-        ]
+        allowed = [_qualified(name, namespace) for name in names]
     except BadInput as error:
         raise click.UsageError(f"{error}.") from None
     paths = [Path(each).expanduser().absolute() for each in files.values()]
     return TlsSpec(service, paths, mode or "required", allowed or None)
+
+
+def read_verified(options: Sequence[str], namespace: str | None) -> list[tuple[str, str, str]]:
+    """Return the service, name and CA file of each `--verify-https`; raises `UsageError`."""
+    import ssl
+
+    from gossamer.peers.model import one_name
+
+    verified: dict[str, tuple[str, str, str]] = {}
+    for option in options:
+        match = _VERIFIED.fullmatch(option.strip())
+        if match is None:
+            raise click.UsageError(
+                f"--verify-https {option!r} must look like pay=pay.example.com:ca.pem."
+            )
+        service = _qualified(one_name(match[1].strip()), namespace)
+        if service in verified:
+            raise click.UsageError(f"--verify-https names {service} twice.")
+        ca_file = Path(match[3]).expanduser().absolute()
+        try:
+            ssl.create_default_context(cafile=ca_file)
+        except OSError as error:
+            raise click.UsageError(
+                f"--verify-https cannot read PEM certificates from {ca_file} ({error.strerror})."
+            ) from None
+        verified[service] = service, match[2].lower().removesuffix("."), str(ca_file)
+    return list(verified.values())
+
+
+def _qualified(service: str, namespace: str | None) -> str:
+    from gossamer.peers.model import full_name
+
+    return service.removeprefix("/") if "/" in service else full_name(service, namespace)
 
 
 def _name(service: str, domain: str) -> str:

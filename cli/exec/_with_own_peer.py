@@ -2,14 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
 import trio
 
 from gossamer.cli.common.failures import NegativeAnswer
-from gossamer.peers import Instance, Lookup, NotFound, Peer, PeerConfig, Unavailable, open_peer
+from gossamer.peers import (
+    Instance,
+    Lookup,
+    NotFound,
+    Peer,
+    PeerConfig,
+    Registration,
+    Unavailable,
+    open_peer,
+)
 from gossamer.peers.model import FAILOVER, full_name
 
 from ._needed_services import InstanceAddress, missing
@@ -56,13 +65,13 @@ class OwnPeer:
         if proxy is not None:
             from ._envoy_process import through
 
-            self._spec = through(spec, proxy, self._relist)
+            self._spec = through(spec, proxy, self._edit)
 
-    def _relist(self, ports: Mapping[str, int]) -> None:
+    def _edit(self, change: Callable[[Instance], Registration]) -> None:
         assert self._instance is not None
         for each in self._peer.lookup(self._instance.service, all=True):
             if each.id == self._instance.id:
-                self._peer.register_or_replace(each.change(ports=ports))
+                self._peer.register_or_replace(change(each))
 
     async def find(
         self, service: str, patience: float | None

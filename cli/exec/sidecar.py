@@ -15,7 +15,7 @@ from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.options import Seconds, ports_by_name
 from gossamer.cli.envoy.upstream_option import upstream_option
 
-from ._tls_options import TLS_OPTIONS, take_tls_options
+from ._tls_options import TLS_OPTIONS, read_verified, take_tls_options
 from .command import exec_command
 
 _CHECKS = ("checks", "check_http", "check_tcp", "check_cmd")
@@ -118,6 +118,7 @@ def sidecar(
         scheme=given["scheme"] and given["scheme"].lower(),
         access=read_credentials(given),
         tls=take_tls_options(given),
+        verified=read_verified(given.pop("verify_https"), given["namespace"]),
     )
     others = {"--inbound": inbound_at, "--outbound": proxy.outbound, "--metrics": proxy.metrics}
     for flag in ("--inbound", "--outbound"):

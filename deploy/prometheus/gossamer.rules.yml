@@ -63,6 +63,13 @@ groups:
           summary: "Something is wrong with the region {{ $labels.region }} in {{ $labels.job }}; for example, not all its services fit."
           action: Run "gossamer regions"; it names the problem and its remedy.
 
+      - alert: GossamerCertificateExpiring
+        expr: gossamer_tls_expiring == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The TLS chain of the sidecar {{ $labels.instance }} has expired, or is about to."
+          action: Renew the certificate that the sidecar's log names; it may be an intermediate or the CA.
+
       - alert: GossamerNotConverging
         expr: >-
           increase(gossamer_root_comparisons_total{result="different"}[10m]) > 0

@@ -8,9 +8,10 @@ from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from socketserver import StreamRequestHandler, ThreadingTCPServer
+from urllib.request import urlopen
 
 import pytest
-from real.needed import only_all
+from real.needed import only_all, outside_ci
 from real.ports import free_port
 from real.processes import GOSSAMER, Peers, eventually
 from real.two_regions import start_regions
@@ -128,7 +129,7 @@ def test_only_the_right_caller_reaches_only_the_right_service(mesh: Mesh) -> Non
     connection = HTTPConnection("127.0.0.1", orders.inbound)
     connection.sock = nameless.wrap_socket(socket.create_connection(("127.0.0.1", orders.inbound)))
     assert post(connection, "orders")[0] == 0
-    eventually(lambda: "connect error" in web.call("bills")[1], LIMIT)
+    eventually(lambda: "TLS with the instance failed" in web.call("bills")[1], LIMIT)
     eventually(lambda: "connect error" in web.call("plain")[1], LIMIT)
     for kind in ("service", "query"):
         assert "by its plain name" in web.call(f"plain.{kind}.gossamer:{orders.port}")[1]
@@ -209,3 +210,51 @@ def test_a_call_fails_over_to_a_region_address(peers: Peers, mesh: Mesh, mode: s
     web = mesh.secure("web", "--tls", mode)
     eu.ask("POST", "/v1/kv", {"values": {"gossamer/failover/orders": 'failover = "us"'}})
     eventually(lambda: "DNS=web.service.gossamer" in web.call("orders")[1], LIMIT)
+
+
+def test_an_https_instance_is_verified_against_a_ca_and_a_name(mesh: Mesh) -> None:
+    folder = mesh.folder
+    (folder / "server").write_bytes(identity("pay.example", AUTHORITY).pem)
+    (folder / "ca").write_bytes(AUTHORITY.public)
+    (folder / "other").write_bytes(identity("other").public)
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    context.load_cert_chain(folder / "server")
+    server = mesh.stack.enter_context(ThreadingTCPServer(("127.0.0.1", 0), Http))
+    server.socket = context.wrap_socket(server.socket, server_side=True)
+    server.daemon_threads, server.got = True, []
+    threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
+    mesh.stack.callback(server.shutdown)
+    expected = {
+        "pay": f"pay.example:{folder}/ca",
+        "wrong-name": f"other.example:{folder}/ca",
+        "wrong-ca": f"pay.example:{folder}/other",
+    }
+    for service in expected:
+        mesh.pretend(service, server.server_address[1])
+    web = mesh.secure("web", *(f"--verify-https={name}={rest}" for name, rest in expected.items()))
+    eventually(lambda: web.call("pay")[0] == 200, LIMIT)
+    for service in ("wrong-name", "wrong-ca"):
+        assert "TLS with the instance failed" in web.call(service)[1]
+
+
+@outside_ci
+def test_an_optional_sidecar_serves_plain_calls_while_its_issuer_is_expired(mesh: Mesh) -> None:
+    metrics = f"127.0.0.1:{free_port()}"
+    orders = mesh.secure("orders", "--tls", "optional", "--metrics", metrics)
+    web = mesh.secure("web", "--tls", "optional")
+    eventually(lambda: "DNS=web" in web.call("orders")[1], LIMIT)
+    issuer = identity("issuer", AUTHORITY, seconds=6)
+    mesh.files("orders", issuer, AUTHORITY)
+    with (mesh.folder / "orders" / "cert").open("ab") as chain:
+        chain.write(issuer.public)
+
+    def is_plain() -> bool:
+        status, headers = web.call("orders")
+        return status == 200 and "DNS=web" not in headers
+
+    eventually(is_plain, LIMIT)
+    with urlopen(f"http://{metrics}/metrics") as response:
+        assert b"gossamer_tls_expiring 1" in response.read()
+    assert "TLS with the instance failed" in orders.call("web")[1]
+    mesh.files("orders")
+    eventually(lambda: "DNS=web" in web.call("orders")[1], LIMIT)

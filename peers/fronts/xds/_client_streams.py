@@ -54,6 +54,7 @@ from ._resources import ClientLocality, Resources
 from ._restart_grace import RestartGrace, digest
 from ._routes import ALL_SERVICES, listener_for_grpc, read_outside_names
 from ._sources import PEERS, source_of_endpoints, with_source
+from ._verified_https import VERIFY_KEY, read_verified
 from ._virtual_hosts import HOSTS, VirtualHosts, can_take_hosts, is_whole, short_route
 
 # Clients create a cluster before they ask for its endpoints.
@@ -313,7 +314,8 @@ class XdsClient:
             tls = read_mutual_tls(*(_text_in(node, key) for key in TLS_KEYS))
             listed, has_features = _text_in(node, "outside_names"), "features" in node.metadata
             outside = read_outside_names(listed, node.cluster, has_features=has_features)
-            self._place = ClientLocality(zone, namespace, read_features(node), tls, outside)
+            features, verified = read_features(node), read_verified(_text_in(node, VERIFY_KEY))
+            self._place = ClientLocality(zone, namespace, features, tls, outside, verified)
             # gRPC's own clients can send no header with a token.
             self._token = _text_in(node, "token")
             self._upstreams = read_upstreams(node, namespace)

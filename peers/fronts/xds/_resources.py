@@ -62,6 +62,7 @@ from ._routes import (
     route_to_others,
     routes_of_grpc,
 )
+from ._verified_https import VerifiedService, with_verification
 
 # Answers that are kept, each for one service.
 _KEPT = 16_384
@@ -80,6 +81,7 @@ class ClientLocality(NamedTuple):
     tls: MutualTls | None = None
     outside: frozenset[str] = frozenset()
     """See `read_outside_names`."""
+    verified: tuple[VerifiedService, ...] = ()
 
 
 class _Endpoints(NamedTuple):
@@ -172,6 +174,9 @@ class Resources:
             is_tcp = split_cluster(name)[1] == TCP
             features = place.features | {PLAIN_TCP} if is_tcp else place.features
             fields = cluster_name(name, features) + cluster_fields(features)
+            for expected in place.verified:
+                if expected.service == service_of(name, place.namespace):
+                    return wrap(kind, with_verification(fields, expected))
             if place.tls is not None:
                 fields = secure(fields, service_of(name, place.namespace), place.tls)
             return wrap(kind, fields)

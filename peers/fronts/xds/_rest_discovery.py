@@ -130,6 +130,7 @@ class XdsMount:
             from ._mutual_tls import TLS_KEYS, read_mutual_tls
             from ._resources import ClientLocality
             from ._routes import read_outside_names
+            from ._verified_https import VERIFY_KEY, read_verified
 
             tls = read_mutual_tls(*(request.fields["texts"].get(key, "") for key in TLS_KEYS))
             zone = request.fields["zone"]
@@ -138,7 +139,10 @@ class XdsMount:
                 request.fields["cluster"],
                 has_features=bool(request.fields["features"]),
             )
-            place = ClientLocality(zone, request.namespace, _features(request), tls, outside)
+            verified = read_verified(request.fields["texts"].get(VERIFY_KEY, ""))
+            place = ClientLocality(
+                zone, request.namespace, _features(request), tls, outside, verified
+            )
             until = trio.current_time() + min(held, _HELD_MOST)
             while True:
                 changes: list[Callable[[], Awaitable[object]]]

@@ -209,7 +209,7 @@ class Directory:
 
     @property
     def others(self) -> Sequence[OtherRegion]:
-        """The other regions, by their `link` and then the nearest first; lost ones are not `verified`."""
+        """The other regions, ordered by `link` and then by distance."""
         return self._all.others
 
     def answers(self, region: str) -> Answers:

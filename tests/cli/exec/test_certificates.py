@@ -11,8 +11,10 @@ from samples.certificates import identity
 from samples.service_certificates import issue
 
 from gossamer.cli.envoy.certificates import BadCertificate, Certificates, TlsFiles
-from gossamer.cli.exec._tls_options import take_tls_options
+from gossamer.cli.exec._envoy_check import TlsHealth
+from gossamer.cli.exec._tls_options import read_verified, take_tls_options
 from gossamer.peers.model import certificate_name
+from gossamer.peers.runtime.health import CheckFailed
 
 NAME = "orders.service.gossamer"
 AUTHORITY, OTHER = identity("authority"), identity("other")
@@ -167,3 +169,35 @@ def test_callers_are_in_the_own_namespace_unless_they_name_one() -> None:
 def test_options_that_would_protect_nothing_are_refused(given, words: str) -> None:
     with pytest.raises(click.UsageError, match=words):
         options(**given)
+
+
+@pytest.mark.parametrize("short", ["root", "intermediate"])
+def test_the_earliest_expiry_in_the_chain_counts(files, caplog, monkeypatch, short):
+    seconds = {"root": 86_400, "intermediate": 86_400, short: 600}
+    root = identity("root", None, seconds["root"])
+    intermediate = identity("intermediate", root, seconds["intermediate"])
+    issue(files.given, NAME, intermediate, identity("unrelated", None, 60), root)
+    with (files.given / "cert").open("ab") as chain:
+        chain.write(intermediate.public)
+    certificates = files.open()
+    settle(certificates)
+    (line,) = caplog.messages
+    assert "expires at" in line
+    assert line.endswith(f"renew CN={short}")
+    monkeypatch.setattr(Certificates, "has_expired", True)
+    with pytest.raises(CheckFailed, match=f"CN={short}"):
+        TlsHealth(certificates, pytest.fail, is_required=True).check()
+
+
+def test_a_spiffe_id_alone_is_refused_with_a_remedy(files):
+    issue(files.given, "spiffe://example.org/web", AUTHORITY)
+    with pytest.raises(
+        BadCertificate, match=r"has URI:spiffe://example.org/web.*add this DNS name"
+    ):
+        files.open()
+
+
+@pytest.mark.parametrize("option", ["pay", "pay=:{}/ca", "pay=a:{}/missing", "pay=a:{}/key"])
+def test_a_wrong_verify_https_is_refused(files, option):
+    with pytest.raises(click.UsageError, match="--verify-https"):
+        read_verified([option.format(files.given)], None)

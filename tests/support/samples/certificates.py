@@ -36,12 +36,12 @@ def certificate_for(name: str, directory: Path) -> Path:
     return path
 
 
-def identity(name: str, issuer: Identity | None = None) -> Identity:
+def identity(name: str, issuer: Identity | None = None, seconds: float = 86_400) -> Identity:
     """Return a new identity for a host name or an address; without an issuer it is self-signed."""
     try:
         told: x509.GeneralName = x509.IPAddress(ip_address(name))
     except ValueError:
-        told = x509.DNSName(name)
+        told = x509.UniformResourceIdentifier(name) if "://" in name else x509.DNSName(name)
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
     now = datetime.now(UTC)
@@ -52,7 +52,7 @@ def identity(name: str, issuer: Identity | None = None) -> Identity:
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - timedelta(days=1))
-        .not_valid_after(now + timedelta(days=1))
+        .not_valid_after(now + timedelta(seconds=seconds))
         .add_extension(x509.SubjectAlternativeName([told]), critical=False)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         .sign(key if issuer is None else issuer.key, hashes.SHA256())

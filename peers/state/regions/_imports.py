@@ -191,7 +191,7 @@ class ImportedRegion:
             left_out_count=header.left_out_count,
             reasons=header.reasons + stale,
             behind=behind,
-            indirect=is_indirect(self._outer, names),
+            indirect=is_indirect(self._outer, names, self._up_since, now),
             faults=path_faults(self._outer, names),
         )
 

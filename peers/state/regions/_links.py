@@ -5,13 +5,14 @@ tunnel that drops large packets. Each update names the version before it, so any
 arrives reveals the gap. While a bridge has a path fault, it sends such updates as heartbeats.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from gossamer.gossip import NO_DIRECT_PATH, Gossip, Reason
 
 # In seconds. A fetch over a healthy long link takes a few round trips.
 _STALE_AFTER = 5.0
 _HEARTBEAT_INTERVAL = 5.0
+_MIN_SILENCE = 10.0
 _MAX_FAULTS = 4
 
 
@@ -26,10 +27,15 @@ def heartbeat(outer: Gossip, now: float) -> int:
     return int(now / _HEARTBEAT_INTERVAL) if outer.blocked_paths else 0
 
 
-def is_indirect(outer: Gossip, bridges: Iterable[str]) -> bool:
-    """Return whether all these bridges are reached only through others."""
+def is_indirect(outer: Gossip, bridges: Sequence[str], up_since: float, now: float) -> bool:
+    """Return whether all these live bridges are reached only through others."""
     paths = outer.blocked_paths
-    return all(paths.get(name) == NO_DIRECT_PATH for name in bridges)
+    if all(paths.get(name) == NO_DIRECT_PATH for name in bridges):
+        return True
+    # Testing each path takes longer than noticing two rounds of probes without any datagram.
+    heard = max(up_since, *(outer.members[name].heard for name in bridges))
+    two_rounds = 2 * outer.others_living * outer.config.probe_interval
+    return now - heard > max(two_rounds, _MIN_SILENCE)
 
 
 def path_faults(outer: Gossip, bridges: Iterable[str]) -> tuple[Reason, ...]:

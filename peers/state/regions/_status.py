@@ -110,7 +110,8 @@ def rate_link(
     connected = [state for state in live if state.complete and not state.lost]
     faults = tuple(fault for state in connected for fault in state.faults)
     if all(state.indirect for state in connected):
-        return Link.INDIRECT, faults
+        text = f"there is no direct path to the region {region}, so failover prefers other regions"
+        return Link.INDIRECT, (Reason("bridge-path", text), *faults)
     is_stale = stale_reason(region) in verdict.best.state.reasons
     return Link.STALE if is_stale else Link.DIRECT, faults
 

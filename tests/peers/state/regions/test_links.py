@@ -3,6 +3,7 @@
 import pytest
 from virtual.regions import Regions
 
+from gossamer.peers import Registration
 from gossamer.peers.state.regions._exports import GONE_FOR
 from gossamer.simulations.network import Block, Loss
 
@@ -24,8 +25,13 @@ def block(world, peers, above=0):
     return [world.mesh.fabric.add(Block(kind, hosts, above=above)) for kind in kinds]
 
 
+def register_large(world, peer, metadata):
+    wanted = Registration(service="large", port=80, metadata=metadata)
+    world.act(peer, lambda registry, now: registry.register(wanted, now))
+
+
 def replace_after_a_large_change(world, peer):
-    world.register(peer, "large", "a", metadata=dict.fromkeys("abcd", "x" * 500))
+    register_large(world, peer, dict.fromkeys("abcd", "x" * 500))
     world.mesh.run_for(0.1)
     world.deregister(peer, "orders", "old")
     world.register(peer, "orders", "new")
@@ -71,7 +77,7 @@ def test_a_lost_update_is_noticed_although_no_other_follows():
     (eu,), (us,) = world.add("eu", 1, 1), world.add("us", 1, 1)
     world.settle()
     block(world, [world.outer[eu]], above=600)
-    world.register(us, "orders", "a", metadata={"key": "x" * 500})
+    register_large(world, us, {"key": "x" * 500})
     world.mesh.run_until(lambda: world.codes(eu, "us") == {"region-stale"}, 60, 1)
 
 
@@ -95,9 +101,7 @@ def test_a_region_without_a_direct_path_comes_later():
 
     assert order() == ["ap", "us"]
     world.mesh.cut(*([world.outer[peer] for peer in peers] for peers in (eu, ap)))
-    t = eu[0].now
-    world.mesh.run_until(lambda: info(world, eu[0], "ap").rtt is None, 90, 1)
-    print("TOOK", eu[0].now - t)
+    world.mesh.run_until(lambda: info(world, eu[0], "ap").rtt is None, 12, 1)
     region = info(world, eu[0], "ap")
     assert (order(), region.status) == (["us", "ap"], "up")
     assert "no direct path" in region.reasons[0].text

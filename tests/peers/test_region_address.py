@@ -5,7 +5,10 @@ from virtual.whole_peers import open_town, until
 from virtual.whole_regions import open_regions
 
 from gossamer.peers import BadInput, Instance
+from gossamer.peers.fronts.consul.server._mapping import read_service
 from gossamer.peers.runtime.sources.files import read_services
+from gossamer.peers.runtime.sources.files._consul import read_definitions
+from gossamer.peers.runtime.sources.kubernetes._services import read_slice
 
 OUTSIDE = "gateway.example:8443"
 
@@ -85,3 +88,43 @@ async def test_other_regions_have_the_ip_address_of_its_host_name(autojump_clock
         owner.deregister("orders", "a")
         await until(shows(), 2)
         assert not list(bridge._registry.host_names)
+
+
+@pytest.mark.parametrize(
+    ("wan", "expected"),
+    [
+        ({"Address": "gateway.example", "Port": 8443}, OUTSIDE),
+        ({"address": "fd00::7"}, "[fd00::7]:80"),
+        ({"Address": "no address"}, None),
+    ],
+)
+def test_consuls_wan_address_is_the_region_address(wan, expected):
+    service = {"Name": "orders", "Port": 80, "TaggedAddresses": {"wan": wan}}
+    assert read_service(service, "", "10.0.0.1").registration.region_address == expected
+    ((table, _),) = read_definitions({"service": service}, "peer")
+    assert table.get("region_address") == expected
+
+
+def test_kubernetes_gives_it_in_labels():
+    labels = {"service": "", "region-host": "gateway.example", "region-port": "8443"}
+    labels = {f"gossamer/{name}": value for name, value in labels.items()}
+    document = {
+        "metadata": {"name": "orders", "namespace": "shop", "labels": labels},
+        "ports": [{"port": 80}],
+        "endpoints": [{"addresses": ["10.0.0.1"]}],
+    }
+    ((registration, *_),) = read_slice(document).offers("")
+    assert registration.region_address == OUTSIDE
+
+
+async def test_what_other_regions_can_call(autojump_clock):
+    async with open_regions(eu=1, us=1, bridge_settings={"us": {"export": ["*-api"]}}) as world:
+        (eu,), (us,) = world["eu"], world["us"]
+        us.register("pay-api", namespace="staging", port=80)
+        us.register("pay-api", id="a", port=80, metadata={"region_address": "192.0.2.1:443"})
+        us.register("pay-api", id="b", port=81, metadata={"region_address": "Main Street"})
+        us.register("pay-api", id="c", port=82, address="127.0.0.1")
+        await until(lambda: len(eu.lookup("pay-api", region="us")) == 3, 5)
+        routed = [instance for instance in eu.lookup("pay-api", region="us") if instance.routed]
+        assert [instance.netloc for instance in routed] == ["192.0.2.1:443", "10.2.0.1:81"]
+        assert not eu.lookup("staging/pay-api", region="us")

@@ -13,6 +13,7 @@ A row that is gone stays for `GONE_FOR`, and as long as another bridge of the re
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from fnmatch import translate
 from re import compile as compile_pattern
@@ -22,8 +23,11 @@ from zlib import crc32
 from gossamer.gossip import Gossip, Status, encode
 from gossamer.peers.model import (
     ALL_NAMESPACES,
+    BadInput,
     Instance,
     KeyValue,
+    check_region_address,
+    is_loopback,
     numeric,
     one_name,
     parse_address,
@@ -61,6 +65,22 @@ class BridgeSettings(NamedTuple):
         return crc32(encode([sorted({*self.exports}), sorted({*self.key_prefixes}), self.routed]))
 
 
+def _as_regex(pattern: str) -> str:
+    """A pattern without a namespace is for the default one, but a lone `*` matches everything."""
+    return (
+        translate(pattern) if "/" in pattern or pattern == "*" else f"(?!.*/){translate(pattern)}"
+    )
+
+
+def _region_address(instance: Instance) -> str | None:
+    """Eureka and Nacos clients, and containers, can give it only as metadata."""
+    with suppress(BadInput):  # the key may have another meaning for its user
+        return instance.region_address or check_region_address(
+            instance.metadata.get("region_address")
+        )
+    return None
+
+
 class _Last(NamedTuple):
     """The last state of a row; it has a body also if it is gone by its owner's silence."""
 
@@ -85,7 +105,7 @@ class Exports:
         self._store = store
         self._wake = wake
         patterns = (one_name(each) for each in settings.exports or ("*",))
-        expression = "(?!)" if settings.exports == ("off",) else "|".join(map(translate, patterns))
+        expression = "(?!)" if settings.exports == ("off",) else "|".join(map(_as_regex, patterns))
         self._is_named = compile_pattern(expression).match
         self.packer = Packer(settings.region)
         self.siblings = Copies(settings.region)
@@ -181,16 +201,22 @@ class Exports:
         if each.suspect and not self._registry.suspects.is_shared(each.owner):
             each = replace(each, suspect=False)  # callers there take other paths
         subject = each.service, each.id + _ABROAD
-        if each.region_address is not None:
-            address, port = parse_address(each.region_address, "region_address")
+        if region_address := _region_address(each):
+            address, port = parse_address(region_address, "region_address")
             # DNS, Envoy and HAProxy need an IP address.
             self._names.follow(subject, None if numeric(address) else address)
             ip = self._names.found.get(address)
             ports = {name: port for name, number in each.ports.items() if number == each.port}
             return replace(each, address=address, port=port, ports=ports, ip=ip)
         self._names.follow(subject, None)
+        # A loopback address leads to the caller's own host, unless all regions run on one machine.
+        is_host_only = is_loopback(each.ip or each.address) and not is_loopback(
+            self._inner.address[0]
+        )
+        if self._settings.routed and not is_host_only:
+            return each
         # The address that a host name has here may be a stranger's there.
-        return each if self._settings.routed else replace(each, routed=False, ip=None)
+        return replace(each, routed=False, ip=None)
 
     def _export_key(self, key: str, now: float) -> None:
         found: KeyValue | None = self._store.get(key) if self._store else None

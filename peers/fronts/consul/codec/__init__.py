@@ -11,6 +11,7 @@ from ._fields import (
     pack_foreign as pack_foreign,
     read_fields as read_fields,
     split_tags as split_tags,
+    wan_address as wan_address,
 )
 from ._ids import (
     NODES_NAMESPACE as NODES_NAMESPACE,

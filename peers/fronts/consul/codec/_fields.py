@@ -6,6 +6,7 @@ Letter case and underscores of fields do not matter, as in Consul.
 import json
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Any
 
 from gossamer.gossip import show_value
@@ -17,6 +18,8 @@ from gossamer.peers.model import (
     TAG_COUNT,
     TAG_LENGTH,
     BadInput,
+    check_region_address,
+    format_address,
 )
 
 Fields = dict[str, Any]
@@ -94,3 +97,17 @@ def as_list(value: object) -> list[Any]:
     if value is None:
         return []
     return value if isinstance(value, list) else [value]
+
+
+def wan_address(service: Fields, port: object) -> str | None:
+    """Return a service's tagged address `wan` as HOST:PORT; `port` is the default.
+
+    Consul accepts any text there, so one that is no address is not an error.
+    """
+    with suppress(BadInput):
+        tagged = read_fields(service.get("taggedaddresses") or {}, "tagged addresses")
+        wan = read_fields(tagged.get("wan") or {}, "a tagged address")
+        host, port = wan.get("address"), wan.get("port") or port
+        if isinstance(host, str) and isinstance(port, int):
+            return check_region_address(format_address((host.strip("[]"), port)))
+    return None

@@ -27,6 +27,7 @@ from gossamer.peers.fronts.consul.codec import (
     read_fields,
     set_fields,
     split_tags,
+    wan_address,
 )
 from gossamer.peers.model import (
     CHECK_NAME_LENGTH,
@@ -183,6 +184,7 @@ def read_service(
         weight=weights.get("passing", 1),
         zone=zone_in(said.get("zone")),
         scheme="https" if said.get("secure") == "true" else None,
+        region_address=wan_address(fields, _read_port(fields)),
         source="http",
     )
     checks = list(filter(set_fields, read_all_checks(fields)))  # some clients send an empty one

@@ -28,6 +28,7 @@ from gossamer.peers.fronts.consul.codec import (
     record_id,
     set_fields,
     split_tags,
+    wan_address,
 )
 from gossamer.peers.model import BadInput, one_namespace, shorten
 from gossamer.peers.runtime.health import read_checks
@@ -36,7 +37,7 @@ from gossamer.peers.system.log import logger
 # Fields about Consul itself, and not about the service.
 _IGNORED = {
     "connect", "enabletagoverride", "kind", "locality", "partition", "proxy", "socketpath",
-    "taggedaddresses", "token",
+    "token",
 }  # fmt: skip
 _SAME = ("name", "id", "port", "address")
 
@@ -124,6 +125,9 @@ def _service(given: Fields, names: Mapping[Any, Any]) -> tuple[Fields, Fields]:
             table["metadata"] = value
         elif field == "weights":
             table["weight"] = read_fields(value, "weights").get("passing", 1)
+        elif field == "taggedaddresses":
+            if wan := wan_address(given, given.get("port")):
+                table["region_address"] = wan
         elif field not in _IGNORED:
             raise BadInput(field, f"a service of Consul has no field {shorten(field)!r}")
     if table.get("port") in (None, 0):

@@ -23,6 +23,8 @@ LABEL = "gossamer/service"
 PORT_LABEL = "gossamer/port"
 """The label that names the port to call, for Services with several."""
 
+# Two labels for the region address, since the value of a label cannot have a colon.
+_REGION_HOST, _REGION_PORT = "gossamer/region-host", "gossamer/region-port"
 _NAME = "kubernetes.io/service-name"
 
 
@@ -50,6 +52,8 @@ class Slice:
     ports: Mapping[str, int]
     """By name; a single port may have an empty one."""
     endpoints: tuple[SliceEndpoint, ...]
+    region_host: str = ""
+    region_port: str = ""
     _offers: dict[str, tuple[SourceInstance, ...]] = field(default_factory=dict)
 
     def offers(self, port: str) -> tuple[SourceInstance, ...]:
@@ -67,6 +71,7 @@ class Slice:
 
     def _offer(self, endpoint: SliceEndpoint, port: str) -> SourceInstance:
         node = {} if endpoint.node is None else {"node": endpoint.node}
+        region_address = f"{self.region_host}:{self.region_port or self.ports[port]}"
         wanted = Registration(
             service=self.label or self.service,
             id=self.id(endpoint),
@@ -75,6 +80,7 @@ class Slice:
             ports={name: number for name, number in self.ports.items() if name},
             zone=endpoint.zone,
             metadata={"namespace": self.namespace, **node},
+            region_address=region_address if self.region_host else None,
         )
         return SourceInstance(wanted, endpoint.status, endpoint.why)
 
@@ -97,6 +103,8 @@ def read_slice(piece: Mapping[str, Any]) -> Slice:
             if each.get("port")
         },
         tuple(map(_read_endpoint, piece.get("endpoints") or ())),
+        labels.get(_REGION_HOST, ""),
+        labels.get(_REGION_PORT, ""),
     )
 
 

@@ -3,6 +3,7 @@
 import socket
 import ssl
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection, HTTPException
@@ -249,6 +250,7 @@ def test_an_optional_sidecar_serves_plain_calls_while_its_issuer_is_expired(mesh
         chain.write(issuer.public)
 
     def is_plain() -> bool:
+        time.sleep(1)  # until Envoy closes its idle connection, which would keep working
         status, headers = web.call("orders")
         return status == 200 and "DNS=web" not in headers
 
@@ -257,4 +259,4 @@ def test_an_optional_sidecar_serves_plain_calls_while_its_issuer_is_expired(mesh
         assert b"gossamer_tls_expiring 1" in response.read()
     assert "TLS with the instance failed" in orders.call("web")[1]
     mesh.files("orders")
-    eventually(lambda: "DNS=web" in web.call("orders")[1], LIMIT)
+    eventually(lambda: not is_plain() and web.call("orders")[0] == 200, LIMIT)

@@ -1,5 +1,7 @@
 """Faulty links between live bridges: stale copies, and regions without a direct path."""
 
+from random import Random
+
 import pytest
 from virtual.regions import Regions
 
@@ -31,7 +33,7 @@ def register_large(world, peer, metadata):
 
 
 def replace_after_a_large_change(world, peer):
-    register_large(world, peer, dict.fromkeys("abcd", "x" * 500))
+    register_large(world, peer, {key: Random(key).randbytes(250).hex() for key in "abcdefg"})
     world.mesh.run_for(0.1)
     world.deregister(peer, "orders", "old")
     world.register(peer, "orders", "new")
@@ -53,7 +55,7 @@ def test_a_frozen_copy_is_degraded_and_ages_until_the_link_is_fixed(above):
     assert (region.status, region.age) == ("up", pytest.approx(60, abs=2))
     assert {reason.code for reason in region.reasons} == {"region-stale", "bridge-path"}
     for rule in rules:
-        world.mesh.fabric.remove(rule)
+        rule.remove()
     world.mesh.run_until(lambda: not info(world, eu[2], "us").reasons, 60, 1)
     assert [*world.imported(eu[2], "us", "orders")] == ["new"]
     assert info(world, eu[2], "us").age == 0

@@ -33,6 +33,10 @@ _OTHERS = (
     "These do not follow traffic rules: DNS, HAProxy, clients of Eureka, Consul and Nacos, and"
     " peers of earlier versions."
 )
+_ONLY_FAILOVER = (
+    "Only the failover rule of '*' is a default. It covers the services of its namespace, except"
+    " those with their own rule, including 'none'."
+)
 _OTHERS_OF_FAILOVER = (
     "These do not fail over: plain lookups, clients of Eureka and Nacos, those of Consul without a"
     " prepared query, and peers before 0.10.0."
@@ -71,9 +75,11 @@ def traffic(
     gossamer traffic
     gossamer traffic orders --timeout 2s --retries 1
     gossamer traffic orders --failover nearest
+    gossamer traffic '*' --failover nearest
     gossamer traffic orders none
 
     Envoy, gRPC, gossamer.balance and the HTTP clients in Python follow them, at all peers.
+    '*' sets the default failover rule of a namespace; '--failover none' exempts a service.
     The last command undoes all rules of a service, also those of 'gossamer canary'.
     """
     given = {"timeout": timeout, "retries": retries, "failover": failover}
@@ -112,7 +118,7 @@ def canary(service: str, version: str, share: str | None, peer: PeerAt, as_json:
 
 def _write(peer: PeerAt, service: str, changes: Mapping[str, str], *, as_json: bool) -> None:
     """Change some rules of a service, or undo all if none is given."""
-    from gossamer.peers.model import Traffic, full_name
+    from gossamer.peers.model import Traffic, default_for, full_name
 
     client, name = PeerClient(peer), full_name(service, named_namespace(peer))
     keys, of_failover = _KEYS + name, _FAILOVER_KEYS + name
@@ -138,13 +144,15 @@ def _write(peer: PeerAt, service: str, changes: Mapping[str, str], *, as_json: b
     say(f"{name}: {_describe(str(replace(rules, failover=failover.failover)))}")
     if rules and keys in writes:
         note(_OTHERS)
+    if name == default_for(name):
+        note(_ONLY_FAILOVER)
     regions = failover.failover if of_failover in writes else None
     if regions:
         note(_OTHERS_OF_FAILOVER)
     with suppress(UserError, NegativeAnswer):  # the token may allow no lookups
         if regions:
             _note_regions(client, service, regions)
-        else:
+        elif name != default_for(name):
             _note_missing(client, service, rules.canary)
 
 
@@ -195,7 +203,7 @@ def _may_fail_over(client: PeerClient, key: str) -> bool:
 
 def _note_regions(client: PeerClient, service: str, wanted: tuple[str, ...]) -> None:
     """Say so if a region of the rule could not serve now."""
-    from gossamer.peers.model import ALL_REGIONS, NEAREST
+    from gossamer.peers.model import ALL_REGIONS, NEAREST, default_for
 
     try:
         regions = client.ask(routes.REGIONS).get("regions", [])
@@ -206,11 +214,12 @@ def _note_regions(client: PeerClient, service: str, wanted: tuple[str, ...]) -> 
     if not others:
         note("This peer knows no other region, so the rule has no effect yet.")
         return
+    is_default = service == default_for(service)
     try:
         found = client.ask(routes.lookup(service, region=ALL_REGIONS, portless=True))["instances"]
     except NegativeAnswer:
         found = []
-        if better := mistyped_service(service, client):
+        if not is_default and (better := mistyped_service(service, client)):
             note(better.message)
     for name in others if wanted == NEAREST else wanted:
         there = [each for each in found if each.get("region") == name]
@@ -218,6 +227,8 @@ def _note_regions(client: PeerClient, service: str, wanted: tuple[str, ...]) -> 
             note(f"{name} is your own region, which always comes first.")
         elif name not in others:
             note(f"There is no region {name}; the others are {', '.join(others)}.")
+        elif is_default:
+            continue
         elif not there:
             note(f"The region {name} has no instance of {service} that is UP.")
         elif not any(each.get("routed", True) for each in there):

@@ -178,6 +178,12 @@ class _Abroad:
         self._found: dict[str, list[Json]] = {each["name"]: [] for each in regions[1:]}
         self.rules = self._read_rules() if regions else {}
 
+    def rule(self, name: str) -> tuple[str, ...]:
+        """Return a service's own failover rule, or else the default."""
+        from gossamer.peers.model import default_for
+
+        return self.rules.get(name, self.rules.get(default_for(name), ()))
+
     def instances(self, name: str) -> Mapping[str, int]:
         """Return the number of instances in each other region.
 
@@ -190,7 +196,7 @@ class _Abroad:
             for each in _instances(self._client, name, "*")
             if each.get("region") in self._found
         ]
-        if name not in self.rules:
+        if not self.rule(name):
             found = [*{x["region"]: x for x in sorted(found, key=_is_routed)}.values()]
         for each in found:
             self._found[each["region"]].append(each)
@@ -217,8 +223,8 @@ class _Abroad:
         for item in items:
             with suppress(BadInput):
                 value = str(item.get("value") or "").encode()
-                if rule := Traffic.read(value, key=item["key"]).failover:
-                    rules[item["key"].removeprefix(FAILOVER_KEYS)] = rule
+                rule = Traffic.read(value, key=item["key"]).failover or ()
+                rules[item["key"].removeprefix(FAILOVER_KEYS)] = rule
         return rules
 
 
@@ -249,7 +255,7 @@ def _services(
     ):
         instances = [one for one in _instances(client, name) if one["owner"] in zones]
         elsewhere = abroad.instances(name)
-        if not (instances or (elsewhere and name in abroad.rules)):
+        if not (instances or (elsewhere and abroad.rule(name))):
             down.append(name)
             continue
         places = Counter(
@@ -258,7 +264,5 @@ def _services(
         )
         owners = frozenset(one["owner"] for one in instances)
         addresses = len({one["address"] for one in instances})
-        found.append(
-            Service(name, places, owners, addresses, abroad.rules.get(name, ()), elsewhere)
-        )
+        found.append(Service(name, places, owners, addresses, abroad.rule(name), elsewhere))
     return found, down

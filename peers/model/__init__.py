@@ -270,6 +270,7 @@ from ._traffic_rules import (
     Canary as Canary,
     Traffic as Traffic,
     clean_rules as clean_rules,
+    default_for as default_for,
     holds_rules as holds_rules,
     means_rules as means_rules,
     ruled_service as ruled_service,

@@ -139,6 +139,11 @@ def ruled_service(key: str) -> str:
     return key.removeprefix(FAILOVER_KEYS if key.startswith(FAILOVER_KEYS) else TRAFFIC_KEYS)
 
 
+def default_for(service: str) -> str:
+    """Return the name whose failover rule a service without its own has: `*` in its namespace."""
+    return service[: service.rfind("/") + 1] + "*"
+
+
 def _rules_of(key: str | None) -> tuple[str, ...]:
     if key is None:
         return tuple(_READERS)

@@ -266,3 +266,26 @@ def test_a_peer_in_a_thread_takes_regions():
         assert (peer.region, peer.regions()[0].name) == ("eu", "eu")
         assert peer.changed("orders", 0, 5, region="us") == peer.index("orders", region="us")
         peer.abort()
+
+
+async def test_the_default_failover_rule_covers_services_without_their_own(autojump_clock):
+    async with open_regions(eu=1, us=1) as world:
+        (eu,), (us,) = world["eu"], world["us"]
+
+        def served():
+            names = ("early", "late", "exempt", "staging/early")
+            return [name for name in names if eu.lookup(name, region="@failover")]
+
+        us.register("early", port=1)
+        us.register("early", namespace="staging", port=2)
+        us.register("exempt", port=3)
+        await until(lambda: eu.lookup("exempt", region="us"), 5)
+        eu.kv.put("gossamer/failover/exempt", "none")
+        eu.kv.put("gossamer/failover/*", 'failover = "nearest"')
+        us.register("late", port=4)
+        await until(lambda: served() == ["early", "late"], 5)
+        assert eu.choose("late").region == "us"
+        assert eu.traffic("exempt").failover is None
+        eu.kv.delete("gossamer/failover/*")
+        eu.kv.put("gossamer/failover/staging/*", 'failover = "us"')
+        await until(lambda: served() == ["staging/early"], 5)

@@ -59,6 +59,7 @@ from gossamer.peers.model import (
     NotFound,
     Reason,
     Traffic,
+    default_for,
     has_effect,
     one_name,
     read_region,
@@ -389,7 +390,11 @@ class _Session:
 
     def _rules_changed(self, key: str) -> None:
         service = ruled_service(key)
-        self._changed(f"service:{service}", service)
+        affected = [service]
+        if service == default_for(service):
+            affected = [topic.name for topic in self._topics.values() if topic.kind == "service"]
+        for name in affected:
+            self._changed(f"service:{name}", name)
 
     async def stream(self, hello: _Line, wake: _Wake, send: Send) -> bool:
         """Send until the client interrupts, and then return True; False if the peer leaves."""

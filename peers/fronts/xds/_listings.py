@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 import trio
 
-from gossamer.peers.model import FAILOVER, RULE_KEYS, one_name, ruled_service, split_name
+from gossamer.peers.model import FAILOVER, RULE_KEYS, Traffic, one_name, ruled_service, split_name
 from gossamer.peers.model.api import BoundedMap, Catalog, KeyValueAccess
 
 from ._conflicts import can_be_cluster, rank, report, why_no_host
@@ -196,7 +196,7 @@ class Listings:
             if indices == kept.indices:
                 return set()
             kept.indices = indices
-            changed = {each.name for each in catalog.services(namespace)}
+            changed = {each.name for each in catalog.services(namespace, region=FAILOVER)}
             changed.update(*(each.services for each in kept.listing.entries.values()))
             ruled = (ruled_service(key) for each in RULE_KEYS for key in self._keys.keys(each))
             changed.update(one_name(each) for each in ruled if split_name(each)[0] == namespace)
@@ -225,6 +225,13 @@ class Listings:
                 entries[name] = new
         return listing.replace(entries)
 
+    def _own_rules(self, service: str) -> Traffic | None:
+        """The default failover rule alone must not keep a name listed, or add canary clusters."""
+        rules, keys = self._catalog.traffic(service), (prefix + service for prefix in RULE_KEYS)
+        if not (rules and rules.failover) or any(key in self._keys.keys(key) for key in keys):
+            return rules
+        return None
+
     def _entry(
         self,
         services: Iterable[str],
@@ -236,7 +243,7 @@ class Listings:
         known, clusters, rivals, empty, left_out = [], [], [], [], {}
         ports = {}
         for service in sorted(services):
-            rules, why = catalog.traffic(service), why_no_host(service)
+            rules, why = self._own_rules(service), why_no_host(service)
             canary = f"{service}{CANARY}"
             if not (self._knows(service) or service in former or canary in former):
                 if why is None and (service in emptied or rules not in {None, NO_RULES}):

@@ -2,7 +2,7 @@
 
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 from random import Random
@@ -52,6 +52,7 @@ from gossamer.peers.state.registry import (
 from ._info import DEGRADED, LOOKUPS
 from ._lifecycle import Lifecycle
 from ._loop_lag import LoopHeartbeat
+from ._traffic_rules import TrafficRules
 from ._watches import EventWatch, Following, Watch, Watches
 
 if TYPE_CHECKING:
@@ -79,7 +80,7 @@ class Lookups(Reading):
         life: Lifecycle,
         rng: Random,
         history: EventLog,
-        rules: Mapping[str, Traffic],
+        rules: TrafficRules,
         name: str,
         regions: LazyDirectory,
     ) -> None:
@@ -255,7 +256,7 @@ class Lookups(Reading):
 
     def traffic(self, service: str) -> Traffic | None:
         # Balancers ask before each call, and most meshes have no rules.
-        return self._rules.get(one_name(service)) if self._rules else None
+        return self._rules.effective(one_name(service)) if self._rules else None
 
     def services(self, namespace: str | None = None, *, region: str | None = None) -> ServiceList:
         # First: in the peer's thread, they may end when services appear.
@@ -300,8 +301,8 @@ class Lookups(Reading):
             found, region = self.lookup(service, **filters), filters.get("region")
         else:
             found, region = self.lookup(service), None
-        if found.service in self._rules and not region:
-            rules = self._rules.get(found.service)
+        if self._rules and not region:
+            rules = self._rules.effective(found.service)
             if rules is not None and rules.failover:
                 filters["region"] = FAILOVER
                 found = self.lookup(service, **filters)

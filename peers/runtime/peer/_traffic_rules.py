@@ -3,13 +3,26 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
-from gossamer.peers.model import FAILOVER_KEYS, RULE_KEYS, BadInput, Traffic, ruled_service
+from gossamer.peers.model import (
+    FAILOVER_KEYS,
+    RULE_KEYS,
+    BadInput,
+    Traffic,
+    default_for,
+    ruled_service,
+)
 from gossamer.peers.system.log import logger
 
 if TYPE_CHECKING:
     from gossamer.peers.state.kv import KeyValueStore
+
+
+@lru_cache(maxsize=1024)  # balancers ask before each call
+def _with_failover(rules: Traffic | None, failover: tuple[str, ...]) -> Traffic:
+    return replace(rules or Traffic(), failover=failover)
 
 
 class TrafficRules(dict[str, Traffic]):
@@ -21,12 +34,24 @@ class TrafficRules(dict[str, Traffic]):
     def __init__(self, peer: str) -> None:
         super().__init__()
         self._peer = peer
+        self._with_failover_key: set[str] = set()
+
+    def effective(self, service: str) -> Traffic | None:
+        """Return the rules of a service, with the default failover rule unless it has its own."""
+        own, default = self.get(service), self.get(default_for(service))
+        if default is None or not default.failover or service in self._with_failover_key:
+            return own
+        return _with_failover(own, default.failover)
 
     def follow(self, store: KeyValueStore) -> None:
         """Follow a store from its first key on."""
 
         def read(key: str) -> None:
             service, found = ruled_service(key), store.get(key)
+            if store.get(FAILOVER_KEYS + service) is None:
+                self._with_failover_key.discard(service)
+            else:
+                self._with_failover_key.add(service)
             if all(store.get(each + service) is None for each in RULE_KEYS):
                 self.pop(service, None)
                 return

@@ -1,10 +1,11 @@
 """The one place that decides which region serves a service with the traffic rule `failover`.
 
 - The region with the best instance serves (`inputs/ranking.py`). Among equals that is the own one,
-  then the first of the rule; `nearest` has them in the order of the directory, lost ones last.
+  then the best connected (`Link`), then the first of the rule, or the `nearest`.
 - A region is left at once if another has an instance of a better rank.
 - A lookup by tags or metadata compares only the instances that match.
 - A preferred region takes over after a *hold*, which doubles with each loss until all is calm.
+- A service without its own rule has the default rule, while another region knows it.
 - Among regions that are about equally far, `nearest` stays where it is.
 
 An index here is that of the registry, plus the number of changes that only these answers had.
@@ -15,9 +16,10 @@ what that turn will take. Nothing runs while nothing changes.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import field
+from itertools import islice
 from math import inf
 from typing import TYPE_CHECKING, Protocol, Unpack
 
@@ -37,12 +39,15 @@ from gossamer.peers.model import (
     ServiceSummary,
     Traffic,
     best_rank,
+    default_for,
     fail_over_subset,
     one_name,
     ruled_service,
     split_name,
 )
 from gossamer.peers.state.records import Deadlines
+
+from ._status import Link
 
 if TYPE_CHECKING:
     from gossamer.peers.state.kv import KeyValueStore
@@ -104,6 +109,9 @@ class Failover:
         self._registry, self._directory, self._store = registry, directory, store
         self._subscribers, self._quarantine, self._report = subscribers, quarantine, report
         self._ruled: dict[str, _Service] = {}
+        # By the name in the key; an empty rule exempts a service from the default.
+        self._rules: dict[str, tuple[str, ...]] = {}
+        self._defaults: dict[str, RegionSubscription] = {}
         self._ended = BoundedMap[str, _Service](_ENDED_MOST)
         self._due: dict[str, None] = {}
         self._holds: Deadlines[str] = Deadlines()
@@ -149,7 +157,8 @@ class Failover:
                 answers = self._directory.answers(region) if region else None
                 return (answers or self._registry).lookup(service, all=all, portless=portless)
 
-            best = fail_over_subset(found, wanted.select, state.rule, lookup_in)
+            order = tuple(region.name for region in self._candidates(state.rule))
+            best = fail_over_subset(found, wanted.select, order, lookup_in)
             if best is not found:
                 found, is_home = best, best is lookup_in(None)
         # A zone of another region is not near, even if it has the name of the caller's.
@@ -209,11 +218,15 @@ class Failover:
     def _best(self, service: str, rule: tuple[str, ...]) -> OtherRegion | None:
         if not rule or self._rank(service, None) == HEALTHY:
             return None
-        others = self._directory.others
-        if rule != NEAREST:
-            others = [each for each in others if each.name in rule]
-            others.sort(key=lambda each: (not each.verified, rule.index(each.name)))
-        return first_best([None, *others], lambda region: self._rank(service, region))
+        regions = [None, *self._candidates(rule)]
+        return first_best(regions, lambda region: self._rank(service, region))
+
+    def _candidates(self, rule: tuple[str, ...]) -> Sequence[OtherRegion]:
+        """Return the other regions that a rule allows, the preferred one first."""
+        if rule == NEAREST:
+            return self._directory.others
+        allowed = (region for region in self._directory.others if region.name in rule)
+        return sorted(allowed, key=lambda region: (region.link, rule.index(region.name)))
 
     def _rank(self, service: str, region: OtherRegion | None) -> int:
         return best_rank((region or self._registry).lookup(service, portless=True))
@@ -229,15 +242,40 @@ class Failover:
         """Decide about the services that have changed, or whose hold is over."""
         while self._holds.next <= now:
             self._due[self._holds.pop()] = None
-        for service in list(self._due)[:_SLICE]:
+        for service in list(islice(self._due, _SLICE)):
+            self._apply_rule(service)
             del self._due[service]
-            self._decide(service, self._ruled[service], now)
+            if state := self._ruled.get(service):
+                self._decide(service, state, now)
 
     def _read_rule(self, key: str) -> None:
         service, found = one_name(ruled_service(key)), self._store.get(key)
-        rule: tuple[str, ...] = ()
-        with suppress(BadInput):  # a user's own value
-            rule = (found and Traffic.read(found.value, key=key).failover) or ()
+        if found is None:
+            self._rules.pop(service, None)
+        else:
+            self._rules[service] = ()
+            with suppress(BadInput):  # a user's own value
+                self._rules[service] = Traffic.read(found.value, key=key).failover or ()
+        if service == default_for(service):
+            self._follow_default(service)
+        else:
+            self._apply_rule(service)
+
+    def _follow_default(self, name: str) -> None:
+        if name in self._defaults:
+            self._defaults.pop(name).close()
+        if self._rules.get(name):
+            namespace = name.removesuffix("*") or None
+            self._defaults[name] = self._directory.subscribe(ALL_REGIONS, namespace, self._note)
+        for region in self._directory.others:
+            self._due.update(dict.fromkeys(region.names()))
+
+    def _configured(self, service: str) -> tuple[str, ...]:
+        return self._rules.get(service, self._rules.get(default_for(service), ()))
+
+    def _apply_rule(self, service: str) -> None:
+        is_abroad = any(region.knows(service) for region in self._directory.others)
+        rule = self._configured(service) if is_abroad or service in self._rules else ()
         state = self._ruled.get(service)
         if state is None and rule and service[-1:] not in {"", "/"}:
             state = self._ruled[service] = self._ended.get(service) or _Service()
@@ -291,7 +329,7 @@ class Failover:
         if waited not in (None, wanted) and wanted != _OWN:
             _unsettle(state, now)
         is_outranked = self._rank(service, best) < self._rank(service, present)
-        if is_outranked or (not present.verified and (best is None or best.verified)):
+        if is_outranked or present.link > (Link.DIRECT if best is None else best.link):
             return wanted
         if best is not None and (best is present or self._is_as_good(present, best, state.rule)):
             return present.name
@@ -315,7 +353,7 @@ class Failover:
             lacking = "healthy instance" if is_up else "instance UP"
             text = f"{service} has no {lacking} here: calls go to the region {state.region}"
             self._report(state.region, "failed-over", "warning", text, service)
-        elif not state.rule or self._registry.lookup(service, portless=True):
+        elif not self._configured(service) or self._registry.lookup(service, portless=True):
             text = f"calls of {service} come back from the region {before}"
             self._report(before, "failed-back", "info", text, service)
         else:

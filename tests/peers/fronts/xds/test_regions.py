@@ -101,3 +101,14 @@ async def test_a_held_request_ends_with_a_change_in_the_other_region(
             reply = await wire.ask("POST", path, body, x_envoy_expected_rq_timeout_ms="30000")
     found = reply.json["resources"][0]
     assert endpoints(found) == ABROAD[:1] if kind == "endpoints" else found["name"] == "mail"
+
+
+async def test_the_default_rule_lists_a_service_of_another_region(autojump_clock, world):
+    (eu,) = world["eu"]
+    async with discovering(eu) as connect:
+        stream = connect(delta=False)
+        await stream.say(CLUSTER, node=NODE)
+        assert not (await stream.hear(60)).resources
+        eu.kv.put("gossamer/failover/*", 'failover = "us"')
+        clusters = (await stream.hear(60)).resources
+        assert [read(cluster)["name"] for cluster in clusters] == ["orders"]

@@ -148,3 +148,14 @@ def test_commands_show_other_regions(world, command, code, said):
     ended = gossamer(*command.split(), http=world.http)
     assert ended.code == code
     assert said in " ".join((ended.out + ended.err).split())
+
+
+def test_an_attached_program_follows_a_new_default_failover_rule(world):
+    world.us.register("remote", id="1", port=80, region_address="127.0.0.1:3")
+    with attach(world.http, first_wait=20) as program:
+        assert not program.lookup("remote", region=FAILOVER)
+        world.eu.kv.put("gossamer/failover/*", 'failover = "nearest"')
+        until(lambda: program.lookup("remote", region=FAILOVER))
+        assert program.choose("remote").port == 3
+    world.eu.kv.delete("gossamer/failover/*")
+    world.us.deregister("remote", "1")

@@ -171,3 +171,13 @@ def test_subscribers_hear_each_change_with_a_higher_index():
         shop.mesh.run_for(0.2)
         assert set(heard) == {"orders"}
         assert shop.failover.lookup("orders").index == subscription.index > before
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("rule", ["nearest", "ap,us"])
+def test_calls_leave_a_region_without_a_direct_path(rule):
+    shop = Shop(rule)
+    shop.down("eu")
+    shop.seconds_until("ap")
+    shop.mesh.cut([shop.outer[shop.eu]], [shop.outer[shop.peers["ap"][0]]])
+    assert shop.seconds_until("us") < 12

@@ -15,6 +15,12 @@ _MAPPER = {
     "filter": {"extension_filter": {"name": "failed TLS", "typed_config": _FILTER}},
     "body_format_override": {"text_format_source": {"inline_string": _BODY}},
 }
+# In TLS 1.3 a client's handshake ends before the server verifies it, so Envoy sees only a close.
+_HINT = "%LOCAL_REPLY_BODY%; the server stopped, or refused this sidecar's TLS certificate"
+_CLOSED_MAPPER = {
+    "filter": {"response_flag_filter": {"flags": ["UC"]}},
+    "body_format_override": {"text_format_source": {"inline_string": _HINT}},
+}
 
 
 def with_tls_errors(bootstrap: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -25,6 +31,6 @@ def with_tls_errors(bootstrap: Mapping[str, Any]) -> Mapping[str, Any]:
             manager = chain["filters"][-1]["typed_config"]
             if "rds" in manager:
                 replies = manager.get("local_reply_config", {})
-                mappers = [*replies.get("mappers", ()), _MAPPER]
+                mappers = [*replies.get("mappers", ()), _MAPPER, _CLOSED_MAPPER]
                 manager["local_reply_config"] = {**replies, "mappers": mappers}
     return bootstrap

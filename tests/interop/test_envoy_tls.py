@@ -257,6 +257,6 @@ def test_an_optional_sidecar_serves_plain_calls_while_its_issuer_is_expired(mesh
     eventually(is_plain, LIMIT)
     with urlopen(f"http://{metrics}/metrics") as response:
         assert b"gossamer_tls_expiring 1" in response.read()
-    assert "TLS with the instance failed" in orders.call("web")[1]
+    assert "TLS" in orders.call("web")[1]
     mesh.files("orders")
     eventually(lambda: not is_plain() and web.call("orders")[0] == 200, LIMIT)

@@ -137,6 +137,8 @@ _LOOK_UPS = 10
 _CLOCK_PERIODS = 8
 # From this share of suspects on, all zones are probed alike.
 _MANY_SUSPECTS = 0.01
+# The first probes of a peer ignore zones, so that it soon knows its distance to each.
+_SURVEY_PROBES = 16
 # Unanswered pings that are remembered, to measure a round trip that is longer than a probe.
 _OVERDUE_LIMIT = 16
 
@@ -370,6 +372,7 @@ class Prober(Component):
         self._paths.period(now)
         suspects = len(self._membership.suspicions) / self._table.living
         everywhere = self._answers.share < 1 or suspects >= _MANY_SUSPECTS
+        everywhere |= self._coordinates.is_new and self._periods < _SURVEY_PROBES
         name = self._probe_order.next(self._schedule.target(now, ignore_zones=everywhere))
         for _ in range(len(self._table.foreign)):
             if name not in self._table.foreign:

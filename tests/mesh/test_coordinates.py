@@ -29,9 +29,11 @@ class Sites(Rule):
         ]
 
 
-def started(count: int, seconds: float, *, zones: bool = False) -> tuple[Mesh, Sites]:
+def started(
+    count: int, seconds: float, *, zones: bool = False, seed: int = 1
+) -> tuple[Mesh, Sites]:
     sites = Sites()
-    mesh = Mesh(1, latency=sites, trace=False, keep_history=False)
+    mesh = Mesh(seed, latency=sites, trace=False, keep_history=False)
     for peer in mesh.settle(count, zone_of=lambda number: f"dc{number % 3}" if zones else ""):
         peer.gossip.inside.coordinates.is_new = True
     mesh.run_for(seconds)
@@ -46,11 +48,14 @@ def test_a_small_mesh_knows_its_distances_within_seconds() -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("zones", [False, True])
 def test_a_peer_estimates_members_that_it_has_never_probed(zones: bool) -> None:
-    mesh, sites = started(33, 0, zones=zones)
-    mesh.fabric.add(Loss(0.05))
-    mesh.run_for(30)
-    assert any(row.rtt is None for row in mesh["p0"].gossip.members.values())
-    assert median(sites.errors(mesh["p0"], combinations(mesh, 2))) < (0.008 if zones else 0.004)
+    errors = []
+    for seed in 1, 2, 3:  # this early, the errors of single runs differ by a factor of five
+        mesh, sites = started(33, 0, zones=zones, seed=seed)
+        mesh.fabric.add(Loss(0.05))
+        mesh.run_for(30)
+        assert any(row.rtt is None for row in mesh["p0"].gossip.members.values())
+        errors += sites.errors(mesh["p0"], combinations(mesh, 2))
+    assert median(errors) < (0.008 if zones else 0.004)
 
 
 @pytest.mark.long

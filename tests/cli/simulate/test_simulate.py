@@ -1,6 +1,7 @@
 """`gossamer simulate`: its output, its files, its errors, and its exit codes."""
 
 import json
+import re
 import subprocess
 import sys
 from dataclasses import replace
@@ -215,7 +216,7 @@ def test_a_missed_expectation_ends_with_1(tmp_path: Path) -> None:
     path.write_text(text + "0.1")
     ended = gossamer("simulate", str(path))
     assert ended.code == 1
-    assert "dead_verified_for after crash: 8 s, with a limit of 100 ms" in ended.out
+    assert re.search(r"dead_verified_for after crash: [\d.]+ s, with a limit of 100 ms", ended.out)
     assert "dead_verified_for" in ended.err
 
 

@@ -32,6 +32,9 @@ _JUNK: Final = b"not gossip"
 _ROUNDS: Final = 2000
 # The share of a phase's CPU time that the costs may leave unexplained.
 _MAX_ERROR: Final = 0.2
+# The same for the first phase. An idle peer wakes to cold caches, so it needs more than its costs
+# even on a quiet machine.
+_MAX_IDLE_ERROR: Final = 0.5
 # In seconds; no work of a Python process is cheaper.
 _MIN_COST: Final = 0.5e-6
 _KINDS: Final = ("wake-up", "message", "change", "watcher", "stream")
@@ -86,7 +89,8 @@ def _check_fit(phases: Sequence[_PhaseWork], costs: Sequence[float]) -> None:
             raise NoisyMeasurement(f"a {kind} seemed to take no CPU time")
     for phase in phases:
         predicted = sum(cost * amount for cost, amount in zip(costs, phase.work, strict=True))
-        if (error := abs(predicted / phase.seconds - 1)) > _MAX_ERROR:
+        limit = _MAX_IDLE_ERROR if phase is phases[0] else _MAX_ERROR
+        if (error := abs(predicted / phase.seconds - 1)) > limit:
             raise NoisyMeasurement(f"the costs miss the CPU time of one phase by {error:.0%}")
 
 

@@ -28,7 +28,8 @@ def test_a_noisy_measurement_is_refused(phase: int, factor: float) -> None:
     work = [(21, 32, 0, 0, 0), (210, 12, 0, 0, 0), (64, 12, 0, 0, 50), (300, 900, 160, 160, 1)]
     work += [(290, 880, 160, 3360, 1), (90, 500, 160, 160, 0)]
     phases = [_PhaseWork(sum(a * b for a, b in zip(costs, did, strict=True)), *did) for did in work]
-    _check_fit(phases, costs)
+    # Cold caches in the idle phase are no noise.
+    _check_fit([_PhaseWork(phases[0].seconds * 1.6, *work[0]), *phases[1:]], costs)
 
     phases[phase] = _PhaseWork(phases[phase].seconds * factor, *work[phase])
     with pytest.raises(NoisyMeasurement):

@@ -351,7 +351,8 @@ class Scenario:
     callers: tuple[ServiceCaller, ...] = ()
     events: tuple[Event, ...] = ()
     expectations: tuple[Expectation, ...] = ()
-    parameters: Mapping[str, Value] = field(default_factory=dict)
+    # Not compared: their effects are in the other fields, and each new setting adds one.
+    parameters: Mapping[str, Value] = field(default_factory=dict, compare=False)
     """The effective value of every parameter that `--set` may change."""
     left_out: str = ""
     """The parts of a real mesh that the scenario lacks, in words."""

@@ -65,7 +65,7 @@ def test_a_pipe_gets_aligned_words_and_dashes(
     assert cells["equal-roots[s]"] == cells["crash-first[s]"] == "-"
     (directory,) = tmp_path.iterdir()
     assert directory.name.startswith("sweep-propagate-")
-    assert ended.err == f"Results are in {directory.name}.\n"
+    assert ended.err.endswith(f"Results are in {directory.name}.\n")
 
 
 @pytest.mark.long

@@ -65,7 +65,7 @@ async def test_a_service_has_many_names(resolver: Resolver, name: str, addresses
         "_grpc._tcp.orders.service.gossamer",
         "_orders._v3.service.gossamer",
         "orders.gossamer",
-        "v1.orders.query.consul",
+        "v9.orders.query.consul",
         "orders.service.us.region.gossamer",
         "orders.service.*.region.gossamer",
         "a.b.c.d.gossamer",

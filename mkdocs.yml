@@ -71,8 +71,7 @@ nav:
           - 从 Nacos 迁移: guides/move/moving-from-nacos.zh.md
   - Reference:
       - Commands: reference/commands.md
-      - Settings: reference/settings.md
-      - Environment variables: reference/variables.md
+      - Settings and variables: reference/settings.md
       - HTTP: reference/http.md
       - Python: reference/reference.md
       - Scenarios: reference/scenarios.md

@@ -12,7 +12,7 @@ _ROOT = Path(__file__).resolve().parents[1]
 def test_the_generated_pages_are_up_to_date() -> None:
     """When you change a command, a setting or their texts, run `make references`."""
     pages = reference_pages()
-    assert len(pages) == 3
+    assert len(pages) == 2
     stale = [path.name for path, text in pages.items() if path.read_text("utf-8") != text]
     assert not stale, "run `make references`"
 
@@ -26,7 +26,7 @@ def test_each_variable_in_the_source_is_in_the_reference() -> None:
         for path in (_ROOT / folder).rglob("*.py")
         for own, foreign in re.findall(pattern, path.read_text("utf-8"))
     }
-    listed = set(re.findall(r"`([A-Z_]+)`", manual_page("variables.md").read_text("utf-8")))
+    listed = set(re.findall(r"`([A-Z_]+)`", manual_page("settings.md").read_text("utf-8")))
     # `gossamer bench` sets the first one for its own processes, and Flask the second one.
     assert used - listed == {"PYTHONPATH", "WERKZEUG_RUN_MAIN"}
 

@@ -28,6 +28,7 @@ from gossamer.peers.runtime.settings._variables import variable_for
 _DOCS: Final = Path(__file__).resolve().parents[2] / "docs"
 _NOTICE: Final = "<!-- `make references` writes this page from the code. Do not edit it. -->"
 _CONNECTION: Final = "Which peer to call"
+_Option = tuple[str, str]  # the name and the text, as in `--help`
 
 # Variables that no setting or option declares. A test looks for forgotten ones in the source.
 _OTHER_VARIABLES: Final = {
@@ -53,26 +54,25 @@ _OTHER_VARIABLES: Final = {
 }
 
 _ABOUT_SETTINGS: Final = """\
-# Settings
+# Settings and environment variables
 
 A setting is a key in the TOML file of `--config`, and an argument of `PeerConfig`.
 Most are also [options of `gossamer run`](commands.md#gossamer-run), with `-` for `_`, \
-and [variables](variables.md).
+and [environment variables](#environment-variables).
 The command line wins, then variables, then the file.
 Times are in seconds, or have a unit, as in `"500ms"`.
+Most changes [need a restart](../guides/run/operations.md#change-a-setting).
 
 ## The peer
 
 These are the defaults of `PeerConfig`; `gossamer run` has its own for `name`, `bind` and `http`."""
 
 _ABOUT_VARIABLES: Final = """\
-# Environment variables
+## Environment variables
 
-## Settings of a peer
-
-`gossamer run`, `exec`, `sidecar` and `PeerConfig.from_env()` read each [setting](settings.md) \
-from a variable.
-The command line wins, then variables, then the file.
+`gossamer run`, `exec`, `sidecar` and `PeerConfig.from_env()` read the variables in \
+[the first table](#the-peer).
+`GOSSAMER_CONFIG` names the settings file.
 
 | value | example |
 |---|---|
@@ -97,7 +97,7 @@ Their command inherits all but `GOSSAMER_NAME`, `GOSSAMER_BIND`, `GOSSAMER_ADVER
 
 def reference_pages() -> dict[Path, str]:
     """Return the text that each generated page must have."""
-    pages = {"commands": _commands(), "settings": _settings(), "variables": _variables()}
+    pages = {"commands": _commands(), "settings": _settings()}
     return {
         _DOCS / "reference" / f"{name}.md": "\n\n".join([next(blocks), _NOTICE, *blocks]) + "\n"
         for name, blocks in pages.items()
@@ -171,13 +171,18 @@ def _commands() -> Iterator[str]:
     shared = _HelpSections(next(_contexts(["lookup"]))).sections[_CONNECTION]
     yield f"## {_CONNECTION}"
     yield _options("Options", shared)
+    yield "Options that several commands share are described at the first of them."
+    described: dict[_Option, str] = {}
     for section, names in SECTIONS.items():
         yield f"## {section}"
         for context in _contexts(names):
-            yield from _command(context, shared)
+            yield from _command(context, shared, described)
 
 
-def _command(context: click.Context, shared: Collection[tuple[str, str]]) -> Iterator[str]:
+def _command(
+    context: click.Context, shared: Collection[_Option], described: dict[_Option, str]
+) -> Iterator[str]:
+    """Yield a command's section, and add its new options to `described`."""
     yield f"### {_path(context)}"
     usage = " ".join([_path(context), *context.command.collect_usage_pieces(context)])
     yield f"```text\n{usage}\n```"
@@ -186,12 +191,21 @@ def _command(context: click.Context, shared: Collection[tuple[str, str]]) -> Ite
         is_code = paragraph.startswith("\b")
         yield f"```text{paragraph[1:]}\n```" if is_code else _markdown(paragraph)
     sections = _HelpSections(context).sections
+    sections.pop("Commands", None)
+    repeated: dict[str, list[str]] = {}
     for heading, rows in sections.items():
         own = [row for row in rows if heading != _CONNECTION or row not in shared]
-        if own and heading != "Commands":
-            yield _options(heading, own)
+        for row in own:
+            if row in described:
+                repeated.setdefault(described[row], []).append(f"`{row[0].split()[0]}`")
+        if new := [row for row in own if row not in described]:
+            described.update(dict.fromkeys(new, _path(context).replace(" ", "-")))
+            yield _options(heading, new)
+    links = [f"[{', '.join(names)}](#{anchor})" for anchor, names in repeated.items()]
     if any(row in shared for row in sections.get(_CONNECTION, ())):
-        yield "It also takes the options that say [which peer to call](#which-peer-to-call)."
+        links.append("[`--http` etc.](#which-peer-to-call)")
+    if links:
+        yield f"Shared options: {', '.join(links)}"
 
 
 def _docstrings(config: type) -> dict[str, str]:
@@ -224,9 +238,17 @@ def _default(setting: Field[Any]) -> str:
 
 def _fields(config: type, without: Collection[str] = ()) -> str:
     texts = _docstrings(config)
-    shown = (each for each in fields(config) if each.name not in without)
-    rows = ((f"`{each.name}`", _default(each), texts[each.name]) for each in shown)
+    rows = (
+        (_spellings(config, field.name), _default(field), texts[field.name])
+        for field in fields(config)
+        if field.name not in without
+    )
     return _table(("setting", "default", "meaning"), rows)
+
+
+def _spellings(config: type, name: str) -> str:
+    has_variable = config is PeerConfig and name != "serve"  # each front has its own
+    return f"`{name}`<br>`{variable_for(name)}`" if has_variable else f"`{name}`"
 
 
 def _settings() -> Iterator[str]:
@@ -239,20 +261,14 @@ def _settings() -> Iterator[str]:
     yield "## The table `protocol`"
     yield "Choose a `profile` first: `lan`, `local` or `wan`. The switches are for experiments."
     yield _fields(GossipConfig, _NOT_PROTOCOL)
+    yield from _variables()
 
 
 def _variables() -> Iterator[str]:
     yield from _ABOUT_VARIABLES.split("\n\n")
-    texts = {"config": "The file of `--config`.", **_docstrings(PeerConfig)}
-    del texts["serve"]  # each front has a variable of its own
-    rows = (
-        (f"`{variable_for(name)}`", re.split(r"[.:;]\s", text)[0].rstrip(".") + ".")
-        for name, text in texts.items()
-    )
-    yield _table(("variable", "meaning"), rows)
-    yield "## Defaults of options"
+    yield "### Defaults of options"
     yield _table(("variable", "option", "meaning"), _option_variables())
-    yield "## Other variables"
+    yield "### Other variables"
     others = (
         ("`" + "`, `".join(names.split()) + "`", _OTHER_VARIABLES[names])
         for names in _OTHER_VARIABLES

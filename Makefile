@@ -32,10 +32,10 @@ More tests:
   lab          real peers on hosts with faulty networks, names and clocks, twice (as root)
   fuzz         damaged and costly inputs for all our parsers (SEED=N repeats a run)
   soak         simulated meshes with faults of all kinds (MINUTES=30, JOBS=2, SEED=N)
-  explore      all orders of a few events in small meshes (see CONTRIBUTING.md)
+  explore      all orders of a few events in small meshes (see tests/README.md)
   embed-leaks  start and stop 1,000 peers in one process; nothing may be left
 Measurements, on an idle machine:
-  bench        this checkout beside another (see CONTRIBUTING.md)
+  bench        this checkout beside another (see benchmarks/README.md)
   reality      32 and 64 real peers beside what the simulator predicts (as root)
 Other:
   clean        remove .venv and everything built
@@ -138,7 +138,7 @@ fuzz: $(VENV)/.installed-test-all
 soak: $(VENV)/.installed-test
 	@$(BIN)/python tests/soak.py --minutes $${MINUTES:-30} --jobs $${JOBS:-2} $${SEED:+--seed $$SEED}
 
-# CONTRIBUTING.md explains the variables.
+# tests/README.md explains the variables.
 explore: $(VENV)/.installed-test
 	@$(BIN)/python tests/explore.py --minutes $${MINUTES:-10} --jobs $${JOBS:-2} --seed $${SEED:-1} \
 		$${STATES:+--states $$STATES} $${SAMPLE:+--sample $$SAMPLE} \

@@ -5,7 +5,7 @@
     python benchmarks/budget.py --only http burst      # some parts; --all adds a long simulation
     python benchmarks/budget.py --alone                # only beside the other programs
 
-CONTRIBUTING.md explains the budget. The first run installs the released version in build/bench, and
+README.md here explains the budget. The first run installs the released version in build/bench, and
 also memberlist, Serf and etcd, if there is a way to get them.
 
 The checkouts alternate trial by trial, since the speed of a machine drifts. Each figure is the

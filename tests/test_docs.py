@@ -26,6 +26,9 @@ from gossamer.peers import format_address
 
 _ROOT = Path(__file__).resolve().parents[1]
 _PAGES = [_ROOT / "README.md", *manual_pages()]
+_CONTRIBUTOR_PAGES = [
+    _ROOT / name for name in ("CONTRIBUTING.md", "tests/README.md", "benchmarks/README.md")
+]
 
 
 def _blocks(page: Path, language: str) -> list[str]:
@@ -133,7 +136,7 @@ def test_each_difference_from_another_registry_has_its_patterns(page: str) -> No
 def _links() -> list[tuple[Path, str]]:
     return [
         (page, link)
-        for page in [*_PAGES, _ROOT / "CONTRIBUTING.md"]
+        for page in [*_PAGES, *_CONTRIBUTOR_PAGES]
         for link in re.findall(r"\]\(([^)\s]+)\)", page.read_text())
         if "://" not in link
     ]
@@ -164,7 +167,7 @@ def test_files_of_the_repository_that_the_pages_name_exist() -> None:
     """Every file of the repository that a page names exists."""
     named = [
         (page.name, path)
-        for page in [*_PAGES, _ROOT / "CONTRIBUTING.md"]
+        for page in [*_PAGES, *_CONTRIBUTOR_PAGES]
         for path in re.findall(
             r"\b((?:gossip|peers|cli|simulations|benchmarks|tests|deploy)/[\w./-]*\w)",
             # Leave out links, which another test checks, and code blocks, which name users' own

@@ -16,7 +16,7 @@ from gossamer.peers.model import FAILOVER, Lookup
 from gossamer.simulations import Loss
 from gossamer.testing import memory_mesh
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.extras, pytest.mark.long]
 
 RULE = "gossamer/failover/db", 'failover = "nearest"'
 
@@ -89,7 +89,6 @@ FAULTS = {
 }
 
 
-@pytest.mark.extras
 @pytest.mark.parametrize("fault", FAULTS)
 async def test_all_callers_avoid_a_faulty_host(autojump_clock, fault):
     inject, limit = FAULTS[fault]
@@ -107,7 +106,6 @@ async def test_all_callers_avoid_a_faulty_host(autojump_clock, fault):
                 await trio.sleep(5)
 
 
-@pytest.mark.extras
 async def test_a_dead_zone_does_not_block_the_failover(autojump_clock):
     async with open_regions(eu=2, us=1, settings={"zone": "a"}) as world:
         caller, abroad = world["eu"][1], world["us"][0]

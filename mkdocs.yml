@@ -21,10 +21,13 @@ markdown_extensions:
 nav:
   - Gossamer: index.md
   - Start:
+      - Installation: start/install.md
       - A first mesh: start/first-mesh.md
       - A first service: start/first-service.md
       - A first rehearsal: start/first-rehearsal.md
       - A first service mesh: start/service-mesh.md
+      - Concepts: start/concepts.md
+      - Choosing a topology: start/topology.md
   - Guides:
       - Run:
           - Deploy with systemd: guides/run/deploy.md
@@ -35,15 +38,15 @@ nav:
           - Register and look up instances: guides/run/instances.md
           - Health checks: guides/run/health.md
           - Services from files and containers: guides/run/sources.md
-          - Keys and values: guides/run/kv.md
-          - Tell and ask all peers: guides/run/broadcasts.md
+          - Key-value store: guides/run/kv.md
+          - Broadcasts and queries: guides/run/broadcasts.md
           - Several regions: guides/run/regions.md
-          - Upgrade and back up: guides/run/operations.md
+          - Upgrade, rollback and backup: guides/run/operations.md
           - Tokens and TLS: guides/run/security.md
           - Encryption keys: guides/run/keys.md
-          - See the mesh: guides/run/dashboard.md
+          - Dashboard: guides/run/dashboard.md
           - History: guides/run/history.md
-          - Metrics and alerts: guides/run/metrics.md
+          - Monitoring: guides/run/metrics.md
           - Rehearse faults: guides/run/simulate.md
       - Embed:
           - Embed a peer in Python: guides/embed/python.md
@@ -58,29 +61,33 @@ nav:
       - Integrate:
           - DNS: guides/integrate/dns.md
           - Gateways: guides/integrate/gateways.md
-          - Clients of Eureka: guides/integrate/eureka.md
-          - Clients of Consul: guides/integrate/consul.md
-          - Clients of Nacos: guides/integrate/nacos.md
+          - Eureka clients: guides/integrate/eureka.md
+          - Consul clients: guides/integrate/consul.md
+          - Nacos clients: guides/integrate/nacos.md
           - The sidecar: guides/integrate/sidecar.md
           - Mutual TLS: guides/integrate/mutual-tls.md
           - Envoy and gRPC: guides/integrate/xds.md
           - Traffic rules: guides/integrate/traffic.md
-      - Move:
-          - From Consul: guides/move/moving-from-consul.md
-          - From Nacos: guides/move/moving-from-nacos.md
+      - Migration:
+          - Migrate from Consul: guides/move/moving-from-consul.md
+          - Consul commands: guides/move/consul-commands.md
+          - Migrate from Nacos: guides/move/moving-from-nacos.md
           - 从 Nacos 迁移: guides/move/moving-from-nacos.zh.md
   - Reference:
       - Commands: reference/commands.md
       - Settings and variables: reference/settings.md
-      - HTTP: reference/http.md
+      - HTTP API: reference/http.md
+      - HTTP routes: reference/routes.md
       - Python: reference/reference.md
       - Scenarios: reference/scenarios.md
       - Limits: reference/limits.md
+      - Tested clients: reference/compatibility.md
   - Explanation:
       - How it works: explanation/how-it-works.md
       - Failure model: explanation/failure-model.md
       - Threat model: explanation/threat-model.md
       - Measurements: explanation/measurements.md
+      - Comparison: explanation/comparison.md
       - Papers: explanation/literature.md
       - A tour of the code: explanation/tour.md
 # Adds the README as home page, the table of all metrics, and the docstrings of public names.

@@ -1,4 +1,4 @@
-"""Writes the references of commands, settings and variables from the code: `make references`.
+"""Writes the references of commands, settings and routes from the code: `make references`.
 
 The texts are those of `--help` and the docstrings of the settings' fields; change them there.
 The pages are committed, so that you can read them in the repository. They must not depend on the
@@ -17,6 +17,10 @@ from pathlib import Path
 from typing import Any, Final
 
 import click
+import trio
+import trio.testing
+from virtual.http_wire import open_peer_lab
+from virtual.whole_peers import open_town
 
 from gossamer import PeerConfig
 from gossamer.cli.entry_point import SECTIONS, main
@@ -97,7 +101,7 @@ Their command inherits all but `GOSSAMER_NAME`, `GOSSAMER_BIND`, `GOSSAMER_ADVER
 
 def reference_pages() -> dict[Path, str]:
     """Return the text that each generated page must have."""
-    pages = {"commands": _commands(), "settings": _settings()}
+    pages = {"commands": _commands(), "settings": _settings(), "routes": _routes()}
     return {
         _DOCS / "reference" / f"{name}.md": "\n\n".join([next(blocks), _NOTICE, *blocks]) + "\n"
         for name, blocks in pages.items()
@@ -285,6 +289,23 @@ def _option_variables() -> Iterator[tuple[str, str, str]]:
                 if name := option.envvar or "".join(re.findall(r"^GOSSAMER_\w+", default)):
                     found.setdefault(str(name), (f"`{option.opts[0]}`", _markdown(text)))
     return ((f"`{name}`", *row) for name, row in found.items())
+
+
+async def _openapi_paths() -> Any:
+    async with open_town() as town, open_peer_lab(await town.start(1)) as lab:
+        return (await lab.connect().get("/v1/openapi.json")).json["paths"]
+
+
+def _routes() -> Iterator[str]:
+    yield "# HTTP routes"
+    yield "These are the routes of the native API; [HTTP API](http.md) has examples."
+    paths = trio.run(_openapi_paths, clock=trio.testing.MockClock(autojump_threshold=0))
+    rows = (
+        (f"`{method.upper()} {path}`", operation["summary"])
+        for path in sorted(paths)
+        for method, operation in paths[path].items()
+    )
+    yield _table(("route", "purpose"), rows)
 
 
 if __name__ == "__main__":

@@ -11,6 +11,7 @@ from gossamer.gossip import MemberFailed, MemberSuspected, RenewalsHeard, Status
 from gossamer.gossip.membership import ProbeOrder
 from gossamer.gossip.membership._probe_schedule import ProbeSchedule
 from gossamer.gossip.messages import Ping, PingReq
+from gossamer.gossip.state import MemberFlags
 from gossamer.simulations import ConstantLatency, Loss, Mesh, ZoneLatency, host_address
 
 
@@ -65,6 +66,18 @@ def test_detection_has_no_long_tail(zones: str) -> None:
         victim.pause()
         mesh.run_for(2.45)
         assert mesh.accused() == [victim.name], seed
+
+
+def test_a_path_fault_does_not_send_probes_to_other_zones() -> None:
+    mesh = mesh_of(1, "aaaabbbb")
+    context, faulty = mesh["p0"].gossip.inside.context, mesh["p1"].gossip.inside
+    schedule = ProbeSchedule(context)
+    before = [schedule.target(second, ignore_zones=False) for second in range(20)]
+    faulty.context.me.say(marks=MemberFlags.PATH_FAULT)
+    faulty.local_member.renew(mesh.now)
+    mesh["p1"].drain()
+    mesh.run_until(lambda: not context.table.zones.have_tree, 1)
+    assert [schedule.target(second, ignore_zones=False) for second in range(20)] == before
 
 
 def test_a_member_that_moves_counts_in_its_new_zone() -> None:

@@ -8,6 +8,7 @@ All bridges of a region must give one change the same version, whenever they see
 - Any other, such as a removal, has the next version after the state that it ends.
 - An owner's silence is only this bridge's view. It lowers the row's state and keeps the version,
   so a bridge that still hears the owner wins. A bridge that hears no member removes nothing.
+- The mark `suspect` also keeps the version. Among equal rows, one with the mark wins.
 
 A row that is gone stays for `GONE_FOR`, and as long as another bridge of the region still shows it.
 """
@@ -36,7 +37,17 @@ from gossamer.peers.state.kv import KeyValueStore
 from gossamer.peers.state.records import RecordRefused, written_at
 from gossamer.peers.state.registry import Registry, Shown
 
-from ._format import GONE, KEYS, UNVERIFIED, VERIFIED, Row, instance_body, key_body, read_instance
+from ._format import (
+    GONE,
+    KEYS,
+    UNVERIFIED,
+    VERIFIED,
+    Row,
+    has_same_content,
+    instance_body,
+    key_body,
+    read_instance,
+)
 from ._packs import Copies, Packer, Subject, take
 
 GONE_FOR = 60.0
@@ -231,7 +242,7 @@ class Exports:
     def _write(self, subject: Subject, row: Row, owner: str) -> None:
         last = self._last.get(subject)
         if last is not None and row.version <= last.row.version:
-            is_same = row.body == last.row.body
+            is_same = has_same_content(row, last.row)
             row = row._replace(version=last.row.version if is_same else self._next(subject))
         self._last[subject] = _Last(row, owner)
         self._gone.pop(subject, None)
@@ -284,7 +295,9 @@ class Exports:
     def _next(self, subject: Subject) -> int:
         """Return the version after the last state, which another bridge may count higher."""
         last = self._last[subject].row
-        same = (each for each in self.siblings.of(subject) if each.body and each.body == last.body)
+        same = (
+            row for row in self.siblings.of(subject) if row.body and has_same_content(row, last)
+        )
         return 1 + max(each.version for each in (last, *same))
 
     def _drop_gone(self, allowance: int, now: float) -> bool:

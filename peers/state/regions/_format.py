@@ -61,6 +61,8 @@ NAMED_MOST = 32
 TOGETHER = 5000
 """In milliseconds: copies that stopped getting updates within this time are equally good."""
 
+# The position of the optional mark in the body of an instance.
+_SUSPECT = 23
 _WHOLE_MOST = (1 << 64) - 1
 _T = TypeVar("_T")
 
@@ -300,6 +302,16 @@ def instance_body(each: Instance) -> bytes:
     ])  # fmt: skip
 
 
+def has_same_content(row: Row, other: Row) -> bool:
+    """Return whether two bodies are equal apart from `suspect`, which is one bridge's view."""
+    if row.body == other.body:
+        return True
+    try:
+        return _body(row, _SUSPECT) == _body(other, _SUSPECT)
+    except RecordRefused:  # a key, or a row that is gone
+        return False
+
+
 def read_instance(region: str, service: str, row: Row, *, verified: bool = True) -> Instance:
     """Return the instance in a row; give `verified=False` while its region is lost."""
     items = _body_items(row)
@@ -307,7 +319,7 @@ def read_instance(region: str, service: str, row: Row, *, verified: bool = True)
         address, port, routed, status, own_status, tags, metadata, weight, zone, ttl, owner,
         registered, later, override, output, source, stamp, ports, scheme, checks, foreign, ip,
         permanent,
-    ) = _first(items, 23)  # fmt: skip
+    ) = _first(items, _SUSPECT)  # fmt: skip
     if override is not None:
         wanted, reason, by, expires = _first(override, 4)
         override = Override(_status(wanted), _maybe(reason), _typed(by, str), _seconds(expires))
@@ -324,7 +336,7 @@ def read_instance(region: str, service: str, row: Row, *, verified: bool = True)
         ports=MappingProxyType({_typed(x, str): read_whole(y, 65535) for x, y in named_ports}),
         scheme=_maybe(scheme), checks=tuple(map(_check, read_list(checks))),
         foreign=_typed(foreign, str), ip=_maybe(ip), permanent=_typed(permanent, bool),
-        region=region, routed=_typed(routed, bool), suspect=items[23:24] == [True],
+        region=region, routed=_typed(routed, bool), suspect=items[_SUSPECT:][:1] == [True],
     )  # fmt: skip
 
 

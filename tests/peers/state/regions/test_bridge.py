@@ -163,6 +163,17 @@ def test_a_bridge_on_the_small_side_of_a_partition_neither_removes_nor_keeps(cut
 
 
 @long
+def test_a_bridge_that_suspects_an_owner_does_not_overrule_one_that_hears_it():
+    world, eu, us = two_regions(5)
+    register(world, us[4], "stock", "s")
+    world.mesh.run_for(1)
+    stock = world.record(eu[2], "us", "stock")
+    world.mesh.cut([us[0], us[2]], [us[1], us[3], us[4]])
+    world.mesh.run_for(40)
+    assert stock == [{"s": "UP"}]
+
+
+@long
 @pytest.mark.parametrize("fault", ["inside", "outside", "paused"])
 @pytest.mark.parametrize("side", ["eu", "us"])
 @outside_ci

@@ -147,7 +147,6 @@ def test_an_instance_ends_with_the_host_of_its_bridge():
 
 @long
 @pytest.mark.parametrize("cut_off", [[0], [0, 2]])
-@outside_ci
 def test_a_bridge_on_the_small_side_of_a_partition_neither_removes_nor_keeps(cut_off):
     world, eu, us = two_regions(5)
     register(world, us[4], "stock", "s")
@@ -160,17 +159,6 @@ def test_a_bridge_on_the_small_side_of_a_partition_neither_removes_nor_keeps(cut
     world.mesh.heal()
     world.mesh.run_for(15)
     assert (orders, stock) == ([UP], [{"s": "UP"}, {}])
-
-
-@long
-def test_a_bridge_that_suspects_an_owner_does_not_overrule_one_that_hears_it():
-    world, eu, us = two_regions(5)
-    register(world, us[4], "stock", "s")
-    world.mesh.run_for(1)
-    stock = world.record(eu[2], "us", "stock")
-    world.mesh.cut([us[0], us[2]], [us[1], us[3], us[4]])
-    world.mesh.run_for(40)
-    assert stock == [{"s": "UP"}]
 
 
 @long

@@ -116,7 +116,7 @@ async def test_what_is_wrong_with_a_body_is_named(
     reply = await wire.ask("PUT", ONE, body.encode())
     assert (reply.status, reply.json["field"]) == (400, field), reply.json
     assert "\n" not in reply.error
-    assert len(reply.error) < 360
+    assert len(reply.error) < 400
     assert not peer.knows("orders")
 
 

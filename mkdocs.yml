@@ -71,6 +71,7 @@ nav:
       - Migration:
           - Migrate from Consul: guides/move/moving-from-consul.md
           - Consul commands: guides/move/consul-commands.md
+          - Migrate from Eureka: guides/move/moving-from-eureka.md
           - Migrate from Nacos: guides/move/moving-from-nacos.md
           - 从 Nacos 迁移: guides/move/moving-from-nacos.zh.md
   - Reference:

@@ -100,3 +100,27 @@ async def test_a_service_deregistered_during_a_restart_is_not_lost(autojump_cloc
         a, b = await town.start(1), await town.start(2, data_dir=tmp_path)
         await until(lambda: b.info().joined and not b.knows("job"), 60)
         assert lost(b) == {}
+
+
+@pytest.mark.parametrize("has_disk", [False, True])
+async def test_a_peer_that_was_down_learns_of_a_loss(autojump_clock, tmp_path, has_disk):
+    settings = {"data_dir": tmp_path} if has_disk else {}
+    async with open_town() as town:
+        a, b = await town.start(1), await town.start(2, **settings)
+        for name in ("db", "mail", "job"):
+            a.register(name, id="1", port=80, ttl=3)
+        await until(lambda: all_see([b], "job", "1"), 2)
+        await b.leave()
+        await until(lambda: len(lost(a)) == 3, 10)
+        b = await town.start(2, **settings)
+        await until(lambda: lost(b) == lost(a), 10)
+
+        # The report for b is outdated when c starts.
+        a.accept_loss("mail")
+        a.register("job", id="1", port=80)
+        await until(lambda: [*lost(b)] == ["db"], 2)
+        a.deregister("job", "1")
+        await trio.sleep(3)
+        c = await town.start(3)
+        await trio.sleep(3)
+        assert lost(a) == lost(b) == lost(c) == {"db": "lease-over"}

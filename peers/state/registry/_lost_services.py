@@ -1,6 +1,6 @@
 """The services whose last instance was lost, as opposed to deregistered.
 
-A peer reports a loss that it has seen until the service returns, an operator accepts the loss, or
+A peer reports a loss until the service returns, an operator accepts the loss, or
 `REPORT_FOR` has passed. An acceptance is a record `[FORM, timestamp]`, so that it reaches all
 peers. Its key has the service's `accepted_name`, or an empty name for all services.
 """
@@ -37,6 +37,9 @@ class LostServices:
         # These may have been deregistered while this peer was down.
         self._only_on_disk: set[str] = set()
 
+    def __bool__(self) -> bool:
+        return bool(self._lost)
+
     def current(self, now: float) -> tuple[LostService, ...]:
         """Return the lost services, by name."""
         oldest = self._time(now) - REPORT_FOR
@@ -57,11 +60,22 @@ class LostServices:
         self._only_on_disk.discard(service)
         if why == "deregistered" or is_outdated:
             return
-        accepted_at = max(self._accepted_at.get(name, 0.0) for name in ("", accepted_name(service)))
-        if last.verified or time > accepted_at + _SLACK:
-            self._lost[service] = LostService(service, time, why, last.owner)
-            if len(self._lost) > MAX_LOST:
-                del self._lost[next(iter(self._lost))]
+        if last.verified or time > self._last_acceptance(service) + _SLACK:
+            self._add(LostService(service, time, why, last.owner))
+
+    def adopt(self, loss: LostService, *, is_listed: bool) -> None:
+        """Note a loss that another peer saw before this one started."""
+        has_returned = is_listed and loss.service not in self._only_on_disk
+        if not has_returned and loss.since > self._last_acceptance(loss.service):
+            self._add(self._lost.get(loss.service, loss))
+
+    def _add(self, loss: LostService) -> None:
+        self._lost[loss.service] = loss
+        if len(self._lost) > MAX_LOST:
+            del self._lost[next(iter(self._lost))]
+
+    def _last_acceptance(self, service: str) -> float:
+        return max(self._accepted_at.get(name, 0.0) for name in ("", accepted_name(service)))
 
     def accept(self, service: str | None, now: float) -> None:
         """Make all peers stop reporting one lost service, or all; raises `Unavailable`."""

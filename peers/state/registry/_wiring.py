@@ -37,6 +37,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.state.records import (
     ACCEPTANCES,
+    LOSS_REPORT,
     LOST_SERVICES,
     NOOPS,
     REMOTE_OPS,
@@ -54,6 +55,7 @@ from gossamer.peers.state.records import (
 from ._change_notifier import ChangeNotifier, Subscriptions
 from ._find_instance import InstanceFinder
 from ._leases import ForwardedHeartbeats
+from ._loss_reports import LossReports
 from ._lost_services import LostServices
 from ._mass_loss import AcceptedLosses, PreservedInstances, SuspectedPartition
 from ._old_disk import OldDisk
@@ -103,6 +105,7 @@ class RegistryObjects:
         self.partition = SuspectedPartition(living)
         self.acceptances = AcceptedLosses(mesh, self.preservation, self.partition)
         self.lost_services = LostServices(mesh)
+        self.loss_reports = LossReports(mesh, self.lost_services, self._is_listed)
         self.maintenances = Maintenances(mesh)
         self.arrivals = PropagationDelays(mesh.clock, round(wall() * 1000))
         self.view = view = RegistryView(
@@ -118,6 +121,7 @@ class RegistryObjects:
             families={
                 **families,
                 ACCEPTANCES: self.acceptances,
+                LOSS_REPORT: self.loss_reports,
                 LOST_SERVICES: self.lost_services,
                 NOOPS: tombstones.noops,
             },
@@ -171,6 +175,9 @@ class RegistryObjects:
         if kind is NoopKind.REMOVE:
             self.tombstones.note_removal(subject, repeat.stamp, None, now)
         self.view.update(subject, now)
+
+    def _is_listed(self, service: str) -> bool:
+        return service in self.view.services.snapshots
 
     def notify(self, services: list[str], now: float) -> None:
         """Notify the subscribers of these services, and the history."""
@@ -294,6 +301,8 @@ def _update_losses(inside: RegistryObjects, event: Event, name: str, now: float)
     _update_preservation(event, inside.preservation, now)
     _update_partition(event, inside, now)
     inside.view.read_own(inside.acceptances.handle(event, name, now), now)
+    if type(event) in (MemberJoined, MemberReturned):
+        inside.loss_reports.member_arrived(name, now)
 
 
 def _inherit_losses(inside: RegistryObjects, lost: int, now: float) -> None:

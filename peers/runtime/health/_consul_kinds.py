@@ -5,7 +5,7 @@ never leads to a link-local address, where clouds serve credentials, and to anot
 only if the check began at one.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from string import punctuation
 from urllib.parse import quote, urljoin, urlsplit
 
@@ -34,7 +34,7 @@ class BrokenCheck:
         raise CheckFailed(self.why)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class ExtendedCheck:
     """Runs a check with the options that its class lacks."""
 
@@ -43,6 +43,7 @@ class ExtendedCheck:
     """The name that the certificate must have, in place of the host."""
     redirects: str | None = None
     """`host` follows those within the host, and `any` all."""
+    was_redirected: bool = field(default=False, compare=False)
 
     async def run(self, target: CheckTarget) -> str:
         """Run the check, and again at the target of each redirect."""
@@ -54,6 +55,7 @@ class ExtendedCheck:
             except Redirected as moved:
                 if self.redirects is None:
                     raise
+                self.was_redirected = True
                 assert isinstance(check, HttpCheck)
                 check = _follow(check, target, moved)
                 host = check.of(target)[0]

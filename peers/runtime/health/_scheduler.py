@@ -41,7 +41,7 @@ from ._function import FunctionCheck
 from ._kinds import CommandCheck, TtlCheck
 from ._portable_check_rules import Resolve, is_written_as, read_portable, write_portable
 from ._runner import CheckResult, CheckRunner, CheckStates, gravest
-from ._stored_definitions import read_stored, write_stored
+from ._stored_definitions import read_stored, was_redirected, write_stored
 from ._trial import CheckTrial, TrialOwner
 
 
@@ -208,9 +208,14 @@ class CheckScheduler:
 
     def keep(self, instance: Instance, wanted: Registration, plans: Sequence[CheckPlan]) -> None:
         """Keep the checks that a registration defines, so that they run again after a restart."""
-        if self._kept is not None and not wanted.is_change:
-            document = write_stored(wanted.checks, plans) if wanted.checks else None
-            self._kept.keep(instance.service, instance.id, document)
+        if self._kept is None or wanted.is_change:
+            return
+        subject = instance.service, instance.id
+        if (ward := self._wards.get(subject)) is None:
+            self._kept.keep(*subject, None)
+        else:
+            ward.define(wanted.checks or (), plans)
+            self._kept.keep(*subject, ward.document())
 
     def resume(self) -> None:
         """Run the kept checks that do not run yet."""
@@ -223,6 +228,8 @@ class CheckScheduler:
             definitions, plans = read_stored(document, [check.name for check in instance.checks])
             self.start_checks(instance, plans)
             self._wards[instance.service, instance.id].resumed[:] = definitions
+            if len(definitions) == len(plans):  # never overwrite an unreadable definition
+                self._wards[instance.service, instance.id].define(definitions, plans)
 
     def start_checks(self, instance: Instance, plans: Sequence[CheckPlan]) -> None:
         """Run these checks of an instance from now on, in place of the earlier ones.
@@ -238,7 +245,8 @@ class CheckScheduler:
         if ward is None:
             chart = CheckStates(_OwnInstance(self._owner, instance), instance.checks)
             runners: dict[str, _Running] = {}
-            ward = _InstanceChecks(chart, runners, [], CheckTrial(self._owner, subject, runners))
+            trial = CheckTrial(self._owner, subject, runners)
+            ward = _InstanceChecks(chart, runners, [], trial, {})
             self._wards[subject] = ward
         ward.resumed.clear()
         before = dict(ward.running)
@@ -246,6 +254,7 @@ class CheckScheduler:
             if earlier.course.plan not in plans:
                 earlier.scope.cancel()
                 del ward.running[name]
+                ward.definitions.clear()
                 if name not in {each.name for each in plans}:
                     ward.chart.forget(name)
         for plan in plans:
@@ -258,7 +267,7 @@ class CheckScheduler:
                 ward.chart,
                 turns=self._turns,
                 rng=self._rng,
-                note=self._count,
+                note=partial(self._on_result, subject, plan),
                 trial=ward.trial,
             )
             ward.running[plan.name] = running = _Running(course, trio.CancelScope())
@@ -340,6 +349,13 @@ class CheckScheduler:
                 *(name, service, plan.name, plan.deregister_after),
                 extra=extra,
             )
+
+    def _on_result(self, subject: _Subject, plan: CheckPlan, result: CheckResult) -> None:
+        self._count(result)
+        if self._kept is not None and was_redirected(plan):
+            ward = self._wards.get(subject)
+            if ward is not None and ward.definitions:
+                self._kept.keep(*subject, ward.document())  # it writes only a change
 
     def _count(self, result: CheckResult) -> None:
         self._counts[_COUNTED[result.status]] += 1
@@ -441,3 +457,14 @@ class _InstanceChecks(NamedTuple):
     running: dict[str, _Running]
     resumed: list[CheckDefinition]
     trial: CheckTrial
+    definitions: dict[str, CheckDefinition]
+
+    def define(self, definitions: Sequence[CheckDefinition], plans: Sequence[CheckPlan]) -> None:
+        """Set the definitions of the running checks that are stored."""
+        self.definitions.clear()
+        self.definitions.update(zip((plan.name for plan in plans), definitions, strict=True))
+
+    def document(self) -> bytes | None:
+        """Return the definitions as they are stored; None if there are none."""
+        plans = [self.running[name].course.plan for name in self.definitions]
+        return write_stored(list(self.definitions.values()), plans) if plans else None

@@ -1,4 +1,4 @@
-"""The on-disk format of check definitions: a JSON list that every release can run.
+"""The on-disk format of check definitions: a JSON list that earlier releases can run.
 
 A release that rejects a definition runs none of the instance's checks, and its status freezes.
 The oldest releases reject unknown fields, unless their value is null. So a definition with newer
@@ -6,6 +6,9 @@ fields is stored as the closest check that they can run, and the exact definitio
 name of a null field:
 
     {"name": "db", "tcp": 5432, "exact={...}": null}
+
+All earlier releases run that fallback, even those that know the newer fields. So where it could
+fail a healthy service, the definition is stored as it is: the latest release counts most.
 
 A definition that this release cannot run becomes a failing check.
 """
@@ -17,7 +20,7 @@ from typing import Any
 
 from gossamer.peers.model import SECONDS_MOST, BadInput, CheckDefinition, CheckPlan
 
-from ._consul_kinds import BrokenCheck
+from ._consul_kinds import BrokenCheck, ExtendedCheck
 from ._definition import read_check
 from ._kinds import ProcessCheck
 
@@ -78,10 +81,24 @@ def _stored(definition: Mapping[str, Any], plan: CheckPlan) -> dict[str, Any]:
     exact = {key.replace("-", "_"): value for key, value in definition.items() if value is not None}
     if isinstance(plan.check, ProcessCheck) and plan.check.started:
         exact["started"] = plan.check.started
-    if exact.keys() <= _ORIGINAL_FIELDS:
+    if exact.keys() <= _ORIGINAL_FIELDS or _needs_newer_fields(exact, plan):
         return exact
     fallback = next(filter(_is_valid, _fallbacks(exact)))
     return {**fallback, "name": plan.name, _EXACT + json.dumps(exact): None}
+
+
+def was_redirected(plan: CheckPlan) -> bool:
+    """Return whether a check has followed a redirect, which changes how it is stored."""
+    return isinstance(plan.check, ExtendedCheck) and plan.check.was_redirected
+
+
+def _needs_newer_fields(exact: Mapping[str, Any], plan: CheckPlan) -> bool:
+    """Return whether a fallback could fail where the exact check passes."""
+    if "consul_node" in exact:
+        return True
+    if "consul_id" in exact:
+        return "/" not in exact["alias"]  # the id was not resolved to an instance
+    return "server_name" in exact or was_redirected(plan)
 
 
 def _fallbacks(exact: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
@@ -89,10 +106,6 @@ def _fallbacks(exact: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
     check = {field: value for field, value in exact.items() if field in _ORIGINAL_FIELDS}
     if "h2ping" in exact:
         check["tcp"] = exact["h2ping"]
-    if "server_name" in exact and "http" in exact:
-        check["headers"] = {"Host": exact["server_name"], **exact.get("headers", {})}
-    elif "server_name" in exact:
-        check["verify"] = False  # the certificate is not for the address; no secret is sent
     yield check
     # Consul allows times outside our limits.
     yield {field: value for field, value in check.items() if field not in _TIMES}

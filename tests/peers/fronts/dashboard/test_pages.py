@@ -87,7 +87,7 @@ def mesh(**more: Any) -> dict[str, Any]:
     info = {
         "name": "p1", "root": "aa", "joined": True, "members": {"alive": 2}, "reasons": [],
         "preserved": [], "version": "1", "cluster": "c", "address": "10.0.0.1:7940", "zone": None,
-        "uptime": 5, "maintenance": None,
+        "uptime": 5, "maintenance": None, "lost_services": [], "unreachable_services": [],
     }  # fmt: skip
     answers = {
         "v1/info": info,

@@ -330,6 +330,8 @@ def is_held_up(instance: Instance) -> bool:
 
 def with_held_up(foreign: str, held: bool) -> str:
     """Return a packed document with or without that mark; other interfaces' text is unchanged."""
+    if not held and _HELD_UP not in foreign:
+        return foreign
     kept = unpack(foreign)
     if kept is None:
         return foreign

@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 import trio
 
-from gossamer.peers.fronts.eureka.codec import INT_MOST, vip_addresses
+from gossamer.peers.fronts.eureka.codec import INT_MOST, vip_addresses, with_held_up
 from gossamer.peers.fronts.eureka.codec.encodings import Action, Form
 from gossamer.peers.model import Instance, NotFound, Unavailable, can_be_called
 from gossamer.peers.model.api import Catalog, unguarded
@@ -306,7 +306,7 @@ def write_hashcode(statuses: Mapping[str, int]) -> str:
 def _registration_fields(instance: Instance) -> tuple[object, ...]:
     """Return the parts of a registration that clients see."""
     return (
-        instance.foreign,
+        with_held_up(instance.foreign, False),  # the mark is a change of status
         instance.address,
         instance.ip,
         instance.port,

@@ -183,3 +183,11 @@ async def test_an_operators_up_wins_over_out_of_service_but_not_over_down(client
     assert await register("OUT_OF_SERVICE") == "UP"
     await client.ask("DELETE", f"{ONE}/status")
     assert await register("OUT_OF_SERVICE") == "OUT_OF_SERVICE"
+
+
+async def test_an_operators_up_is_a_modification_as_in_eureka(client):
+    await client.register(instance(status="OUT_OF_SERVICE"))
+    assert (await client.read(ONE))["instance"]["actionType"] == "ADDED"
+    for method in ("PUT", "DELETE"):
+        await client.ask(method, f"{ONE}/status?value=UP")
+        assert (await client.read(ONE))["instance"]["actionType"] == "MODIFIED"

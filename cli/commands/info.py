@@ -27,6 +27,7 @@ _TROUBLES = (
     "reasons", "nearly_full", "failing", "maintenance", "conflict", "missing", "preserved",
     "set_aside", "paths", "seeds_unresolved", "other_meshes",
 )  # fmt: skip
+_SHOWN_APART = (*_TROUBLES, "counters", "name", "lost_services", "unreachable_services", "drains")
 
 
 @click.command(cls=Command, short_help="Show the state of a peer.")
@@ -75,19 +76,17 @@ def show_info(
     if terminal():
         said = click.wrap_text(said, width=get_terminal_size().columns)
     click.secho(said, bold=True, fg=None if is_well else "red")
-    if troubles:
-        show_pairs(troubles, style="red")
-    show_pairs(drains, style="magenta")
     names = _FIRST if terminal() and not every else tuple(found)
     rest = [
         pair
         for name in names
-        if name
-        not in (*_TROUBLES, "counters", "name", "lost_services", "unreachable_services", "drains")
+        if name not in _SHOWN_APART
         for pair in _pairs(name, found.get(name))
         if pair[1] or not terminal()
     ]
-    show_pairs(rest)
+    width = max((len(name) for name, _ in (*troubles, *drains, *rest)), default=0)
+    for pairs, style in ((troubles, "red"), (drains, "magenta"), (rest, "")):
+        show_pairs(pairs, style, width)
     if counters:
         # Terminals omit the counters that are zero, which are most of a hundred.
         counted = found.get("counters", {}).items()

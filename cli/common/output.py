@@ -154,8 +154,11 @@ def show(columns: Sequence[Column], rows: Iterable[Row]) -> None:
         _show_plain([[c.heading for c in columns], *found], [c.right for c in columns])
 
 
-def show_pairs(pairs: Sequence[tuple[str, str]], style: str = "") -> None:
-    """Print a list of names with their values; `style` is for values without a colour."""
+def show_pairs(pairs: Sequence[tuple[str, str]], style: str = "", name_width: int = 0) -> None:
+    """Print a list of names with their values; `style` is for values without a colour.
+
+    In a terminal, lists with the same `name_width` line up.
+    """
     if not pairs:
         return
     if not terminal():
@@ -168,7 +171,7 @@ def show_pairs(pairs: Sequence[tuple[str, str]], style: str = "") -> None:
     table.add_column(style="cyan", no_wrap=True)
     table.add_column(overflow="fold")
     for name, value in pairs:
-        table.add_row(name, Text(harmless(value), style=STYLES.get(value, style)))
+        table.add_row(name.ljust(name_width), Text(harmless(value), style=STYLES.get(value, style)))
     console().print(table)
 
 

@@ -365,9 +365,8 @@ def _service_cells(service: Json, unverified: int) -> Sequence[Text]:
         others.append(f"{unverified} unverified")
     count = Text(f"{up} of {instances} UP")
     if up < instances or unverified:
-        count.stylize(
-            _WARNING if up > unverified else _ERROR
-        )  # the words alone, not the whole cell
+        style = _WARNING if up > unverified else _ERROR
+        count.stylize(style)  # the words alone, not the whole cell
     return Text(harmless(str(service["name"]))), count, Text(", ".join(others))
 
 

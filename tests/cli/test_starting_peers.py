@@ -96,11 +96,14 @@ async def test_exec_waits_a_while_for_the_whole_list(
 ) -> None:
     one, two = (make_instance(port=port).to_json() for port in (1, 2))
 
-    async def ask(*_: object) -> Any:
+    def ask(*_: object) -> Any:
         if trio.current_time() >= ready_after:
             return {"instances": [one, two], "reasons": []}
         return {"instances": [one], "reasons": [{"code": "not-joined", "text": ""}]}
 
-    monkeypatch.setattr(RunningPeer, "_ask", ask)
-    home = RunningPeer(SimpleNamespace(fields={"port": 1}), None)
+    async def run_here(function, **_):
+        return function()
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", run_here)
+    home = RunningPeer(SimpleNamespace(fields={"port": 1}), SimpleNamespace(ask=ask))
     assert len((await home.find("orders", None))[1]) == found

@@ -126,6 +126,11 @@ SETTINGS = """
 not_a_server_error.expected-statuses = ["2xx", "3xx", "4xx", 503]
 positive_data_acceptance.enabled = false
 negative_data_rejection.expected-statuses = [400, 403, 404, 405, 409, 412, 413, 415]
+
+# A batch refuses an invalid operation in that operation's result, and carries out the others.
+[[operations]]
+include-path = "/v1/batch"
+checks.negative_data_rejection.enabled = false
 """
 
 

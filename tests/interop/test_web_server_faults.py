@@ -8,6 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
+from importlib.util import find_spec
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -312,6 +313,32 @@ def test_a_new_master_takes_over_without_a_gap(shop):
 
 
 @outside_ci
+@pytest.mark.parametrize(
+    ("take_out", "put_back"),
+    [
+        ("peer.begin_maintenance('disk')", "peer.end_maintenance()"),
+        ("peer.set_status({!r}, {!r}, 'OUT_OF_SERVICE').id", "peer.clear_status({!r}, {!r}).id"),
+    ],
+    ids=["maintenance", "override"],
+)
+def test_a_new_master_stays_out_of_service(shop, take_out, put_back):
+    shop.write()
+    (shop.directory / "serve.py").write_text("from gunicorn.app.wsgiapp import run\nrun()")
+    shop.server = shop.start("serve", "shop:app", "-b", f"127.0.0.1:{shop.port}")
+    shop.becomes("UP")
+    shop.evaluate(take_out.format(shop.service, shop.id))
+    shop.becomes("OUT_OF_SERVICE")
+    shop.server.send_signal(signal.SIGUSR2)
+    shop.await_imports(2)
+    shop.stays("OUT_OF_SERVICE")
+    shop.server.terminate()
+    eventually(lambda: len(shop.keepers()) == 1)
+    shop.stays("OUT_OF_SERVICE")
+    shop.evaluate(put_back.format(shop.service, shop.id))
+    shop.becomes("UP")
+
+
+@outside_ci
 def test_hypercorn_on_trio(shop):
     program = documented("asgi", shop.service, str(shop.port), shop.seed)
     (shop.directory / "shop.py").write_text(program)
@@ -324,8 +351,8 @@ def test_hypercorn_on_trio(shop):
 
 
 @outside_ci
+@pytest.mark.skipif(find_spec("gevent") is None, reason="needs gevent")
 def test_gevent_with_a_check(shop):
-    pytest.importorskip("gevent")
     with shop.host_peer():
         shop.write(f"attach({shop.http!r})", "check=lambda: True")
         shop.serve("-k", "gevent")

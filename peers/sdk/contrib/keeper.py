@@ -115,6 +115,8 @@ class Keeper:
                     self._admit(worker).serve(worker)
                 elif kind == "call":
                     send(link, "done", self._call(*value))
+                elif kind == "inherit" and (service := self._service_of(value)) is not None:
+                    send(link, "done", service.reconciler.decisions)
             except (GossamerError, TypeError) as error:
                 send(link, "refused", error)
 

@@ -31,6 +31,7 @@ from .keeper_protocol import (
     keeper_settings,
     plain,
     receive,
+    request,
     send,
     socket_name,
 )
@@ -110,7 +111,7 @@ class KeeperLink:
         self.instance: Instance | None = None
         """The server's instance, as the keeper sent it last."""
         self._peer, self._hello, self._check, self._is_loaded = peer, hello, check, is_loaded
-        self._name = socket_name(hello.master)
+        self._name = socket_name(hello.master.process)
         self._link: socket.socket | None = None
         self._release: Callable[[], None] | None = None
         self._deadline = inf
@@ -145,16 +146,12 @@ class KeeperLink:
 
     def call(self, method: str, *args: object) -> Any:
         """Call a method of the keeper's `Reconciler`; raises its error, or `Unavailable`."""
-        # A connection of its own, so that any thread can wait for its response.
-        with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as link:
-            link.settimeout(_TIMEOUT)
-            if link.connect_ex(self._name) == 0 and is_own_user(link):
-                send(link, "call", (self._hello, method, args))
-                kind, result = receive(link)
-                if kind == "done":
-                    return result
-                if kind == "refused":
-                    raise result
+        hello = self._hello
+        kind, result = request(hello.master.process, "call", (hello, method, args), _TIMEOUT)
+        if kind == "done":
+            return result
+        if kind == "refused":
+            raise result
         raise Unavailable(f"the keeper of {self._hello.spec.service} does not respond: try again")
 
     def ask_to_stop(self, release: Callable[[], None]) -> None:

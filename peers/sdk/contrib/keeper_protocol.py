@@ -61,13 +61,13 @@ class Hello(NamedTuple):
     """As the previous keeper sent them last."""
 
 
-def socket_name(master: Master) -> str:
+def socket_name(master: Process) -> str:
     """Return the address of a server's keeper."""
     # Containers that share a network may have the same process ids.
     namespace = 0
     with suppress(OSError):
         namespace = Path("/proc/self/ns/pid").stat().st_ino
-    pid, started = master.process
+    pid, started = master
     return f"\0gossamer-keeper-{_VERSION}-{os.geteuid()}-{namespace}-{pid}-{started}"
 
 
@@ -86,6 +86,17 @@ def receive(link: socket.socket) -> tuple[str, Any]:
     except (OSError, EOFError, pickle.UnpicklingError):
         return "end", None
     return message
+
+
+def request(master: Process, kind: str, value: object, timeout: float) -> tuple[str, Any]:
+    """Send a message to a server's keeper, and return its response as `receive` does."""
+    # A connection of its own, so that any thread can wait for its response.
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as link:
+        link.settimeout(timeout)
+        if link.connect_ex(socket_name(master)) != 0 or not is_own_user(link):
+            return "end", None
+        send(link, kind, value)
+        return receive(link)
 
 
 def is_own_user(link: socket.socket) -> bool:

@@ -9,7 +9,7 @@ import socket
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -20,13 +20,14 @@ from gossamer.peers.sdk.checks import CheckResult
 
 from .desired_state import Decisions, Phase, Spec
 from .handles import await_registry, is_attached
-from .keeper_protocol import Hello, receive, send
+from .keeper_protocol import Hello, receive, request, send
 from .reconciler import Reconciler
 
 if TYPE_CHECKING:
     from gossamer.peers.sdk.embedding import ThreadedPeer
 
 _JOIN_TIMEOUT = 10.0
+_INHERIT_TIMEOUT = 5.0
 _BEST_FIRST = ("passing", "warning", "critical")
 
 
@@ -72,6 +73,18 @@ class _KeeperPeer:
         peer.close()
 
 
+def _inherit(hello: Hello) -> Decisions | None:
+    """Return the decisions that a new master takes over from its predecessor, as in a reload."""
+    if hello.master.predecessor is None:
+        return None
+    kind, decisions = request(hello.master.predecessor, "inherit", hello, _INHERIT_TIMEOUT)
+    if kind != "done":
+        return None
+    # The registry keeps the override, and an operator may clear it while the application loads.
+    inherited: Decisions = replace(decisions.after_reload(), override=None)
+    return inherited
+
+
 class KeptService:
     """The workers and the reconciler of one service."""
 
@@ -84,7 +97,7 @@ class KeptService:
         self._changed = threading.Condition()
         self._verdict: CheckResult = ("critical", "no worker has run the check")
         self._results: list[CheckResult] = []
-        self.reconciler = self._new_reconciler(first.hello.decisions)
+        self.reconciler = self._new_reconciler(first.hello.decisions or _inherit(first.hello))
 
     def start(self) -> None:
         """Begin to register; in a server's first keeper, it raises as `Reconciler.start` does."""

@@ -78,6 +78,8 @@ class Master(NamedTuple):
     """Changes at each reload, but not when a worker is recycled; None if the server hides it."""
     workers: int | None = None
     """Of uvicorn: its number of workers, which it exceeds only during a reload."""
+    predecessor: Process | None = None
+    """Of Gunicorn: the master that has started this one on SIGUSR2, while both run."""
 
     @property
     def is_listening(self) -> bool | None:
@@ -146,6 +148,8 @@ def _gunicorn_role(worker: Any, parent: Process | None) -> Role:
         return Role(may_serve=False)
     # At a reload, the master makes a new configuration while the old one still exists.
     master = parent and Master(parent, _listener(parent, worker.sockets), generation=id(worker.cfg))
+    if master is not None and (pid := os.environ.get("GUNICORN_PID")):
+        master = master._replace(predecessor=Process.find(int(pid)))
     return Role(master, is_loaded=lambda: worker.booted, timeout=worker.cfg.timeout)
 
 

@@ -19,6 +19,7 @@ from ._settings import ConnectionSettings
 _RECEIVE_BYTES = 64 * 1024
 _MAX_LINE_BYTES = 64 * 1024
 _MAX_HEADERS = 100
+_MAX_INTERIM_RESPONSES = 10
 
 
 class Connection:
@@ -71,8 +72,10 @@ class Connection:
 
     def read_head(self) -> int:
         """Read the head of a response, and return its status."""
-        status = self._read_head()
-        return self._read_head() if status < 200 else status  # a proxy's interim response
+        for _ in range(_MAX_INTERIM_RESPONSES + 1):
+            if (status := self._read_head()) >= 200:
+                return status
+        raise ValueError("too many interim responses")
 
     def _read_head(self) -> int:
         version, status, *_ = self._line().split(maxsplit=2)
@@ -82,7 +85,8 @@ class Connection:
         for _ in range(_MAX_HEADERS):
             name, _, value = self._line().partition(":")
             if not name:
-                self.is_reusable = self.headers.get("connection", "").lower() != "close"
+                closes = "close" in self.headers.get("connection", "").lower()
+                self.is_reusable = version != "HTTP/1.0" and not closes
                 return self._status
             self.headers[name.lower()] = value.strip()
         raise ValueError("too many headers")
@@ -102,6 +106,8 @@ class Connection:
 
     def pieces(self) -> Iterator[bytes]:
         """Yield the pieces of the body."""
+        if self._status in {204, 304}:
+            return  # they have no body, whatever their headers say
         if "chunked" in self.headers.get("transfer-encoding", "").lower():
             while size := int(self._line().partition(";")[0], 16):
                 yield self._read_bytes(size + 2)[:-2]
@@ -109,7 +115,7 @@ class Connection:
                 pass
         elif "content-length" in self.headers:
             yield self._read_bytes(int(self.headers["content-length"]))
-        elif self._status not in {204, 304}:
+        else:
             # A proxy may end a body by closing the connection.
             self.is_reusable = False
             yield self._read_bytes(len(self._received))

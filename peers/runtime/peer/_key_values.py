@@ -1,6 +1,7 @@
 """The key-value store as programs and fronts use it: `peer.kv`."""
 
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from copy import copy
 from dataclasses import replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Unpack, overload
@@ -59,6 +60,13 @@ class KeyValues(KeyValueAccess):
         self._life = life
         self._watches = watches
         self._doubts = doubts
+        self._is_secured = False
+
+    def _for_secured_writes(self) -> "KeyValues":
+        """Return a view whose compare-and-set fails if `secure` could not cover its write."""
+        view = copy(self)
+        view._is_secured = True
+        return view
 
     @cached_property
     def _store(self) -> "KeyValueStore":
@@ -240,7 +248,7 @@ class KeyValues(KeyValueAccess):
             # `secure` covers only this peer's own records, and another peer may have written.
             with self._life.acting(publishes=False) as now:
                 has_room = self._store.hold(key, written.stamp, now)
-            if is_secured and not has_room:
+            if (is_secured or self._is_secured) and not has_room:
                 raise Unavailable("the change is made, but this peer is full", field="durable")
         return written
 

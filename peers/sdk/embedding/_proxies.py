@@ -200,7 +200,10 @@ class ProxiedWrite(ProxiedMethod[Target, Given, Result]):
                 secure = (
                     here._peer.securing(durable=durable, replicas=replicas) if is_secured else None
                 )
-                result = method(target, *args, **kwargs)
+                writer = target
+                if secure is not None and hasattr(target, "_for_secured_writes"):
+                    writer = target._for_secured_writes()
+                result = method(writer, *args, **kwargs)
                 if inspect.isawaitable(result):
                     result = await result
                 if secure is not None:

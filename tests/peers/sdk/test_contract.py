@@ -20,6 +20,7 @@ from gossamer import (
     NoInstanceError,
     NotFound,
     PeerConfig,
+    Unavailable,
     WaitTimeout,
     as_async,
     open_peer,
@@ -30,6 +31,7 @@ from gossamer.peers import format_address
 from gossamer.peers.model.api import DIFFERENCES
 from gossamer.peers.sdk.loops import running_loop, sleep
 from gossamer.peers.sdk.protocols import AsyncKeyValueHandle, KeyValueHandle
+from gossamer.peers.state.kv import KeyValueStore
 from gossamer.testing import asyncio_mesh, memory_mesh
 
 pytestmark = [pytest.mark.sockets, pytest.mark.long]
@@ -356,3 +358,19 @@ def test_only_from_env_reads_the_environment(peer, address, monkeypatch):
     monkeypatch.setenv("GOSSAMER_HTTP", "no port")
     with pytest.raises(BadInput, match="GOSSAMER_HTTP"):
         AsyncClient.from_env()
+
+
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_a_full_peer_does_not_confirm_a_durable_compare_and_set(monkeypatch, tmp_path, is_remote):
+    monkeypatch.setattr(KeyValueStore, "hold", lambda *_: False)
+    with (
+        run_in_thread(config(http="127.0.0.1:0", data_dir=tmp_path)) as peer,
+        Client(format_address(peer.http_address)) as client,
+    ):
+        peer.joined(20)
+        kv = client.kv if is_remote else peer.kv
+        with pytest.raises(Unavailable, match="this peer is full"):
+            kv.put("mode", "fast", cas=0, durable=True)
+        stamp = kv.put("mode", "slow", cas=kv.stamp("mode")).stamp
+        with pytest.raises(Unavailable, match="this peer is full"):
+            kv.delete("mode", cas=stamp, durable=True)

@@ -1,0 +1,43 @@
+"""A server is held back only on evidence, and only for a limited time."""
+
+import socket
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from real.processes import eventually
+
+from gossamer.peers.sdk.contrib import handles, listeners, masters
+from gossamer.peers.sdk.contrib.desired_state import Spec
+from gossamer.peers.sdk.contrib.listing import Listing
+
+
+@pytest.mark.parametrize(
+    ("is_coming", "seconds", "warns"),
+    [(True, 5, True), (None, 1, False), (False, 0, False)],
+    ids=["endless-download", "silent-seeds", "nothing-to-wait-for"],
+)
+def test_the_wait_for_the_registry_ends(monkeypatch, caplog, is_coming, seconds, warns):
+    pauses = []
+    clock = SimpleNamespace(monotonic=lambda: sum(pauses), sleep=pauses.append)
+    monkeypatch.setattr(handles, "time", clock)
+    handles.await_registry(SimpleNamespace(name="a", _expects_registry=lambda: is_coming), 5)
+    assert sum(pauses) == pytest.approx(seconds, abs=0.05)
+    assert ("has not arrived" in caplog.text) == warns
+
+
+@pytest.mark.sockets
+def test_a_server_is_listed_without_proc(monkeypatch, tmp_path, peer):
+    for module in (masters, listeners):
+        monkeypatch.setattr(module, "Path", lambda path, *rest: Path(f"{tmp_path}{path}", *rest))
+    assert 0 < masters.Role(timeout=3).time_to_wait() < 3
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port = server.getsockname()[1]
+        assert listeners.who_listens(port, ()) is listeners.Listener.UNKNOWN
+        listing = Listing(peer, peer, masters.find_role(), Spec("orders", {"port": port}), 0.1)
+        listing.register()
+        try:
+            eventually(lambda: peer.lookup("orders"), limit=20)
+        finally:
+            listing.close()
+    assert not peer.lookup("orders", all=True)

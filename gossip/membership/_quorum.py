@@ -59,7 +59,7 @@ class Quorum(Component):
         self.is_partition_suspected = False
         """Whether responses are marked with a lasting `loss`; the registry decides that."""
         self.changed = Signal[[float]]()
-        """Called when a voter dies, or a member returns while others stay dead."""
+        """Called when a voter dies, or a member joins or returns while others stay dead."""
         self._suspects: dict[str, float] = {}
         # This peer may be one.
         self._learners: dict[str, None] = {}
@@ -126,7 +126,7 @@ class Quorum(Component):
             if self.has_joined and not was_voter:
                 self._learners[name] = None
             self.promote_learners()
-            if before is Status.DEAD and self.dead_voters:
+            if self.dead_voters and (self.has_joined or before is Status.DEAD):
                 self.changed(now)
 
     def _died(self, row: Member, now: float) -> None:
@@ -172,12 +172,16 @@ class Quorum(Component):
 
     def promote_learners(self) -> None:
         """Let the learners vote if this side has a quorum, or they replace all dead voters."""
-        # Failing probes show a partition before most of its members are suspects.
-        is_unsettled = self._probes.is_loss or self._isolation.isolated
-        if not self._learners or not self.has_joined or is_unsettled:
+        if not self._learners or not self.has_joined:
             return
         heard, voters = votes = self.votes()
-        if votes.has_quorum or self._restarted_voters() >= voters - heard:
+        if self._probes.is_loss or self._isolation.isolated:
+            # Failing probes show a partition before most of its members are suspects, so only this
+            # peer's own vote is certain.
+            may_promote = self.is_voter(self._me.name) and Votes(1, voters).has_quorum
+        else:
+            may_promote = votes.has_quorum or self._restarted_voters() >= voters - heard
+        if may_promote:
             self._learners.clear()
 
     def _restarted_voters(self) -> int:

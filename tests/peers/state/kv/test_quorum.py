@@ -57,6 +57,16 @@ async def test_killed_programs_stop_counting(lasting, autojump_clock):
         assert await decided([await mesh.start()]) == 1
 
 
+async def test_a_job_confirms_the_last_ones_death_before_its_first_probe(autojump_clock):
+    async with memory_mesh(1) as mesh:
+        for _ in range(8):
+            await (await mesh.start()).joined()
+            await trio.sleep(0.2)
+            mesh.crash(-1)
+            await trio.sleep(10)
+        assert await decided(mesh.peers[:1]) == 1
+
+
 @pytest.mark.parametrize("partition", [rejected, dropped])
 async def test_a_minority_refuses_even_with_jobs_that_join_it(partition, autojump_clock):
     async with memory_mesh(0) as mesh:

@@ -321,7 +321,8 @@ class Journal:
         }
         living[self._gossip.name] = self._gossip.address
         gone = departed(self._gossip.members.values())
-        uptime = int(self._gossip.clock.uptime(now))
+        # A negative epoch would make the whole file read as damaged.
+        uptime = max(0, int(self._gossip.clock.uptime(now)))
         current = living, gone, uptime // _UPTIME_INTERVAL
         if current != self._written_members:
             self._written_members = current

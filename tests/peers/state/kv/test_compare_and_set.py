@@ -116,6 +116,7 @@ async def test_the_next_peer_goes_on_and_refuses_the_used_stamp(autojump_clock):
 
 async def test_one_of_two_goes_on_after_a_pause(autojump_clock):
     async with memory_mesh(2) as mesh:
+        await trio.sleep(3)  # a new mesh has a pause of its own
         key = key_of(mesh, 0)
         mesh.crash(0)
         await until(lambda: mesh.peers[1].members()[0].status == "dead", 30)

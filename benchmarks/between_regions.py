@@ -144,7 +144,7 @@ def paper(given: argparse.Namespace) -> None:
         trial.register(1, number, sampled)
     world.mesh.run_for(WARM_UP)
     kept, bridged = (memory(*x) - y for x, y in zip((peer, bridge), before, strict=True))
-    imported = world.stores[0].regions.start().other("r1")
+    imported = world.states[0].regions.start().other("r1")
     assert sum(len(imported.lookup(name)) for name in list(imported.names())) == sample
     looked_up = memory(*peer) - before[0]
     part = bridge[0].gossip.parts[bridge[0].name]

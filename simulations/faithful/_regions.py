@@ -150,7 +150,7 @@ class RegionWorld(World):
                 if core.state is ProcessState.RUNNING:
                     core.drain()
 
-        start_store = self.stores[number].kv.start
+        start_store = self.states[number].kv.start
         settings = BridgeSettings(region.name, region.export, routed=region.routed)
         bridge = Bridge(peer.gossip, registry, start_store, outer.gossip, settings, flush=flush)
         peer.followers.append(bridge.inner_follower)
@@ -159,7 +159,7 @@ class RegionWorld(World):
 
     def _write_rules(self, peer: int) -> None:
         if self.active[peer]:
-            store = self.stores[peer].kv.start()
+            store = self.states[peer].kv.start()
             for service, rule in self._rules.items():
                 store.put(FAILOVER_KEYS + service, str(Traffic(failover=rule)), now=self.now)
             self.peers[peer].drain()
@@ -173,7 +173,7 @@ class RegionWorld(World):
             return False
         self._agreed_since = min(self._agreed_since, self.now)
         # `nearest` needs the round trips.
-        directories = (self.stores[self.groups[name][0]].regions.start() for name in self._names)
+        directories = (self.states[self.groups[name][0]].regions.start() for name in self._names)
         return self.now >= self._agreed_since + _SETTLED_FOR and all(
             each.rtt is not None for found in directories for each in found.regions(self.now)
         )
@@ -197,20 +197,20 @@ class RegionWorld(World):
         peer = self._viewer(region)
         if peer is None:
             return None
-        return {each.name: each.verified for each in self.stores[peer].regions.start().others}
+        return {each.name: each.verified for each in self.states[peer].regions.start().others}
 
     # Calls
 
     def to_call(self, peer: int, own: Lookup) -> Lookup:
-        failover = self.stores[peer].regions.failover
+        failover = self.states[peer].regions.failover
         return own if failover is None else failover.lookup(own.service)
 
     def for_retry(self, peer: int, service: str) -> Sequence[Lookup]:
         if service not in self._rules:
             return ()
-        stores, registry = self.stores[peer], self.registries[peer]
+        state, registry = self.states[peer], self.registries[peer]
         assert registry is not None
-        abroad = [x for each in stores.regions.start().others for x in each.lookup(service)]
+        abroad = [x for each in state.regions.start().others for x in each.lookup(service)]
         return [registry.lookup(service), *by_region(Lookup(service, abroad), self._rules[service])]
 
     def called(self, peer: int, service: str, owner: int) -> None:
@@ -282,7 +282,7 @@ class RegionWorld(World):
     def _knows(self, peer: int, service: str, name: str) -> bool:
         if not self.active[peer]:
             return True
-        region = self.stores[peer].regions.start().other(self._region_of[self._owners[name]])
+        region = self.states[peer].regions.start().other(self._region_of[self._owners[name]])
         is_shown = any(each.id == name for each in region.lookup(service))
         return is_shown == (name in self.truth.up(service))
 

@@ -410,7 +410,7 @@ class KeyWriters:
             return None
         now = self._world.now
         stores = [
-            (self._world.reach.meshes[number], self._world.stores[number].kv.start())
+            (self._world.reach.meshes[number], self._world.states[number].kv.start())
             for number, present in enumerate(self._world.present)
             if present
         ]
@@ -441,6 +441,6 @@ class KeyWriters:
             self._writes += 1
             number = rng.choice(active)
             peer = self._world.peers[number]
-            self._world.stores[number].kv.start().put(key, str(self._writes), now=self._world.now)
+            self._world.states[number].kv.start().put(key, str(self._writes), now=self._world.now)
             peer.drain()
             self._hash.update(f"{self._world.now!r} {number} {key}\n".encode())

@@ -66,8 +66,8 @@ class World:
         """Whether each peer runs and has not begun to leave."""
         self.active = [False] * capacity
         """Whether each peer is present and not paused."""
-        self.stores: dict[int, PeerState] = {}
-        """The key-value store of each running peer."""
+        self.states: dict[int, PeerState] = {}
+        """The state of each running peer."""
         self.touched = [False] * capacity
         self.impairments = 0
         """The number of active faults that can fail a call although `reach` has a path."""
@@ -265,7 +265,7 @@ class World:
         settings = StateSettings(zone=peer.config.zone)
         state = PeerState(peer.gossip, settings, SILENT, wall=peer.wall, now=self.now, disk=None)
         registry = state.registry
-        self.registries[number], self.stores[number] = registry, state
+        self.registries[number], self.states[number] = registry, state
         self.present[number] = self.active[number] = True
         registry.subscribe(None, partial(self._view_changed, number))
         peer.followers += [
@@ -291,7 +291,7 @@ class World:
             self.mesh.clock.call_at(self.now, self._left, number)
             return
         self.registries[number] = None
-        self.stores.pop(number, None)
+        self.states.pop(number, None)
         then = self._then.pop(number, None)
         if then is not None:
             then()
@@ -303,7 +303,7 @@ class World:
         self.active[number] = False
         if crashed:
             self.registries[number] = None
-            self.stores.pop(number, None)
+            self.states.pop(number, None)
             self._then.pop(number, None)
         owned = [each for each in self.truth.of(number) if each.lease is None]
         for provider in owned:

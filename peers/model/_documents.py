@@ -102,7 +102,7 @@ class InstanceJson(TypedDict):
     owner: str
     verified: bool
     suspect: NotRequired[bool]
-    """Whether the failure detector doubts its owner; older peers leave it out."""
+    """Only for an instance whose owner the failure detector doubts."""
     registered_at: Moment
     updated_at: Moment
     stamp: str

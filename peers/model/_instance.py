@@ -243,13 +243,14 @@ class Instance(Copyable):
             "source": self.source,
             "owner": self.owner,
             "verified": self.verified,
-            "suspect": self.suspect,
             "registered_at": show_moment(self.registered_at),
             "updated_at": show_moment(self.updated_at),
             "stamp": self.stamp,
         }
         if self.ip is None or self.ip != numeric(self.address):
             shown["ip"] = self.ip
+        if self.suspect:
+            shown["suspect"] = True
         if self.permanent:
             shown["permanent"] = True
         if self.region is not None:

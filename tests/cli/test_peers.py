@@ -20,7 +20,6 @@ pytestmark = pytest.mark.processes
 INSTANCE_FIELDS = {
     *("service", "id", "address", "port", "status", "tags", "metadata", "weight", "zone", "ttl"),
     *("own_status", "owner", "verified", "registered_at", "updated_at", "stamp", "ports", "scheme"),
-    "suspect",
     "source",
 }
 

@@ -49,7 +49,6 @@ def test_the_json_of_an_instance_is_the_documented_one() -> None:
         "source": "process",
         "owner": "peer-a",
         "verified": True,
-        "suspect": False,
         "registered_at": "2026-01-31T12:00:00.000Z",
         "updated_at": "2026-01-31T12:00:00.002Z",
         "stamp": "19a-1",

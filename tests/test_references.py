@@ -27,8 +27,8 @@ def test_each_variable_in_the_source_is_in_the_reference() -> None:
         for own, foreign in re.findall(pattern, path.read_text("utf-8"))
     }
     listed = set(re.findall(r"`([A-Z_]+)`", manual_page("settings.md").read_text("utf-8")))
-    # `gossamer bench` sets the first one for its own processes, and Flask the second one.
-    assert used - listed == {"PYTHONPATH", "WERKZEUG_RUN_MAIN"}
+    # `gossamer bench` sets the first for its own processes; Flask and Gunicorn set the others.
+    assert used - listed == {"PYTHONPATH", "WERKZEUG_RUN_MAIN", "GUNICORN_PID"}
 
 
 def test_pages_that_messages_and_comments_name_exist() -> None:

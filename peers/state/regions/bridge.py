@@ -82,9 +82,10 @@ def bridge_config(inner: GossipConfig, region: str) -> GossipConfig:
     if len(data := name.encode()) > NAME_LIMIT:
         name = f"{data[: NAME_LIMIT - 9].decode(errors='ignore')}~{crc32(data):08x}"
     # A region that is cut off must notice that soon, though most of its probes fail.
+    # `is_indirect` relies on round-robin probes, which reach every bridge within two rounds.
     return GossipConfig(
         name=name, cluster=BRIDGE_CLUSTER, zone=region, isolation_limit=0.0, awareness_limit=2,
-        stream_timeout=30.0, packet_limit=inner.packet_limit,
+        stream_timeout=30.0, packet_limit=inner.packet_limit, probe_schedule=False,
     )  # fmt: skip
 
 

@@ -79,6 +79,7 @@ nav:
       - Settings and variables: reference/settings.md
       - HTTP API: reference/http.md
       - HTTP routes: reference/routes.md
+      - Consul API: reference/consul-api.md
       - Python: reference/reference.md
       - Scenarios: reference/scenarios.md
       - Limits: reference/limits.md

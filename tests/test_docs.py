@@ -119,7 +119,7 @@ def test_scenarios_in_the_pages_print_the_output_that_follows(
     assert ran.code == (1 if ran.err else 0)
 
 
-@pytest.mark.parametrize("page", ["peers.md", "dns.md"])
+@pytest.mark.parametrize("page", ["peers.md", "dns.md", "topology.md"])
 def test_settings_in_the_pages_are_accepted(page: str, tmp_path: Path) -> None:
     """A peer accepts the settings file that the page shows."""
     (block,) = _blocks(manual_page(page), "toml")

@@ -1,6 +1,6 @@
 """How Consul's services, checks and nodes become registrations; `_documents.py` is the way back.
 
-docs/guides/integrate/consul.md has the same as a table.
+docs/reference/consul-api.md has the same as a table.
 
 `_registry_ids.py` has the rules for ids.
 

@@ -118,6 +118,7 @@ async def test_one_of_two_goes_on_after_a_pause(autojump_clock):
     async with memory_mesh(2) as mesh:
         await trio.sleep(3)  # a new mesh has a pause of its own
         key = key_of(mesh, 0)
+        await trio.sleep(2)  # a new mesh waits for another reason
         mesh.crash(0)
         await until(lambda: mesh.peers[1].members()[0].status == "dead", 30)
         began = trio.current_time()

@@ -5,7 +5,7 @@ compare-and-set is not decided, or if memory, disk or the size of a join grow af
 A majority and one holder of each write survive each failure.
 
 Probes and polling are slowed down, since they would take nearly all CPU time.
-Retention times are the real ones.
+Caches are small, so that they are full by day three. Retention times are the real ones.
 """
 
 import gc
@@ -32,7 +32,7 @@ from gossamer.peers.state.history import EventLog
 from gossamer.simulations import open_memory_network
 
 DAY = 86_400.0
-_PROBE_INTERVAL = 300.0
+_PROBE_INTERVAL = 600.0
 _SLOW_POLLING = (
     "gossip.replication._replicas._REAP_INTERVAL",
     "peers.runtime.network._seeds._PERIOD",
@@ -42,13 +42,26 @@ _SLOW_POLLING = (
     "peers.state.history._convergence.PERIOD",
     "peers.system.log._rate_limits._LOOK_AGAIN",
 )
+# With so few writes, these bounded caches would fill for months, and hide a leak.
+_SMALL_CACHES = (
+    "gossip._inbound_datagrams._SEEN_LIMIT",
+    "gossip.state._owner_state.LOG_OPERATIONS",
+    "peers.state.history._event_log.SPARED",
+    "peers.state.kv._decider._PAIRS_KEPT",
+    "peers.state.kv._keyspace._CHANGES",
+    "peers.state.kv._placement._SETS",
+    "peers.state.kv._store.DECIDED_MOST",
+)
 # In these hours no new peer lives for an hour, for longer than a deletion is remembered.
 _HECTIC_HOURS = range(12 * 24, 12 * 24 + 52)
-_PEERS = 3
+# Deletions are kept for two days, so sizes are comparable only at a steady rate of writes.
+_HECTIC_WRITE_INTERVAL = 3 * 3600.0
 _HOSTS = [f"10.0.0.{number}" for number in range(1, 17)]
 _ENDINGS = ("leave", "crash", "vanish")
 _LIVE_ENTRIES = 10
 _ALLOWED_GROWTH = 1.25
+# The state of a departed peer is kept for an hour, so hectic days have a few more copies.
+_ALLOWED_PEAK = 3
 # Objects of these packages are shared by all peers.
 _SHARED = ("trio", "logging", "threading", "gossamer.simulations", "campaigns")
 
@@ -67,20 +80,21 @@ def run_unattended(seed, days, *, has_lasting_peer):
         schedule_by_seed(patch, seed)
         for name in _SLOW_POLLING:
             patch.setattr(f"gossamer.{name}", 600.0)
-        # At this rate of events, the history would need weeks to reach its usual limit.
+        for name in _SMALL_CACHES:
+            patch.setattr(f"gossamer.{name}", 32)
         patch.setitem(EventLog.__init__.__kwdefaults__, "events", 200)
-        patch.setattr("gossamer.peers.state.history._event_log.SPARED", 20)
         clock = MockClock(autojump_threshold=0)
         return trio.run(_run, Random(seed), Path(directory), days, has_lasting_peer, clock=clock)
 
 
 def check_flat(sizes):
-    """Compare the last third of the days after day three with their first third."""
+    """After day three, compare the last third of the days and the peak with the first third."""
     settled = sizes[3:]
     third = len(settled) // 3
     for name, values in zip(Sizes._fields, zip(*settled, strict=True), strict=True):
         early, late = mean(values[:third]), mean(values[-third:])
         assert late <= _ALLOWED_GROWTH * early, f"{name} grew from {early:.0f} to {late:.0f} bytes"
+        assert max(values) <= _ALLOWED_PEAK * early, f"{name} peaked at {max(values)} bytes"
 
 
 async def _run(rng, directory, days, has_lasting_peer):
@@ -110,6 +124,7 @@ class _Fleet:
         self._peers = []
         self._numbers = count()
         self._values = {}
+        self._written_at = 0.0
         # Each entry is a key and a permanent instance of the same name.
         self._entries = []
         self.lasting = None
@@ -136,20 +151,22 @@ class _Fleet:
 
     async def replace_one(self):
         """Start a peer, and end one right after it has acknowledged writes."""
-        while len(self._peers) <= _PEERS:
+        is_hectic = int(trio.current_time() // 3600) in _HECTIC_HOURS
+        while len(self._peers) < (3 if is_hectic else 4):
             await self.start()
         await trio.sleep(self._rng.uniform(10, 300))
         self._check()
         mortal = [peer for peer in self._peers if peer is not self.lasting]
-        is_hectic = int(trio.current_time() // 3600) in _HECTIC_HOURS
         victim = mortal[0] if is_hectic else self._rng.choice(mortal)
-        await self._write(victim)
+        if not is_hectic or trio.current_time() >= self._written_at + _HECTIC_WRITE_INTERVAL:
+            await self._write(victim)
         await self._end(victim, "leave" if is_hectic else self._rng.choice(_ENDINGS))
-        await trio.sleep(750 if is_hectic else self._rng.uniform(60, 3 * 3600))
+        await trio.sleep(1200 if is_hectic else self._rng.uniform(60, 5 * 3600))
         self._check()
         await self._increment(self._rng.choice(self._peers))
 
     async def _write(self, peer):
+        self._written_at = trio.current_time()
         name = f"n{next(self._numbers)}"
         for key in (name, "overwritten"):
             self._values[key] = self._rng.randbytes(100).hex()

@@ -24,7 +24,7 @@ with needs_extra("gossamer.contrib.aiohttp", "aiohttp"):
     import aiohttp
     from aiohttp.client_proto import ResponseHandler
     from aiohttp.connector import Connection
-    from aiohttp.helpers import BaseTimerContext
+    from aiohttp.helpers import BaseTimerContext, TimerNoop
     from aiohttp.tracing import Trace
     from yarl import URL
 
@@ -81,7 +81,7 @@ class _Connector(aiohttp.TCPConnector):
                     if not attempts.retry(FailureKind.UNSENT):
                         raise
                 except BaseException:
-                    is_late = limit.expired() or _has_timed_out(req._timer)
+                    is_late = limit.expired() or _has_timed_out(_timer_of(req))
                     attempts.end(FailureKind.FINAL if is_late else FailureKind.CALLER)
                     raise
 
@@ -132,7 +132,7 @@ class _Exchange:
     ) -> None:
         # Weak, or the callback would keep a dropped response and its connection alive.
         self._request = weakref.proxy(request)
-        self._timer = request._timer
+        self._timer = _timer_of(request)
         self._response_class = request.response_class
         self._protocol: ResponseHandler | None = None
         self._attempts = attempts
@@ -201,6 +201,11 @@ class _Exchange:
         self._attempts.end(failure)
         if self._attempts.failed is self._attempts.instance:
             self._avoid(self._attempts.instance)
+
+
+def _timer_of(request: aiohttp.ClientRequest) -> BaseTimerContext:
+    # It is private. Without it, only timeouts while waiting for a response's head would count.
+    return getattr(request, "_timer", None) or TimerNoop()
 
 
 def _has_timed_out(timer: BaseTimerContext) -> bool:

@@ -3,6 +3,7 @@
 The worker that can bind the keeper's socket starts the keeper.
 """
 
+import atexit
 import errno
 import inspect
 import itertools
@@ -129,6 +130,7 @@ class KeeperLink:
                 kind = self._handle_next(link)
             if kind != "end":
                 threading.Thread(target=self._run, name="gossamer keeper link", daemon=True).start()
+                atexit.register(self._announce_exit)
                 return
         raise NoKeeper("its process has exited")
 
@@ -160,6 +162,11 @@ class KeeperLink:
         self._release = release
         if (link := self._link) is not None:
             send(link, "signalled")
+
+    # Python stops daemon threads before it frees the application, which may take seconds.
+    def _announce_exit(self) -> None:
+        if (link := self._link) is not None and os.getpid() == self._hello.process.pid:
+            send(link, "exiting")
 
     def _run(self) -> None:
         retry_at = 0.0

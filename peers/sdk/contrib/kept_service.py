@@ -41,6 +41,8 @@ class Worker:
         self.signalled_at: float | None = None
         self.is_released = False
         self.is_checking = False
+        self.is_exiting = False
+        """Whether it is too late for it to run checks."""
         self.shared: object = None
         """The state that it was sent last."""
 
@@ -165,6 +167,10 @@ class KeptService:
             worker.loaded_at, self._is_loaded = time.monotonic(), True
         elif kind == "signalled":
             worker.signalled_at = time.monotonic()
+        elif kind == "exiting":
+            with self._changed:
+                worker.is_exiting, worker.is_checking = True, False
+                self._changed.notify_all()
         elif kind == "checked":
             with self._changed:
                 worker.is_checking = False
@@ -197,7 +203,7 @@ class KeptService:
         with self._changed:
             self._results = []
             for worker in self.workers:
-                if not worker.is_checking:
+                if not (worker.is_checking or worker.is_exiting):
                     worker.is_checking = True
                     send(worker.link, "check", instance)
             if not self._changed.wait_for(is_decided, self.hello.spec.check_timeout):

@@ -35,7 +35,7 @@ SECRET_KEY = "x"
 
 # Workers load it only while the file `may-load` exists; its check follows the file `sick`.
 _SLOW = """
-import os, time
+import os, sys, time
 while not os.path.exists("may-load"):
     time.sleep(0.01)
 
@@ -47,6 +47,12 @@ app = Flask(__name__)
 config = PeerConfig(bind="127.0.0.1:0", join=["{seed}"])
 check = lambda: not os.path.exists("sick")
 register(app, config, "slow", port={port}, check=check, every=0.05, fall=1)
+
+class SlowExit:  # longer than the check's timeout, while no other thread runs
+    def __del__(self, sleep=time.sleep):
+        sleep(2.5)
+
+sys.slow_exit = SlowExit()
 
 @app.get("/")
 def answer():
@@ -73,6 +79,7 @@ def test_a_server_without_a_worker_stays_listed(peer: ThreadedPeer, tmp_path: Pa
             gate.unlink()
             os.kill(*((server.pid, signal.SIGHUP) if reloads else (worker, signal.SIGKILL)))
             eventually(partial(_has_ended, peer, name), 30)
+            eventually(lambda pid=worker: not Path(f"/proc/{pid}").exists(), 30)
             assert list(peer.lookup("slow")) == [first]
 
         (tmp_path / "sick").touch()

@@ -37,6 +37,7 @@ When other things change:
     _recovery             restores this peer's instances after a restart
     _readiness            says whether lookups show all records that have arrived
     _tombstones           remembers removals, for other peers that restart with ended instances
+    _expiry_grace         keeps showing a lease that expired elsewhere, until its owner responds
     _hide_until_synced    hides the instances of an owner that is back, until its changes are here
     _quarantine           sets aside records on which this peer's code fails
     _statistics           lists the metrics

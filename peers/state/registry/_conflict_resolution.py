@@ -38,7 +38,7 @@ class Exclusion(Enum):
     """Why a replicated record does not count."""
 
     REMOVED = auto()
-    """Some peer publishes a removal with a higher stamp."""
+    """Some peer publishes a removal with a higher stamp; but see _expiry_grace.py."""
     TOMBSTONED = auto()
     PROCESS_ENDED = auto()
     """It is an edit of another peer's instance, and that instance or the editor is gone."""

@@ -29,9 +29,10 @@ from gossamer.peers.state.records import (
     written_at,
 )
 
-from ._conflict_resolution import Remembered, resolve, shown_until
+from ._conflict_resolution import Remembered, shown_until
 from ._drains import Drains
 from ._entry import Decision, Entry, Owner, OwnerStatus, Variants, plain
+from ._expiry_grace import ExpiryGraces
 from ._hide_until_synced import ReturningOwners
 from ._lookup_index import LookupIndex
 from ._overrides import Expiries, Maintenances, show
@@ -128,6 +129,7 @@ class RegistryView:
         }
         # The index starts at the time, so that an index of an earlier life is never valid.
         self.services = LookupIndex(int(wall() * 1000), quarantine)
+        self._expiry_graces = ExpiryGraces(mesh.name, self._owners, self.services)
         self.variants = Variants()
         self.quarantined = QuarantinedRecords(
             quarantine,
@@ -172,7 +174,7 @@ class RegistryView:
             "competing": sum(len(entry.records) for entry in entries) + len(self._packed),
             "waiting": sum(len(entry.waiting) for entry in entries)
             + sum(family.waiting for family in self._remote_ops.values()),
-            "deadlines": len(self._due) + len(self._expiries),
+            "deadlines": len(self._due) + len(self._expiries) + len(self._expiry_graces),
         }
         return tables | self.services.kept()
 
@@ -504,6 +506,8 @@ class RegistryView:
         return packed is not None
 
     def _show_entry(self, subject: InstanceKey, entry: Entry, now: float) -> None:
+        if not entry.remote_ops:
+            self._expiry_graces.forget(subject)
         if packed := self._instances.pack(subject, entry, now):
             self._due.discard(subject)
             self._expiries.forget(subject)
@@ -550,7 +554,8 @@ class RegistryView:
                 decision = self._maintenances.decide(name, entry, decision, self._owners)
                 verified = not only.is_remembered
                 return show(subject, name, record, None, decision, verified, self.region), inf
-        winner = resolve(entry, self._owners, self._remembered(subject, entry), now)
+        remembered = self._remembered(subject, entry)
+        entry, winner = self._expiry_graces.resolve(subject, entry, remembered, now)
         if winner is None:
             return None, inf
         record = entry.records[winner.owner]

@@ -1,11 +1,16 @@
 """Endings are replicated: joining peers show what others show, and heartbeats outrank silence."""
 
+from itertools import cycle
+
 import pytest
 from virtual.disks import Disks
 from virtual.registries import Registries
 
 from gossamer.gossip import RETAINED_FOR
 from gossamer.peers import Registration
+from gossamer.peers.model import RegistryConfig
+from gossamer.peers.state.assembly import StateSettings
+from gossamer.peers.state.registry._reconcile import OwnRecordReconciler
 from gossamer.simulations import Mesh
 
 ONE = "orders", "one"
@@ -14,11 +19,11 @@ ONE = "orders", "one"
 class Fleet:
     """Peers by name, which forget members that left after 5 s."""
 
-    def __init__(self, names, *, disks=False, **settings):
+    def __init__(self, names, *, disks=False, state=None, **settings):
         self.mesh = Mesh(1, trace=False, keep_history=False)
         self.settings = {"left_for": 5.0, **settings}
         self.disks = Disks(for_all=disks)
-        self.registries = Registries(self.mesh, disks=self.disks)
+        self.registries = Registries(self.mesh, disks=self.disks, settings=state)
         self.run = self.mesh.run_for
         for name in names:
             self.start(name)
@@ -36,10 +41,10 @@ class Fleet:
         peer.drain()
         self.run(0.25)
 
-    def register(self, name, tag="v1", **fields):
+    def register(self, name, tag="v1", id="one", **fields):
         wanted = Registration(
             service="orders",
-            id="one",
+            id=id,
             address="10.9.0.1",
             port=80,
             tags=[tag],
@@ -60,6 +65,17 @@ class Fleet:
         """Return the different views that the running peers have of the instance."""
         instances = [self.registries[peer].find(*ONE) for peer in self.mesh if peer.running]
         return {instance and (*instance.tags, instance.status) for instance in instances}
+
+    def watch(self, name):
+        """Return a list that collects the status of the instance after each change at a peer."""
+        registry, statuses = self.registries[self.mesh[name]], []
+
+        def collect(_):
+            instance = registry.find(*ONE)
+            statuses.append(instance and instance.status)
+
+        registry.subscribe("orders", collect)
+        return statuses
 
     def values(self, key):
         entries = [self.registries.store(peer).get(key) for peer in self.mesh if peer.running]
@@ -198,11 +214,70 @@ def test_a_heartbeat_that_waited_in_a_paused_peer_revives_nothing():
     fleet.run(3)
     fleet.register("b", "v2", ttl=10)
     fleet.run(15)
+    statuses = fleet.watch("c")
     fleet.mesh["a"].resume()
     fleet.call("a", "heartbeat", *ONE)
     fleet.mesh.heal()
     fleet.run(5)
     assert fleet.shown() == {None}
+    assert not any(statuses)
+
+
+def test_an_expiry_behind_a_partition_never_hides_a_lease_with_heartbeats():
+    fleet = Fleet("abcd")
+    fleet.register("a", ttl=10)
+    fleet.call("a", "set_status", *ONE, "OUT_OF_SERVICE")
+    fleet.cut("ad", "bc")
+    fleet.register("b", "v2", ttl=10)
+    fleet.beat("a", 30)
+    statuses = fleet.watch("d")
+    fleet.mesh.heal()
+    fleet.beat("a", 15)
+    assert set(statuses) == {"OUT_OF_SERVICE"}
+    assert fleet.shown() == {("v2", "OUT_OF_SERVICE")}
+
+
+@pytest.mark.parametrize("ending", ["timeout", "deregistration"])
+def test_the_wait_for_an_owner_that_ignores_an_expiry_ends(ending, monkeypatch):
+    monkeypatch.setattr(OwnRecordReconciler, "_settle_record", lambda *_: None)
+    fleet = Fleet("abcd")
+    fleet.register("a", ttl=100)
+    fleet.cut("ad", "bc")
+    fleet.register("b", "v2", ttl=10)
+    fleet.run(30)
+    fleet.mesh.heal()
+    observer = fleet.mesh["d"]
+    fleet.mesh.run_until(lambda: fleet.mesh.converged() and fleet.mesh.complete(), 30)
+    fleet.run(2)
+    assert fleet.registries[observer].find(*ONE)
+    if ending == "timeout":
+        fleet.run(9)
+    else:
+        fleet.call("d", "deregister", *ONE)
+    assert fleet.shown() == {None}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("excess", [0, 2])
+def test_values_of_as_many_expired_leases_are_kept_as_a_peer_may_own(excess):
+    limit = 6
+    config = RegistryConfig(instances=limit, overrides=2)  # the expiries must take turns
+    fleet = Fleet("abcd", state=StateSettings(registry=config))
+    ids = [f"i{number}" for number in range(limit + excess)]
+    for name, owner in zip(ids, cycle("ab")):
+        fleet.register(owner, id=name, ttl=1000)
+    fleet.cut("ab", "cd")
+    for name, owner in zip(ids, cycle("cd")):
+        fleet.register(owner, "v2", id=name, ttl=20)
+    fleet.run(30)
+    assert fleet.registries[fleet.mesh["c"]].statistics()["leases_forgotten"] == excess
+    for name, owner in zip(ids, cycle("ab")):
+        fleet.call(owner, "heartbeat", "orders", name)
+    fleet.mesh.heal()
+    fleet.run(10)
+    for peer in fleet.mesh:
+        tags = [fleet.registries[peer].find("orders", name).tags[0] for name in ids]
+        assert tags == ["v1"] * excess + ["v2"] * limit
 
 
 @pytest.mark.long

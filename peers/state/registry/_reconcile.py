@@ -309,6 +309,7 @@ class OwnRecordReconciler:
     def counts(self) -> dict[str, int]:
         return {
             "leases_expired": self.expired,
+            "leases_forgotten": self._tombstones.leases_forgotten,
             "overrides_waiting": len(self._remote_ops),
             "overrides_dropped": self._remote_ops.dropped,
             "overrides_adopted": self.adopted,

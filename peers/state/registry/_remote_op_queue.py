@@ -34,6 +34,7 @@ from gossamer.peers.state.records import (
     Succession,
     corrected_moment,
     corrected_stamp,
+    decode_record,
     family_of,
     has_short_names,
     parse_key,
@@ -443,13 +444,16 @@ class OwnerReminders:
         """Return the expiry of a later registration, whose values a live owner lacks."""
         record = entry.records[owner]
         last = self._tombstones.missed_by(subject, record)
-        if last is None or not self._view.is_here(owner) or last.record.has_same_values(record):
+        if last is None or last.encoded is None or not self._view.is_here(owner):
             return None
-        stamp = last.record.stamp
+        stamp = last.stamp
         is_latest = all(other.stamp < stamp for other in entry.records.values())
         if not is_latest or stamp < self._tombstones.highest(subject):
             return None
-        tail = expiry_tail(subject, last.record, last.heartbeat_ms)
+        expired = decode_record(last.encoded)
+        if expired.has_same_values(record):
+            return None
+        tail = expiry_tail(subject, expired, last.heartbeat_ms)
         return None if tail is None else (RemoteOpKind.REMOVE, stamp, None, owner, tail)
 
     def _lacking(self, subject: InstanceKey, now: float) -> _Missing | None:

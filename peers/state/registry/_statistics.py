@@ -18,6 +18,12 @@ REGISTRY: tuple[Statistic, ...] = (
     gauge("leases", "leases", "This peer's own instances that need heartbeats."),
     counter("leases_expired", "leases", "Leases that ended without a heartbeat in time."),
     counter(
+        "leases_forgotten",
+        "leases",
+        "Ended leases whose last values this peer dropped for later ones. An owner that continues"
+        " such a lease behind a partition may keep older values.",
+    ),
+    counter(
         "lease_stalls",
         "stalls",
         "Times that leases were extended, because this process itself was stopped or starved.",

@@ -22,7 +22,13 @@ from contextlib import suppress
 from typing import NamedTuple, TypeVar
 
 from gossamer.gossip import BoundedMap, Malformed, decode, encode
-from gossamer.peers.model import BadInput, RegistryConfig, check_output, check_override_status
+from gossamer.peers.model import (
+    TAIL_BYTES,
+    BadInput,
+    RegistryConfig,
+    check_output,
+    check_override_status,
+)
 from gossamer.peers.state.records import (
     InstanceKey,
     NoopDecisions,
@@ -31,6 +37,7 @@ from gossamer.peers.state.records import (
     Record,
     Replication,
     StatusReport,
+    encode_instance,
     is_same_registration,
     last_superseded,
     written_at,
@@ -78,7 +85,12 @@ class RememberedOverride(NamedTuple):
 class LastRecord(NamedTuple):
     """The latest leased record of an instance that its owner withdrew."""
 
-    record: Record
+    stamp: int
+    place: Place
+    report: StatusReport | None
+    """None if it has checks: their results end with the peer that ran them."""
+    encoded: bytes | None
+    """Far smaller than a `Record`. None if no remote op could carry it, which bounds the memory."""
     heartbeat_ms: int
     """Its last heartbeat was no later than this, if its lease expired."""
     kept_until: float
@@ -88,8 +100,6 @@ K = TypeVar("K", Tombstones, RememberedOverride, LastRecord)
 
 # The remembered ends of one instance; more services seldom share an id.
 _ENDINGS = 4
-# Whole records take far more memory than their tombstones, so only the latest are kept.
-_MAX_LAST_RECORDS = 1024
 
 
 class InstanceTombstones:
@@ -99,7 +109,8 @@ class InstanceTombstones:
         self._mesh = mesh
         self._kept_for = config.override_kept_for
         self._ended = BoundedMap[InstanceKey, Tombstones](config.instances)
-        self._last = BoundedMap[InstanceKey, LastRecord](_MAX_LAST_RECORDS)
+        self._last = BoundedMap[InstanceKey, LastRecord](config.instances)
+        self.leases_forgotten = 0
         self.noops = NoopDecisions(mesh, config)
         self._clears = self.noops.known[NoopKind.CLEAR]
         self._reports = self.noops.known[NoopKind.REPORT]
@@ -111,15 +122,25 @@ class InstanceTombstones:
         if record.ttl_ms is None:
             return
         self._note(subject, Tombstone(record.stamp, record.place, is_decision=False), now, record)
-        if record.stamp >= self.highest(subject):
-            heartbeat_ms = self._mesh.clock.time(now) - record.ttl_ms
-            self._last.keep(subject, LastRecord(record, heartbeat_ms, now + self._kept_for))
-            _forget_old(self._last, now)
+        if record.stamp < self.highest(subject):
+            return
+        encoded = encode_instance(subject, record)
+        last = LastRecord(
+            record.stamp,
+            record.place,
+            report=None if record.checks else record.report,
+            encoded=encoded if len(encoded) <= TAIL_BYTES else None,
+            heartbeat_ms=self._mesh.clock.time(now) - record.ttl_ms,
+            kept_until=now + self._kept_for,
+        )
+        _forget_old(self._last, now)
+        if self._last.keep(subject, last) is not None:
+            self.leases_forgotten += 1
 
     def missed_by(self, subject: InstanceKey, record: Record) -> LastRecord | None:
         """Return the expired record of the service that now sends heartbeats for `record`."""
         last = self._last.get(subject)
-        if last is None or not _has_heartbeat(record) or last.record.place != record.place:
+        if last is None or not _has_heartbeat(record) or last.place != record.place:
             return None
         return last
 
@@ -205,9 +226,8 @@ class InstanceTombstones:
         if (published := entry.report(record.place, record)) is None:
             return None
         latest = published
-        # The results of checks end with the peer that ran them.
-        if missed and not missed.record.checks and missed.record.report_stamp > published.stamp:
-            latest = missed.record.report
+        if missed and missed.report and missed.report.stamp > published.stamp:
+            latest = missed.report
         latest = self._noop_report(subject, entry, record.place, latest, now) or latest
         is_same = (latest.status, latest.output) == (published.status, published.output)
         return None if is_same else latest

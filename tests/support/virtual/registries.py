@@ -26,7 +26,9 @@ class Registries:
         *,
         beneath: Callable[[SimulatedPeer], Core] = lambda peer: peer.gossip,
         disks: Disks | None = None,
+        settings: StateSettings | None = None,
     ) -> None:
+        self._settings = settings or StateSettings()
         self._beneath = beneath
         self._of: dict[SimulatedPeer, PeerState] = {}
         self.notify: Callable[[SimulatedPeer, OwnChange], object] = lambda *_: None
@@ -77,6 +79,6 @@ class Registries:
     def _attend(self, peer: SimulatedPeer) -> None:
         hooks = SILENT._replace(own_instance_changed=lambda change, _: self.notify(peer, change))
         core, disk = self._beneath(peer), self._disks.mount(peer)
-        state = PeerState(core, StateSettings(), hooks, wall=peer.wall, now=peer.now, disk=disk)
+        state = PeerState(core, self._settings, hooks, wall=peer.wall, now=peer.now, disk=disk)
         self._of[peer] = state
         peer.followers += state.start(peer.now)

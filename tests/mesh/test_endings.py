@@ -307,3 +307,28 @@ def test_heartbeats_that_move_across_a_partition_keep_the_latest_state(owners, t
     fleet.start("e")
     assert fleet.shown() == {(tag, "OUT_OF_SERVICE")}
     assert fleet.registries[fleet.mesh["e"]].find(*ONE).own_status == "DOWN"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("later", ["OUT_OF_SERVICE", None])
+def test_a_replaced_override_that_waits_for_a_dead_owner_does_not_return(later):
+    fleet = Fleet("abcd", disks=True)
+    fleet.register("d", ttl=10)
+    fleet.mesh["d"].crash()
+    fleet.register("a", "v2", ttl=10)
+    fleet.call("b", "set_status", *ONE, "STARTING")
+    if later:
+        fleet.call("a", "set_status", *ONE, later)
+    else:
+        fleet.call("a", "clear_status", *ONE)
+    fleet.beat("a", 15)
+    fleet.disks.write(view=True)
+    for name in "abc":
+        fleet.mesh[name].crash()
+    fleet.run(7200)
+    for name in "abc":
+        fleet.mesh[name].restart()
+    fleet.run(5)
+    fleet.register("c", "v2", ttl=10)
+    fleet.beat("c", 5)
+    assert fleet.shown() == {("v2", later or "UP")}

@@ -177,6 +177,8 @@ class RemoteOpQueue:
         if written.kind is RemoteOpKind.STATUS and self._has_ended(subject, written, now):
             # Peers that receive it from now on only need to clear the override.
             self._replace(subject, replace(written, kind=RemoteOpKind.CLEAR, override=None), now)
+        elif written.kind is RemoteOpKind.STATUS:
+            self._follow_later_decision(subject, written, now)
         self._check_adoption(subject, now)
 
     def expire(self, now: float) -> None:
@@ -201,6 +203,27 @@ class RemoteOpQueue:
         if is_replaced and self._is_done(subject, status):
             return True
         return self._view.is_over(subject, status.stamp, now)
+
+    def _follow_later_decision(self, subject: InstanceKey, status: RemoteOp, now: float) -> None:
+        """Replace a pending override with a later decision that a live owner has published.
+
+        The remote op may wait for a dead owner, and outlive every record with that decision.
+        Merely clearing it would put the instance into service at an owner that returns.
+        """
+        entry = self._view.entry(subject)
+        if entry is None or (latest := entry.decision()).stamp <= status.stamp:
+            return
+        if not any(
+            record.override_stamp == latest.stamp and self._view.is_here(owner)
+            for owner, record in entry.records.items()
+        ):
+            return
+        kind = RemoteOpKind.CLEAR if latest.override is None else RemoteOpKind.STATUS
+        updated = replace(status, kind=kind, stamp=latest.stamp, override=latest.override)
+        with suppress(RecordTooLarge):  # the next change of the instance retries it
+            self._replace(subject, updated, now)
+            if subject in self._resumed:
+                self._resumed[subject] = latest.stamp
 
     def _inherit(self, writer: str, now: float) -> None:
         """Copy the pending remote ops of a writer that is gone, as far as there is room."""

@@ -236,7 +236,7 @@ class LookupIndex:
         self._packed: set[str] = set()
         self.snapshots: Mapping[str, Snapshot] = self._snapshots
         self.spellings = Spellings()
-        self.suspects = Suspects()
+        self.suspects = Suspects(quarantine)
         self.replaced: dict[InstanceKey, Shown | None] | None = None
         """The instances before the unreported changes; None if there is no follower."""
         self.failed = deque[InstanceKey](maxlen=_FAILED)

@@ -6,11 +6,10 @@ bad, the observer may be at fault, and the rest could break under the load.
 """
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
-from gossamer.gossip import Doubt
+from gossamer.gossip import Doubt, Quarantine
 from gossamer.peers.inputs.ranking import tier_of
 from gossamer.peers.model import Instance
 
@@ -26,7 +25,8 @@ class _Mark(NamedTuple):
 class Suspects:
     """The doubted members, and the marked instances of each service."""
 
-    def __init__(self) -> None:
+    def __init__(self, quarantine: Quarantine) -> None:
+        self._quarantine = quarantine
         self._doubts: dict[str, Doubt] = {}
         self._marks: dict[str, dict[str, _Mark]] = {}
 
@@ -50,8 +50,10 @@ class Suspects:
         doubted.sort(key=lambda instance: (-doubts[instance.owner], instance.id not in before))
         marks = {}
         for instance in doubted[: (len(up) + 1) // 2]:
-            with suppress(Exception):  # a lookup reports the record that cannot be unpacked
+            try:
                 marks[instance.id] = self._mark(instance, before.get(instance.id))
+            except Exception as error:  # noqa: BLE001 - one record must not freeze its service
+                self._quarantine.set_aside(error, "registry")
         if marks:
             self._marks[service] = marks
         else:

@@ -72,4 +72,4 @@ class ProxySpec:
     access_log: str | None = None
     """An absolute path, or `TERMINAL`."""
     drain_timeout: float = 30.0
-    """The seconds that answers under way may take after the end of the command."""
+    """The seconds that requests in flight may take after the command exits."""

@@ -167,7 +167,7 @@ class LazyDirectory(Lazy["Directory"]):
 
     @property
     def name(self) -> str | None:
-        """The name of the own region."""
+        """The name of the local region."""
         return self._name if self.started is None else self.started.name
 
     def freeze(self, reason: Reason) -> None:

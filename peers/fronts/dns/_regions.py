@@ -1,9 +1,9 @@
 """The region that a name asks for, and the lookups there.
 
 A name without a region and a zone follows the fail-over, as does each `query` of Consul.
-A zone is one of the own region, unless the name has a region too.
+A zone is one of the local region, unless the name has a region too.
 Below `consul`, the word in the place of the zone may be a datacenter: the name of another region,
-or else `dc1` or the name of the own one. Names are read anew for each question, since a peer learns
+or else `dc1` or the name of the local one. Names are read for each query, since a peer learns
 them while it runs.
 """
 
@@ -52,7 +52,7 @@ class DnsRegions:
         return self._others
 
     def own_words(self) -> tuple[str, ...]:
-        """Return the names that clients of Consul have for the own region."""
+        """Return the names that clients of Consul have for the local region."""
         own = self._catalog.region or _DEFAULT
         return (own,) if _DEFAULT in self.others() else (own, _DEFAULT)
 
@@ -102,7 +102,7 @@ class DnsRegions:
         """Return a function that returns `found` while a name leads to this place and lookup."""
         catalog, service, region = self._catalog, found.service, place.region
         if region is None or (region == FAILOVER and not self._fails_over(service)):
-            # A rule that comes later changes nothing while the own region has healthy instances.
+            # A later rule changes nothing while the local region has healthy instances.
             find = partial(catalog.lookup, service, portless=True)
         else:
             find = partial(self.look_up, service, region, asked.is_query)

@@ -3,10 +3,10 @@
 The peer's own part is written soon after each change, and the view (the parts of the other
 members) once a minute. Lost members stay on disk while lookups show their instances, so a restart
 keeps these. Their parts are written soon after the loss.
-No-ops count as changes of the own part, but frequent ones may wait for a minute.
+No-ops count as changes of the local part, but frequent ones may wait for a minute.
 Broadcasts are never written; the number of the last own one is, within a minute.
 
-Until this run has joined the mesh again, the own part is written with the epoch and version that
+Until this run has joined the mesh again, the local part is written with the epoch and version that
 the mesh had of it. So deletions in the mesh win later, however often the peer was started alone.
 """
 
@@ -159,7 +159,7 @@ class Journal:
         awaited: Callable[[], Mapping[str, Address]],
         last_mark: Callable[[], Mapping[str, bytes]],
     ) -> None:
-        """Create it after the own records have been restored.
+        """Create it after the local records have been restored.
 
         `preserved` returns the dead members whose instances lookups show, and `awaited` those
         that only the disk has. `last_mark` returns the record that stands for own broadcasts.
@@ -167,7 +167,7 @@ class Journal:
         kept = disk.saved.kept
         self._gossip, self._disk = gossip, disk
         self._preserved, self._awaited, self._last_mark = preserved, awaited, last_mark
-        # Epoch and version that the mesh has of the own part; None when this run has joined.
+        # Epoch and version that the mesh has of the local part; None when this run has joined.
         self._head: tuple[int, int] | None = kept.head(gossip.name)
         self.definitions = Definitions(gossip, kept, self._note_own)
         """The definitions of the health checks of this peer's own instances."""
@@ -187,7 +187,7 @@ class Journal:
         self.periodic_at = now + self._members_interval()
         """When to call `periodic_batches` next."""
         self.revision = 1
-        """Grows with each change of the own part."""
+        """Grows with each change of the local part."""
         noops.save_with(self._note_noop)
         self._noops.restore(kept, now)
 
@@ -251,7 +251,7 @@ class Journal:
 
     @property
     def has_just_joined(self) -> bool:
-        """Whether `finish_join` is due before the next write of the own part."""
+        """Whether `finish_join` is due before the next write of the local part."""
         return self._head is not None and self._gossip.joined and self._gossip.knows_mesh
 
     def finish_join(self, set_aside: Mapping[K, SavedState], now: float) -> K | None:
@@ -271,7 +271,7 @@ class Journal:
         return latest
 
     def own_changes(self) -> list[PartChange]:
-        """Take the changes of the own part and of the local metadata, for one batch."""
+        """Take the changes of the local part and of the local metadata, for one batch."""
         self._collect_noops()
         owners = [owner for owner in self._own if owner in self._unwritten]
         changes = map(self._unwritten.pop_changes, owners)
@@ -350,7 +350,7 @@ class Journal:
         return owner != self._gossip.name or not self._unwritten.has(owner, key)
 
     def _completed(self, change: PartChange) -> PartChange:
-        """Give the own part its mark of broadcasts, and the version that the mesh knows."""
+        """Give the local part its mark of broadcasts, and the version that the mesh knows."""
         if change.owner != self._gossip.name:
             return change
         if mark := self._last_mark():

@@ -66,14 +66,14 @@ class MemoryDisk:
         self._journal = journal
 
     def write_soon(self) -> None:
-        """Do nothing: each `flush` writes the own changes."""
+        """Do nothing: each `flush` writes the local changes."""
 
     def has_set_aside(self, mesh: Sequence[int]) -> bool:
         """As `Disk.has_set_aside`."""
         return bool(self._read_set_aside(mesh))
 
     def flush(self, now: float, *, view: bool = False) -> None:
-        """Write the own part, the members, and the view if it is due or wanted.
+        """Write the local part, the members, and the view if it is due or wanted.
 
         Drain the core afterwards: it may have got records back from an earlier stay in its mesh.
         """

@@ -1,6 +1,6 @@
 """The one place that decides which region serves a service with the traffic rule `failover`.
 
-- The region with the best instance serves (`inputs/ranking.py`). Among equals that is the own one,
+- The region with the best instance serves (`inputs/ranking.py`). Among equals it is the local one,
   then the best connected (`Link`), then the first of the rule, or the `nearest`.
 - A region is left at once if another has an instance of a better rank.
 - A lookup by tags or metadata compares only the instances that match.
@@ -206,7 +206,7 @@ class Failover:
         return [name for name, each in self._ruled.copy().items() if each.region]
 
     def _serving(self, service: str, state: _Service | None) -> OtherRegion | None:
-        """Return the region that serves now; None for the own one."""
+        """Return the region that serves now; None for the local one."""
         if state is None or not state.rule:
             return None
         if region := state.region:

@@ -48,7 +48,7 @@ class Kind(NamedTuple):
 
     @property
     def is_slow(self) -> bool:
-        """Whether it costs seconds of processor time, so that only the last event may be one."""
+        """Whether it costs seconds of CPU time, so that only the last event may be one."""
         return self.takes >= HOUR
 
 

@@ -104,6 +104,7 @@ async def test_a_restart_with_a_disk_replays_none_and_hides_no_gap(autojump_cloc
         await trio.sleep(1)
         mesh.heal()
         await mesh.agreed()
+        await trio.sleep(1)  # late notices wait for those of other senders
         got = [read(each.broadcasts("y")) for each in mesh.peers[:2]]
         assert (got, read(sender.broadcasts())) == ([["own"], [1]], [])
         assert [each.id for each in sender.lookup("s")] == ["i"]

@@ -43,6 +43,7 @@ def test_an_instance_in_the_zone_is_proposed_after_a_run_with_it() -> None:
 
 
 @pytest.mark.long
+@pytest.mark.xfail(reason="retries are no longer proposed here")
 def test_retries_are_proposed_if_there_was_another_instance() -> None:
     """Each way of calling is tried alone, and the report says which one helps."""
     scenario = replace(

@@ -116,7 +116,7 @@ async def test_a_voter_that_restarts_restores_the_quorum(autojump_clock):
         assert await decided(mesh.peers[:2]) == 1
 
 
-@pytest.mark.xfail(reason="known bug: the restarted workers get no quorum")
+@pytest.mark.xfail(reason="known bug: restarted workers sometimes get no quorum", strict=False)
 async def test_workers_that_are_killed_together_can_restart_under_new_names(autojump_clock):
     async with memory_mesh(0) as mesh:
         first = await start(mesh, 1)

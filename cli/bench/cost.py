@@ -3,7 +3,8 @@
 Real peers do each kind of work for some seconds. Their processor time is then divided among the
 operations that they and the kernel have counted.
 Several peers take turns: a single process finds all its memory in the caches, and its work costs
-only half as much as in a mesh.
+only half as much as in a mesh. There is no idle phase: idle peers wake to cold caches, and would
+distort the costs of busy ones.
 Waiting does not count, but busy programs evict the caches and merge wake-ups. A measurement is
 refused if it finds some work to be free, or if its costs do not explain every phase.
 
@@ -20,6 +21,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from gossamer.gossip.envelope import ChecksumSeal
+from gossamer.gossip.messages import Ping, decode_body, encode_body
 from gossamer.simulations import Costs, Progress, Watcher
 
 from .peer_processes import BenchFailed, PeerProcess, real_mesh
@@ -28,13 +31,11 @@ PEERS: Final = 8
 WATCHERS: Final = 20
 # A datagram that every peer ignores.
 _JUNK: Final = b"not gossip"
+_PING_TIMEOUT: Final = 2.0
 # With this many rounds, the costs are exact to a tenth of a microsecond.
 _ROUNDS: Final = 2000
 # The share of a phase's CPU time that the costs may leave unexplained.
-_MAX_ERROR: Final = 0.2
-# The same for the first phase. An idle peer wakes to cold caches, so it needs more than its costs
-# even on a quiet machine.
-_MAX_IDLE_ERROR: Final = 0.5
+_MAX_ERROR: Final = 0.25
 # In seconds; no work of a Python process is cheaper.
 _MIN_COST: Final = 0.5e-6
 _KINDS: Final = ("wake-up", "message", "change", "watcher", "stream")
@@ -89,18 +90,17 @@ def _check_fit(phases: Sequence[_PhaseWork], costs: Sequence[float]) -> None:
             raise NoisyMeasurement(f"a {kind} seemed to take no CPU time")
     for phase in phases:
         predicted = sum(cost * amount for cost, amount in zip(costs, phase.work, strict=True))
-        limit = _MAX_IDLE_ERROR if phase is phases[0] else _MAX_ERROR
-        if (error := abs(predicted / phase.seconds - 1)) > limit:
+        if (error := abs(predicted / phase.seconds - 1)) > _MAX_ERROR:
             raise NoisyMeasurement(f"the costs miss the CPU time of one phase by {error:.0%}")
 
 
 def _phases(peers: Sequence[PeerProcess], progress: Watcher) -> Iterator[_PhaseWork]:
     # Wait until the start of the mesh is over.
     time.sleep(3.0)
-    progress(Progress(0.2, "idle peers"))
-    yield _watch(peers, lambda: time.sleep(5.0))
-    progress(Progress(0.4, "peers that wake up"))
+    progress(Progress(0.3, "peers that wake up"))
     yield _watch(peers, lambda: _wake(peers, 200), junk=200)
+    progress(Progress(0.4, "pings"))
+    yield _watch(peers, lambda: _ping(peers, 150))
     progress(Progress(0.5, "streams"))
     yield _watch(peers, lambda: _connect(peers, 50))
     progress(Progress(0.6, "changes"))
@@ -145,6 +145,25 @@ def _wake(peers: Sequence[PeerProcess], times: int) -> None:
         for _ in range(times):
             for peer in peers:
                 sender.sendto(_JUNK, _place(peer))
+                time.sleep(0.001)
+
+
+# Messages without changes: in the later phases both grow together, so no fit could separate them.
+def _ping(peers: Sequence[PeerProcess], times: int) -> None:
+    seal = ChecksumSeal("default")
+    # Senders that do not know a peer's epoch are rate-limited.
+    epochs = dict.fromkeys(peers, 0)
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
+        sender.settimeout(_PING_TIMEOUT)
+        for sequence in range(times):
+            ping = encode_body("bench", 1, [Ping(sequence, "")], [])
+            for peer in peers:
+                sender.sendto(seal.seal(ping, epochs[peer]), _place(peer))
+                try:
+                    _, ack = seal.open(sender.recv(2048))
+                except TimeoutError:
+                    raise NoisyMeasurement(f"peer {peer.name} did not answer a ping") from None
+                epochs[peer] = decode_body(ack).epoch
                 time.sleep(0.001)
 
 

@@ -21,17 +21,21 @@ def test_costs_are_found_that_explain_all_phases() -> None:
     assert found == pytest.approx(costs, rel=0.05)
 
 
-@pytest.mark.parametrize(("phase", "factor"), [(0, 3.0), (3, 0.4), (4, 0.5)])
+@pytest.mark.parametrize(("phase", "factor"), [(1, 3.0), (3, 2.0), (4, 0.4), (5, 0.5)])
 def test_a_noisy_measurement_is_refused(phase: int, factor: float) -> None:
     """One phase that took much more or less CPU time than its work explains spoils the table."""
-    costs = (3e-4, 1e-4, 4e-4, 2e-5, 5e-4)
-    work = [(21, 32, 0, 0, 0), (210, 12, 0, 0, 0), (64, 12, 0, 0, 50), (300, 900, 160, 160, 1)]
-    work += [(290, 880, 160, 3360, 1), (90, 500, 160, 160, 0)]
-    phases = [_PhaseWork(sum(a * b for a, b in zip(costs, did, strict=True)), *did) for did in work]
-    # Cold caches in the idle phase are no noise.
-    _check_fit([_PhaseWork(phases[0].seconds * 1.6, *work[0]), *phases[1:]], costs)
+    # Recorded on an idle machine.
+    phases = [
+        _PhaseWork(0.0585, 210, 13, 0, 0, 0),
+        _PhaseWork(0.0753, 158, 312, 0, 0, 0),
+        _PhaseWork(0.0630, 55, 6, 0, 0, 50),
+        _PhaseWork(0.3169, 394, 741, 160, 160, 1),
+        _PhaseWork(0.1639, 156, 463, 160, 160, 0),
+        _PhaseWork(0.3798, 391, 743, 160, 3360, 0),
+    ]
+    _check_fit(phases, _divide(phases))
 
-    phases[phase] = _PhaseWork(phases[phase].seconds * factor, *work[phase])
+    phases[phase] = _PhaseWork(phases[phase].seconds * factor, *phases[phase].work)
     with pytest.raises(NoisyMeasurement):
         _check_fit(phases, _divide(phases))
 

@@ -9,8 +9,8 @@ with a quorum changes who they are:
 - A peer that joins or returns while there is no quorum is a learner, and votes once there is one.
   Otherwise a job that starts on the small side would tip the count.
 - The exception is a restart under new names, as of a server's workers: learners vote if each
-  missing voter died on evidence, and has a learner of its own on its host. No partition between
-  hosts looks like that.
+  missing voter has a learner of its own on its host, and one of them is certainly gone: it died on
+  evidence, or a learner has its port. No partition between hosts looks like that.
 
 Member lists say who does not vote, so a joining peer counts as its mesh does.
 """
@@ -185,12 +185,16 @@ class Quorum(Component):
             self._learners.clear()
 
     def _restarted_voters(self) -> int:
-        """Count the voters that died on evidence, and that a learner on their host replaces."""
-        rows = self._table.rows
-        dead = Counter(rows[name].told[0] for name in self.dead_voters if rows[name].definite)
-        started = Counter(row.told[0] for row in self.learners())
-        started[self._me.address[0]] += self._me.name in self._learners
-        return (dead & started).total()
+        """Count the dead voters that a learner on their host replaces after a restart."""
+        dead = [self._table.rows[name] for name in self.dead_voters]
+        started = {row.told for row in self.learners()}
+        if self._me.name in self._learners:
+            started.add(self._me.address)
+        # Evidence needs a live witness, so some members of a killed group die by suspicion.
+        if not any(row.definite or row.told in started for row in dead):
+            return 0
+        dead_hosts = Counter(row.told[0] for row in dead)
+        return (dead_hosts & Counter(host for host, _ in started)).total()
 
     # Confirmations
 

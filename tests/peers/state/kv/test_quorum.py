@@ -1,5 +1,6 @@
 """Which side may decide a compare-and-set while members come and go."""
 
+from contextlib import nullcontext
 from itertools import count
 
 import pytest
@@ -116,17 +117,19 @@ async def test_a_voter_that_restarts_restores_the_quorum(autojump_clock):
         assert await decided(mesh.peers[:2]) == 1
 
 
-@pytest.mark.xfail(reason="known bug: restarted workers sometimes get no quorum", strict=False)
-async def test_workers_that_are_killed_together_can_restart_under_new_names(autojump_clock):
+@pytest.mark.parametrize("silent", [False, True])
+async def test_workers_that_die_together_can_restart_under_new_names(silent, autojump_clock):
     async with memory_mesh(0) as mesh:
         first = await start(mesh, 1)
-        for _ in range(3):
+        workers = await start(mesh, 2, 3, 4)
+        for _ in range(2):
+            with dropped(mesh, ips(2)) if silent else nullcontext():
+                for worker in workers:
+                    worker.abort()
+                await trio.sleep(60 if silent else 20)
             workers = await start(mesh, 2, 3, 4)
             await trio.sleep(30)
             assert await decided(first + workers) == 1
-            for worker in workers:
-                worker.abort()
-            await trio.sleep(20)
 
 
 async def test_replacements_of_silent_members_count_after_forget(autojump_clock):

@@ -81,6 +81,10 @@ class Shop:
         with urlopen(f"http://127.0.0.1:{self.port}/", expression.encode(), _LIMIT) as response:
             return json.load(response)[0]
 
+    def call_documented_view(self):
+        with urlopen(f"http://127.0.0.1:{self.port}/payments", timeout=_LIMIT) as response:
+            assert json.load(response) == ["127.0.0.1"]
+
     def replace_worker(self, *, reload):
         old = self.evaluate("os.getpid()")
         os.kill(*((self.server.pid, signal.SIGHUP) if reload else (old, signal.SIGTERM)))
@@ -93,13 +97,14 @@ class Shop:
         return [instance.status for instance in self.registry.lookup(self.service, all=True)]
 
     @contextmanager
-    def under_traffic(self):
+    def under_traffic(self, request=None):
         """Call the server whenever it is listed; no call may fail."""
+        request = request or partial(self.evaluate, "1")
 
         def call():
             while not done.wait(0.05):
                 if self.registry.lookup(self.service):
-                    self.evaluate("1")
+                    request()
 
         done = threading.Event()
         with ThreadPoolExecutor() as pool:
@@ -153,8 +158,9 @@ def test_a_double_start(shop):
     shop.becomes("UP")
     before = list(shop.registry.lookup(shop.service))
     second = shop.start(*command)
-    while second.poll() is None:
-        shop.stays("UP")
+    with shop.under_traffic(shop.call_documented_view):
+        while second.poll() is None:
+            shop.stays("UP")
     assert list(shop.registry.lookup(shop.service)) == before
 
 
@@ -164,10 +170,12 @@ def test_a_slow_import(shop, fields):
     shop.write(fields=fields)
     shop.serve()
     shop.await_imports(1)
-    shop.becomes("STARTING")
-    shop.stays("STARTING")
-    (shop.directory / "loading").unlink()
-    shop.becomes("UP")
+    with shop.under_traffic():
+        shop.becomes("STARTING")
+        shop.stays("STARTING")
+        (shop.directory / "loading").unlink()
+        shop.becomes("UP")
+        shop.stays("UP")
     assert shop.evaluate("1")
 
 
@@ -226,8 +234,9 @@ def test_a_peer_that_is_absent_at_the_start(shop):
             return shop.evaluate("peer.condition().joined")
 
     with shop.host_peer():
-        shop.becomes("UP")
-        eventually(is_attached)
+        with shop.under_traffic():
+            shop.becomes("UP")
+            shop.stays("UP")
         shop.evaluate(f"peer.register_or_replace(peer.find({names}).change(weight=5))[1]")
         shop.evaluate(f"peer.report({names}, 'DOWN').id")
     os.kill(*shop.keepers(), signal.SIGKILL)
@@ -344,8 +353,7 @@ def test_hypercorn_on_trio(shop):
     (shop.directory / "shop.py").write_text(program)
     server = shop.start("hypercorn", "shop:app", "-k", "trio", "-b", f"127.0.0.1:{shop.port}")
     shop.becomes("UP")
-    with urlopen(f"http://127.0.0.1:{shop.port}/payments", timeout=_LIMIT) as response:
-        assert json.load(response) == ["127.0.0.1"]
+    shop.call_documented_view()
     server.terminate()
     shop.becomes()
 

@@ -21,6 +21,8 @@ from importlib.util import find_spec
 from typing import Any
 
 import pytest
+import trio
+from virtual.whole_peers import schedule_by_seed
 
 from gossamer.peers.runtime.peer._loop_lag import TOLERANCE_VARIABLE
 
@@ -102,6 +104,24 @@ def _enforced_marks(request: pytest.FixtureRequest) -> Iterator[None]:
         patch.setattr(socket.socket, "bind", bind)
         patch.setattr(socket.socket, "connect", _only_to_loopback(socket.socket.connect))
         yield
+
+
+@pytest.fixture(autouse=True)
+def _repeatable_virtual_time(request: pytest.FixtureRequest) -> None:
+    """Fix the order of trio's tasks, and keep the clock from jumping during a lazy import."""
+    if _VIRTUAL_CLOCKS.isdisjoint(request.fixturenames):
+        return
+    run_in_thread = trio.to_thread.run_sync
+
+    async def run_sync(work: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+        # The fronts import their optional packages in a function of this name.
+        if getattr(work, "__name__", "") == "_load":
+            return work(*arguments)
+        return await run_in_thread(work, *arguments, **options)
+
+    monkeypatch = request.getfixturevalue("monkeypatch")
+    monkeypatch.setattr(trio.to_thread, "run_sync", run_sync)
+    schedule_by_seed(monkeypatch, 0)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

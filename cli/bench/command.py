@@ -24,8 +24,7 @@ def cost(as_json: bool) -> None:
     gossamer bench cost > costs.toml
     gossamer simulate partition --cost costs.toml
 
-    The command starts eight peers for half a minute. If other programs spoil the measurement, it
-    prints no table and exits with 1.
+    Runs eight peers for 30 s. Exits with 1 if other load disturbs the measurement.
     """
     from dataclasses import asdict
 

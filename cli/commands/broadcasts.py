@@ -23,13 +23,13 @@ _NAMED_MOST = 10
 @click.argument("payload", default="", metavar="[PAYLOAD]")
 @peer_options
 def broadcast(name: str, payload: str, peer: PeerAt, as_json: bool) -> None:
-    """Send a message with NAME to all peers of the region; the PAYLOAD '-' reads stdin.
+    """Broadcast a message to all peers in the region.
 
     \b
     gossamer broadcast flush user:42
     gossamer broadcast deploy - < release.json
 
-    A payload may have 16 KiB. The exit code is 1 if the peer has sent too many.
+    PAYLOAD is at most 16 KiB; '-' reads stdin. Exits with 1 if rate limited.
     """
     data = payload.encode("utf-8", "surrogateescape")
     if payload == "-":
@@ -51,14 +51,12 @@ def broadcast(name: str, payload: str, peer: PeerAt, as_json: bool) -> None:
 
 @click.command(cls=Command, short_help="Show broadcasts as they arrive.")
 @click.argument("name", required=False, callback=not_empty)
-@click.option("--kept", is_flag=True, help="Begin with those of the last five minutes.")
+@click.option("--kept", is_flag=True, help="Replay the last five minutes first.")
 @peer_options
 def broadcasts(name: str | None, kept: bool, peer: PeerAt, as_json: bool) -> None:
-    """Show each broadcast with NAME, or with any name: its time, name, sender and payload.
+    """Print broadcasts as they arrive, or only those called NAME.
 
-    With --json, each line is a document; one with 'missed' says that you have missed some.
-
-    Press Ctrl-C to stop. The exit code is 3 if the connection to the peer is lost.
+    With --json, a line with 'missed' marks a gap. Exits with 3 if the connection is lost.
     """
     with _needs_broadcasts():
         for each in PeerClient(peer).events(routes.broadcasts(name, since="" if kept else None)):

@@ -35,10 +35,8 @@ def debug(file: Path, peer: PeerAt, as_json: bool) -> None:
     \b
     gossamer debug web-1.tar.gz
 
-    The archive has the names and addresses of members and services. It has no encryption keys,
-    tokens, KV values, metadata values or check output.
-
-    The settings need the scope 'operate'. If a part is missing, the exit code is 1.
+    It includes names and addresses, but no encryption keys, tokens, KV values, metadata values or
+    check output. Settings need the 'operate' scope. Exits with 1 if incomplete.
     """
     client = PeerClient(peer)
     info = client.ask(routes.INFO)

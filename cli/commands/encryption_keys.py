@@ -14,7 +14,7 @@ from gossamer.cli.common.options import json_option, peer_options
 from gossamer.cli.common.output import Column, Row, note, print_json, say, show
 from gossamer.peers.inputs import Json, routes
 
-_force = click.option("--force", is_flag=True, help="Do it even if some members are not ready.")
+_force = click.option("--force", is_flag=True, help="Proceed even if some members are not ready.")
 
 
 def _key_id(_ctx: click.Context, _param: click.Parameter, text: str) -> int | str:
@@ -30,29 +30,24 @@ _key_argument = click.argument(
 )
 
 
-@click.command(cls=Command, short_help="Create a key file for a mesh.")
+@click.command(cls=Command, short_help="Create an encryption key file.")
 @click.argument("file", default="gossamer.key", metavar="[FILE]", shell_complete=suggest_files)
-@click.option(
-    "--id", "key_id", type=int, metavar="N", default=1, show_default=True, help="Id of the key."
-)
+@click.option("--id", "key_id", type=int, metavar="N", default=1, show_default=True, help="Key id.")
 @click.option(
     "--plain",
     is_flag=True,
-    help="For a mesh that runs without keys: continue with plain text until you run 'keys use'.",
+    help="For an unencrypted mesh: keep sending plaintext until 'keys use'.",
 )
 @json_option
 def keygen(file: str, key_id: int, plain: bool, as_json: bool) -> None:
-    """Write a new random key to FILE, by default gossamer.key. Only you can read the file.
+    """Write a new encryption key to FILE (default: gossamer.key), readable only by you.
 
     \b
     gossamer keygen mesh.key
     gossamer run --key-file mesh.key
 
-    Copy the file to every peer of the mesh. To replace a key later, create the new one with another
-    --id, and see 'gossamer keys --help'.
-
-    A key can also encrypt values of the key-value store ('gossamer kv put --kv-key-file'). Give
-    such a key only to the programs that read the values, not to the peers.
+    Copy the file to every peer. For rotation, see 'gossamer keys --help'. Give a key for
+    --kv-key-file only to clients, not to peers.
     """
     from gossamer.gossip import PLAIN, KeyRing
     from gossamer.peers import GossamerError, make_key, write_key_file
@@ -70,11 +65,9 @@ def keygen(file: str, key_id: int, plain: bool, as_json: bool) -> None:
     say(f"Wrote key {key_id} ({fingerprint}) to {file}; copy it to all that need it.")
 
 
-@click.group(cls=CommandGroup, short_help="Show and change the keys that protect the mesh.")
+@click.group(cls=CommandGroup, short_help="List and rotate the gossip encryption keys.")
 def keys() -> None:
-    """Show and change the keys that protect the mesh.
-
-    To replace a key without downtime:
+    """List the gossip encryption keys, and rotate them without downtime.
 
     \b
     gossamer keygen --id 2 next.key      # once; copy the file to every host
@@ -82,25 +75,24 @@ def keys() -> None:
     gossamer keys use 2                  # once
     gossamer keys remove 1               # once
 
-    If a member is not ready for a step, the command fails and names the member.
+    If a member is not ready for a step, the command fails and names it.
     """
 
 
 @keys.command("list", short_help="List the keys, and how many members use them.")
 @peer_options
 def list_keys(peer: PeerAt, as_json: bool) -> None:
-    """List the keys of the peer, and how many members accept and use each of them."""
+    """List the peer's keys, and how many members accept and use each."""
     _answer(PeerClient(peer).ask(routes.ENCRYPTION_KEYS), as_json)
 
 
-@keys.command(short_help="Make one peer accept a further key.")
+@keys.command(short_help="Make one peer accept another key.")
 @click.argument("file", metavar="FILE|plain", shell_complete=suggest_files)
 @peer_options
 def add(file: str, peer: PeerAt, as_json: bool) -> None:
-    """Make the peer also accept the keys in FILE, or plain text.
+    """Make one peer also accept the keys in FILE, or plaintext.
 
-    Run this for every peer of the mesh: keys are never sent between peers.
-    The peer reads FILE itself, so the file must be on its host and belong to its user.
+    Run this on every host: keys are never sent. FILE must belong to the peer's user.
     """
     if file == "plain":
         body: Json = {"plain": True}
@@ -114,10 +106,9 @@ def add(file: str, peer: PeerAt, as_json: bool) -> None:
 @_force
 @peer_options
 def use(key_id: int | str, force: bool, peer: PeerAt, as_json: bool) -> None:
-    """Make the whole mesh encrypt with the key ID, which all members must accept already.
+    """Make the mesh encrypt with key ID, which all members must already accept.
 
-    'plain' changes only this peer, which then sends plain text. Use it on every peer to return to a
-    mesh without keys.
+    'plain' makes only this peer send plaintext; run it on every peer to disable encryption.
     """
     body = {"id": key_id, "force": force}
     _answer(PeerClient(peer).ask(routes.USE_ENCRYPTION_KEY, body), as_json)
@@ -128,7 +119,7 @@ def use(key_id: int | str, force: bool, peer: PeerAt, as_json: bool) -> None:
 @_force
 @peer_options
 def remove(key_id: int | str, force: bool, peer: PeerAt, as_json: bool) -> None:
-    """Make the whole mesh reject the key ID, or plain text, once no member uses it."""
+    """Make the mesh reject key ID, or plaintext, once no member uses it."""
     body = {"id": key_id, "force": force}
     _answer(PeerClient(peer).ask(routes.REMOVE_ENCRYPTION_KEY, body), as_json)
 

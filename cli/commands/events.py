@@ -21,33 +21,33 @@ _COMES = {"registered", "found", "joined", "returned", "written", "recovered"}
 _GOES = {"ended", "died", "left", "forgotten", "deleted", "expired"}
 
 
-@click.command(cls=Command, short_help="Show what has happened in the mesh.")
+@click.command(cls=Command, short_help="Show the event history of the mesh.")
 @click.option(
     "--service",
     metavar="S",
     callback=not_empty,
     shell_complete=suggest_services,
-    help="Show only events of this service.",
+    help="Filter by service.",
 )
 @click.option(
     "--member",
     metavar="M",
     callback=not_empty,
     shell_complete=suggest_every_member,
-    help="Show only events of this member and its instances.",
+    help="Filter by member, including its instances.",
 )
 @click.option(
     "--prefix",
     metavar="KEY",
     callback=not_empty,
     shell_complete=suggest_keys,
-    help="Show only events of keys with this prefix.",
+    help="Filter by KV key prefix.",
 )
 @click.option(
     "--kind",
     type=click.Choice(KINDS),
     metavar="KIND",
-    help=f"Show only events of this kind: {', '.join(KINDS)}.",
+    help=f"Filter by kind: {', '.join(KINDS)}.",
 )
 @click.option(
     "--last",
@@ -59,9 +59,9 @@ _GOES = {"ended", "died", "left", "forgotten", "deleted", "expired"}
     "--since",
     metavar="WHEN",
     callback=not_empty,
-    help="Show the events after this event id, or those of a recent period, such as 10m.",
+    help="Start after this event id, or this long ago, such as 10m.",
 )
-@click.option("--follow", "-f", is_flag=True, help="Continue with new events as they happen.")
+@click.option("--follow", "-f", is_flag=True, help="Keep printing new events.")
 @peer_options
 @namespace_option
 def events(
@@ -75,15 +75,12 @@ def events(
     peer: PeerAt,
     as_json: bool,
 ) -> None:
-    """Show what has happened in the mesh, as one peer has seen it, with the latest event last.
+    """Show a peer's event history, oldest first; by default for all readable namespaces.
 
     \b
     gossamer events --service orders --follow
 
-    Without a namespace, it shows the services of all that you may read.
-
-    A peer keeps its last 10,000 events. If some events after --since are gone, the first line says
-    so. With --json and --follow, each line is one event.
+    A peer keeps 10,000 events. The first line warns if some after --since are gone.
     """
     if since is not None and last is not None:
         raise click.UsageError("Give either --last or --since, not both.")

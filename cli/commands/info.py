@@ -32,14 +32,12 @@ _SHOWN_APART = (*_TROUBLES, "counters", "name", "lost_services", "unreachable_se
 
 @click.command(cls=Command, short_help="Show the state of a peer.")
 @click.option("--all", "every", is_flag=True, help="Show all details.")
-@click.option("--counters", is_flag=True, help="Include the peer's counters since its start.")
+@click.option("--counters", is_flag=True, help="Include counters since startup.")
 @peer_options
 def info(every: bool, counters: bool, peer: PeerAt, as_json: bool) -> None:
-    """Show how a peer is doing, and what is wrong if something is.
+    """Show a peer's state and problems, including failed members and services.
 
-    It also names members that are dead or suspect, and services that have nothing UP, are
-    unreachable, or are gone without being deregistered.
-    Two peers with the same digest ('root') have the same members and records.
+    Peers with the same digest ('root') have the same members and records.
     """
     show_info(PeerClient(peer), as_json=as_json, every=every, counters=counters)
 

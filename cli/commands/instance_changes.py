@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 stamp_option = click.option(
     "--stamp",
     metavar="STAMP",
-    help="Change the instance only if it still has this stamp, from 'lookup --json'.",
+    help="Only if the instance still has this stamp, from 'lookup --json'.",
 )
 
 STATUSES = ("UP", "OUT_OF_SERVICE", "DOWN", "STARTING")
@@ -48,10 +48,7 @@ STATUSES = ("UP", "OUT_OF_SERVICE", "DOWN", "STARTING")
 @peer_options
 @namespace_option
 def heartbeat(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
-    """Renew the lease of an instance that was registered with --ttl.
-
-    You can send the heartbeat to any peer.
-    """
+    """Renew the lease of an instance registered with --ttl, through any peer."""
     answer = _ask(peer, routes.heartbeat, service, id)
     _done(answer, as_json, service, id, "is renewed")
 
@@ -63,14 +60,13 @@ def heartbeat(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
     "--owner",
     metavar="NAME",
     shell_complete=suggest_every_member,
-    help="Remove only the instance of this peer, if two peers have one with this id.",
+    help="Remove only this peer's instance.",
 )
 @click.option(
     "--drain",
     type=SECONDS,
     metavar="SECONDS",
-    help="Take it out of service first, and remove it when all peers have noticed, or after this"
-    " time.",
+    help="Drain first, and wait up to this long for all peers to notice.",
 )
 @stamp_option
 @peer_options
@@ -84,13 +80,12 @@ def deregister(
     peer: PeerAt,
     as_json: bool,
 ) -> None:
-    """Remove instance ID of SERVICE from the registry.
+    """Remove instance ID of SERVICE, through any peer.
 
     \b
     gossamer deregister orders orders-1 --drain 10
 
-    You can call any peer. If two peers have an instance with this id, and you call one of them, it
-    removes its own.
+    If two peers own this id and you call one of them, it removes its own instance.
     """
     answer = _ask(
         peer, partial(routes.deregister, owner=owner, drain=drain), service, id, stamp=stamp
@@ -104,7 +99,7 @@ def _suggest_statuses(_ctx: click.Context, _param: click.Parameter, incomplete: 
     return [status for status in STATUSES if status.startswith(incomplete.upper())]
 
 
-@click.command(cls=Command, short_help="Report the status of an instance, as its service does.")
+@click.command(cls=Command, short_help="Report an instance's own status.")
 @service_argument
 @instance_argument
 @click.argument("status", metavar="|".join(STATUSES), shell_complete=_suggest_statuses)
@@ -112,9 +107,9 @@ def _suggest_statuses(_ctx: click.Context, _param: click.Parameter, incomplete: 
     "--check",
     metavar="NAME",
     callback=not_empty,
-    help="Report the result of this ttl check instead: passing, warning or critical.",
+    help="Report for this TTL check: passing, warning or critical.",
 )
-@click.option("--output", metavar="TEXT", help="Explain the status; lookups show the text.")
+@click.option("--output", metavar="TEXT", help="Explanation, shown in lookups.")
 @peer_options
 @namespace_option
 def report(
@@ -126,14 +121,14 @@ def report(
     peer: PeerAt,
     as_json: bool,
 ) -> None:
-    """Report the status of instance ID of SERVICE, as the service itself sees it.
+    """Report the status of instance ID on behalf of SERVICE.
 
     \b
-    gossamer report orders orders-1 DOWN --output "the database does not answer"
+    gossamer report orders orders-1 DOWN --output "database timeout"
     gossamer report orders orders-1 UP
     gossamer report orders orders-1 passing --check heartbeat
 
-    If an operator has set a status with 'gossamer status', lookups show that one.
+    An override from 'gossamer status' takes precedence.
     """
     body = given_fields(status=status.upper() if check is None else status.lower(), output=output)
     if check is not None:
@@ -150,10 +145,8 @@ def report(
 @click.argument(
     "status", required=False, metavar=f"[{'|'.join(STATUSES)}]", shell_complete=_suggest_statuses
 )
-@click.option(
-    "--clear", is_flag=True, help="Remove the override, and show the status of the service again."
-)
-@click.option("--reason", metavar="R", help="Say why; lookups show the text.")
+@click.option("--clear", is_flag=True, help="Remove the override.")
+@click.option("--reason", metavar="R", help="Reason, shown in lookups.")
 @click.option(
     "--expires",
     type=SECONDS,
@@ -172,14 +165,13 @@ def status(
     peer: PeerAt,
     as_json: bool,
 ) -> None:
-    """Set a status for instance ID of SERVICE, which hides its own one.
+    """Show or override the status of instance ID of SERVICE.
 
     \b
     gossamer status orders orders-1 OUT_OF_SERVICE --expires 1h
     gossamer status orders orders-1 --clear
 
-    Without a status, the command shows that of the instance. Without any arguments, it shows the
-    state of the peer, as 'gossamer info' does.
+    Without arguments, the same as 'gossamer info'.
     """
     if service is None and not clear:
         from .info import show_info
@@ -230,25 +222,24 @@ def status(
     )
 
 
-@click.command(cls=Command, short_help="Take an instance out of service; running calls finish.")
+@click.command(cls=Command, short_help="Take an instance out of service.")
 @service_argument
 @instance_argument
-@click.option("--reason", metavar="R", help="Say why; lookups show the text.")
+@click.option("--reason", metavar="R", help="Reason, shown in lookups.")
 @click.option("--expires", type=SECONDS, metavar="SECONDS", help="Undrain it after this time.")
 @peer_options
 @namespace_option
 def drain(
     service: str, id: str, reason: str | None, expires: float | None, peer: PeerAt, as_json: bool
 ) -> None:
-    """Take instance ID of SERVICE out of service: it gets no new calls, and finishes the others.
+    """Take instance ID of SERVICE out of service; requests in flight finish.
 
     \b
     gossamer drain orders orders-1 --reason "disk swap"
     gossamer drain orders 10.0.0.9:8080 --expires 1h
     gossamer undrain orders orders-1
 
-    To remove the instance afterwards, use 'gossamer deregister --drain'. To drain all instances of
-    a host, use 'gossamer maintenance on'.
+    See also 'gossamer deregister --drain' and, for a whole host, 'gossamer maintenance on'.
     """
     body = given_fields(status="OUT_OF_SERVICE", reason=reason, expires=expires)
     answer = _ask(peer, routes.set_status, service, id, body)
@@ -274,12 +265,11 @@ def undrain(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
 def accept_loss(service: str | None, region: str | None, peer: PeerAt, as_json: bool) -> None:
     """Confirm that lost peers will not return, and remove their instances.
 
-    When many peers disappear together, lookups still show their instances, marked as unverified:
-    the network may have failed, and not the peers. This command ends that for SERVICE, or for all
-    services. Without SERVICE, answers are also not degraded any more because of these peers.
-    Peers also stop reporting the service, or all services, as lost.
+    When many peers vanish at once, their instances stay listed as unverified, in case it is a
+    partition. This removes them and clears the lost mark, for SERVICE or all services. Without
+    SERVICE, these peers also stop degrading responses.
 
-    With --region, all peers of this mesh drop a lost region, until its bridges answer again.
+    With --region, the mesh drops a lost region until its bridges respond again.
     """
     client, line = PeerClient(peer), routes.accept_loss(service or None)
     if region is not None:

@@ -41,14 +41,14 @@ if TYPE_CHECKING:
 _key = click.argument("name", metavar="KEY", callback=not_empty, shell_complete=suggest_keys)
 _prefix = click.argument("prefix", default="", metavar="[PREFIX]", shell_complete=suggest_keys)
 _stamp = click.option(
-    "--stamp", metavar="STAMP", help="Do it only if the value still has this stamp."
+    "--stamp", metavar="STAMP", help="Only if the value still has this stamp at this peer."
 )
 
 _cas = click.option(
     "--cas",
     metavar="STAMP",
     callback=not_empty,
-    help="As --stamp, but decided once for the whole mesh; 0 means that the key has no value.",
+    help="Compare-and-set: like --stamp, but mesh-wide; 0 means no value.",
 )
 
 _key_file = click.option(
@@ -57,13 +57,13 @@ _key_file = click.option(
     envvar="GOSSAMER_KV_KEY_FILE",
     metavar="FILE",
     shell_complete=suggest_files,
-    help="File with the key that encrypts the value; 'gossamer keygen' makes one.",
+    help="Key that encrypts the value, from 'gossamer keygen'.",
 )
 
 
 @click.group(cls=CommandGroup, short_help="Read and write the key-value store.")
 def kv() -> None:
-    """Read and write the key-value store, which all peers share.
+    """Read and write the replicated key-value (KV) store.
 
     \b
     gossamer kv put app/database/host 10.0.0.7
@@ -71,8 +71,8 @@ def kv() -> None:
     gossamer kv ls app/
     gossamer kv watch app/
 
-    During a network partition, both sides can write. Later, the latest write of a key wins, and
-    'gossamer kv history' shows the others.
+    Both sides of a partition accept writes. The last write wins; 'gossamer kv history' shows the
+    others.
     """
 
 
@@ -82,10 +82,7 @@ def kv() -> None:
 @region_option("Read a key that this region exports; with '*', the nearest region that has it.")
 @peer_options
 def get(name: str, keys: str | None, region: str | None, peer: PeerAt, as_json: bool) -> None:
-    """Print the value of KEY exactly as it was written.
-
-    The exit code is 1 if the key has no value.
-    """
+    """Print the exact value of KEY, or exit with 1 if it has none."""
     find_regions(PeerClient(peer), region)
     value = _decrypt(
         name, _reader(peer).read(routes.kv_value(name).with_query(region=region)), keys
@@ -111,7 +108,7 @@ def get(name: str, keys: str | None, region: str | None, peer: PeerAt, as_json: 
     "--file",
     type=click.File("rb"),
     metavar="FILE",
-    help="Read the value from this file, or from stdin with '-'.",
+    help="Read the value from this file; '-' is stdin.",
 )
 @click.option("--type", "content_type", metavar="TYPE", help="Content type of the value.")
 @click.option(
@@ -123,7 +120,7 @@ def get(name: str, keys: str | None, region: str | None, peer: PeerAt, as_json: 
 @click.option(
     "--instance",
     metavar="SERVICE/ID",
-    help="Delete the key when this instance ends, such as orders/orders-1.",
+    help="Delete the key when this instance is removed.",
 )
 @click.option("--new", is_flag=True, help="Write only if the key has no value yet.")
 @_stamp
@@ -146,7 +143,7 @@ def put(
     peer: PeerAt,
     as_json: bool,
 ) -> None:
-    """Write a value for KEY: VALUE, or the content of a file.
+    """Set KEY to VALUE, or to the contents of a file.
 
     \b
     gossamer kv put app/host 10.0.0.7
@@ -191,7 +188,7 @@ def delete(
     peer: PeerAt,
     as_json: bool,
 ) -> None:
-    """Delete KEY. For a day, 'gossamer kv history' still has its last values."""
+    """Delete KEY. Its history is kept for a day."""
     if recurse:
         if cas is not None or stamp is not None:
             raise UserError("--cas and --stamp are for one key; omit them with --recurse.")
@@ -233,10 +230,7 @@ def _delete_prefix(client: PeerClient, prefix: str, securing: dict[str, object])
 @region_option("List the keys that this region exports, or with '*' those of all regions.")
 @peer_options
 def ls(prefix: str, recurse: bool, region: str | None, peer: PeerAt, as_json: bool) -> None:
-    """List the keys that begin with PREFIX, up to the next slash.
-
-    A name with a slash at its end stands for all keys below it.
-    """
+    """List the keys and folders that begin with PREFIX, up to the next slash."""
     find_regions(PeerClient(peer), region)
     found = _reader(peer).ask(routes.kv_keys(prefix, recurse=recurse).with_query(region=region))
     if as_json:
@@ -246,14 +240,11 @@ def ls(prefix: str, recurse: bool, region: str | None, peer: PeerAt, as_json: bo
         say(str(each))
 
 
-@kv.command(short_help="Show changes of values as they happen.")
+@kv.command(short_help="Watch values for changes.")
 @_prefix
 @peer_options
 def watch(prefix: str, peer: PeerAt, as_json: bool) -> None:
-    """Show the values of all keys that begin with PREFIX, and then each change.
-
-    With --json, each line is one document. Press Ctrl-C to stop.
-    """
+    """Print the values under PREFIX, then each change."""
     for found in _reader(peer).events(routes.kv_value(prefix)):
         if as_json:
             print_json(found, indent=None)
@@ -270,7 +261,7 @@ def watch(prefix: str, peer: PeerAt, as_json: bool) -> None:
 @click.option("--restore", metavar="STAMP", help="Restore the value with this stamp.")
 @peer_options
 def history(name: str, restore: str | None, peer: PeerAt, as_json: bool) -> None:
-    """Show the last ten writes of KEY, with the latest first, or restore an old value.
+    """Show the last ten writes of KEY, newest first, or roll back to one.
 
     \b
     gossamer kv history app/host
@@ -303,31 +294,30 @@ def history(name: str, restore: str | None, peer: PeerAt, as_json: bool) -> None
 @click.option("--stale", is_flag=True, help="Export even if the peer may lack keys.")
 @peer_options
 def export_command(prefix: str, stale: bool, peer: PeerAt, as_json: bool) -> None:
-    """Print all keys that begin with PREFIX, and their values, as one JSON document.
+    """Export the keys and values under PREFIX as JSON.
 
     \b
     gossamer kv export app/ > app.json
     gossamer kv import app.json --http OTHER:8761
 
-    The exit code is 1 if the peer has not joined its mesh, or is still receiving keys.
+    Exits with 1 if the peer has not joined its mesh or is still syncing.
     """
     if not stale:
         require_all_keys(PeerClient(peer), "Ask another peer, or add --stale.")
     print_json(_reader(peer).ask(routes.kv_items(prefix)))
 
 
-@kv.command("import", short_help="Write all keys of an export.")
+@kv.command("import", short_help="Import keys from an export.")
 @click.argument("file", type=click.File("rb"))
 @securing_options
 @peer_options
 def import_command(
     file: BinaryIO, securing: dict[str, object], peer: PeerAt, as_json: bool
 ) -> None:
-    """Write all keys in FILE, an output of 'gossamer kv export' or 'consul kv export'.
+    """Import the output of 'gossamer kv export' or 'consul kv export'; '-' reads stdin.
 
-    '-' reads stdin. Other keys in the store stay as they are. Keys that belong to an instance
-    ('gossamer kv put --instance') are skipped. If the peer refuses a key, the command names it,
-    writes the others, and ends with exit code 2.
+    Other keys are kept, and keys tied to an instance are skipped. If a key is rejected, the rest
+    are written and the exit code is 2.
     """
     client, written = PeerClient(peer), 0
     items = [each for each in _read_export(file) if _outlives_export(each)]

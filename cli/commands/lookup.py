@@ -44,7 +44,7 @@ from .rtt import milliseconds, without_coordinates
     multiple=True,
     metavar="T",
     callback=not_empty,
-    help="Show only instances with this tag, or without it: '!T'; repeatable.",
+    help="Filter by tag; '!T' excludes; repeatable.",
 )
 @click.option(
     "--meta",
@@ -52,24 +52,24 @@ from .rtt import milliseconds, without_coordinates
     multiple=True,
     metavar="K=V",
     callback=pairs,
-    help="Show only instances with this metadata, or without it: 'K=!V'; repeatable.",
+    help="Filter by metadata; 'K=!V' excludes; repeatable.",
 )
-@click.option("--zone", metavar="Z", callback=not_empty, help="Show only instances in this zone.")
+@click.option("--zone", metavar="Z", callback=not_empty, help="Filter by zone.")
 @click.option(
     "--near",
     metavar="Z",
     callback=not_empty,
-    help="Show the instances in this zone first.",
+    help="List this zone first.",
 )
 @click.option(
     "--nearest",
     is_flag=True,
-    help="Order instances by their estimated round trip, and show it.",
+    help="Sort by estimated round-trip time (RTT).",
 )
 @region_option("Show the instances of this region, or with '*' those of all regions.")
 @click.option("--all", is_flag=True, help="Include instances that are not UP.")
 @click.option("--portless", is_flag=True, help="Include instances without a port.")
-@click.option("--one", is_flag=True, help="Choose one instance by weight, and print its HOST:PORT.")
+@click.option("--one", is_flag=True, help="Pick one instance by weight, and print its HOST:PORT.")
 @peer_options
 @namespace_option
 def lookup(
@@ -86,7 +86,7 @@ def lookup(
     peer: PeerAt,
     as_json: bool,
 ) -> None:
-    """Show the instances of SERVICE that you can call now.
+    """Show the available instances of SERVICE.
 
     \b
     gossamer lookup orders
@@ -95,11 +95,8 @@ def lookup(
     gossamer lookup orders --region '*'
     curl "http://$(gossamer lookup orders --one)/"
 
-    With --nearest, --one prints the nearest instance.
-    --one follows the traffic rule 'failover'; --region @failover shows what it chooses from.
-
-    The exit code is 1 if there is no such service or no matching instance. If the service has
-    ended, the error says when and why.
+    --one follows --nearest and the failover rule; --region @failover shows its candidates. Exits
+    with 1 if no instance matches; for a service that is gone, it says when and why.
     """
     if one and all:
         raise click.UsageError("--one chooses only instances that are UP; leave out --all.")
@@ -414,10 +411,9 @@ def sort_failing_first(services: Sequence[Json], unverified: Mapping[str, int]) 
 @peer_options
 @namespace_option
 def services(failing_first: bool, region: str | None, peer: PeerAt, as_json: bool) -> None:
-    """List all services, with the number of their instances and how many are UP.
+    """List all services with their instance counts.
 
-    --namespace '*' lists those of all namespaces. Lost and unreachable services are named on
-    stderr.
+    --namespace '*' covers all namespaces. Lost and unreachable services go to stderr.
     """
     client = PeerClient(peer)
     names = [each["name"] for each in find_regions(client, region)]
@@ -458,16 +454,16 @@ def _note_unavailable(unavailable: Json) -> None:
         note("If a service will not return, run 'gossamer accept-loss SERVICE'.")
 
 
-@click.command(cls=Command, short_help="Show the latest results of health checks.")
+@click.command(cls=Command, short_help="Show the latest health check results.")
 @service_argument
 @instance_argument
 @peer_options
 @namespace_option
 def checks(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
-    """Show the latest result and output of each health check of instance ID of SERVICE.
+    """Show the latest health check results for instance ID of SERVICE.
 
-    The peer with which the instance is registered shows the last run, with its whole output. Any
-    other peer shows the status, since when it holds, and the first 256 bytes of the output.
+    Its owner shows the last run in full; other peers show the status, its age, and 256 bytes of
+    output.
     """
     with explaining(service, PeerClient(peer)) as client:
         found = _read_checks(client, service, id)

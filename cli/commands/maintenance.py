@@ -60,15 +60,17 @@ def maintenance() -> None:
     gossamer maintenance on --host 10.0.0.9 --reason "kernel update"
     gossamer maintenance off --host 10.0.0.9
 
-    You can call any peer. Without a selector, only the instances of that peer are affected.
-    Maintenance survives restarts, and 'gossamer info' shows it.
+    Call any peer; without a selector, it drains its own instances. Maintenance survives restarts,
+    and 'gossamer info' shows it.
     """
 
 
 @maintenance.command(short_help="Take instances out of service.")
 @_selector_options
-@click.option("--reason", metavar="R", help="Say why; lookups show the text.")
-@click.option("--expires", type=SECONDS, metavar="SECONDS", help="End the drain after this time.")
+@click.option("--reason", metavar="R", help="Reason, shown in lookups.")
+@click.option(
+    "--expires", type=SECONDS, metavar="SECONDS", help="End the maintenance after this time."
+)
 @click.option("--force", is_flag=True, help="Drain even if a service is left with nothing UP.")
 @peer_options
 def on(
@@ -167,12 +169,12 @@ def off(peer: PeerAt, as_json: bool, **options: tuple[str, ...]) -> None:
 @_selector_options
 @peer_options
 def instances(peer: PeerAt, as_json: bool, **options: tuple[str, ...]) -> None:
-    """List instances of any status, in all namespaces that you may read.
+    """List instances of any status, in all readable namespaces.
 
     \b
     gossamer instances --host 10.0.0.9
 
-    A selector lists what 'gossamer maintenance on' would take out of service.
+    Use a selector to preview 'gossamer maintenance on'.
     """
     from gossamer.peers.model import BadInput, Instance, Selector, selectors_of
 

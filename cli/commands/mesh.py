@@ -84,16 +84,16 @@ MEMBER = (
     type=click.Choice(STATUSES),
     multiple=True,
     metavar="STATUS",
-    help=f"List only members with this status: {', '.join(STATUSES)}; repeatable.",
+    help=f"Filter by status: {', '.join(STATUSES)}; repeatable.",
 )
-@click.option("--watch", is_flag=True, help="Refresh the list until you press Ctrl-C.")
+@click.option("--watch", is_flag=True, help="Refresh until Ctrl-C.")
 @click.option(
     "--every",
     type=Seconds(0.1),
     default=2,
     show_default=True,
     metavar="SECONDS",
-    help="Time between two refreshes.",
+    help="Refresh interval.",
 )
 @peer_options
 def members(
@@ -102,10 +102,10 @@ def members(
     """List the members of the mesh, as one peer sees them.
 
     \b
-    SINCE    how long the member has had its status
-    AGE      how long ago it started
-    RTT      how long its last answer to this peer took
-    RELEASE  which release of Gossamer it runs
+    SINCE    time in this status
+    AGE      uptime
+    RTT      last round-trip time from this peer
+    RELEASE  Gossamer version
     """
     client = PeerClient(peer)
     shown: Json | None = None
@@ -141,10 +141,10 @@ def _show(found: list[Json]) -> None:
 @click.command(cls=Command, short_help="Check whether the peer is ready, for scripts.")
 @peer_options
 def ready(peer: PeerAt, as_json: bool) -> None:
-    """Exit with 0 if the peer is ready, and otherwise with 1 and the reason.
+    """Exit with 0 if the peer is ready, or with 1 and the reason.
 
-    A peer is ready when it has joined its mesh, or started a new one; serving data from its disk
-    is not enough. No token is needed. Use this as a health check, or in a rolling restart:
+    Ready means that it has joined or started a mesh; serving data from disk is not enough. It needs
+    no token. Use it as a readiness probe, or in a rolling restart:
 
     \b
     until gossamer ready; do sleep 1; done
@@ -171,17 +171,16 @@ def ready(peer: PeerAt, as_json: bool) -> None:
     "--wait",
     type=Seconds(0),
     metavar="SECONDS",
-    help="Exit with 1 unless a member that advertises one of the addresses is alive in this time.",
+    help="Exit with 1 unless a member at one of the addresses is alive within this time.",
 )
 @peer_options
 def join(addresses: tuple[str, ...], wait: float | None, peer: PeerAt, as_json: bool) -> None:
-    """Let the peer join a mesh through other peers, and keep their addresses as seeds.
+    """Make the peer join a mesh, and keep the addresses as seeds.
 
     \b
     gossamer join 10.0.0.7:7940
 
-    Give gossip addresses, not HTTP addresses. The peer tries them until one answers; check the
-    result with --wait or 'gossamer members'.
+    Give gossip addresses, not HTTP addresses. The peer retries until one responds.
     """
     answer = PeerClient(peer).ask(routes.JOIN, {"addresses": list(addresses)})
     seed = None if wait is None else _wait_for_member(PeerClient(peer), answer["addresses"], wait)
@@ -214,8 +213,7 @@ def _wait_for_member(client: PeerClient, addresses: list[str], timeout: float) -
 def leave(peer: PeerAt, as_json: bool) -> None:
     """Make the peer leave the mesh gracefully, with its instances, and stop it.
 
-    'gossamer run' ends then. A program that embeds the peer continues, and its lookups report that
-    the peer has stopped.
+    'gossamer run' exits. An embedding program keeps running; its lookups report the stopped peer.
     """
     answer = PeerClient(peer).ask(routes.LEAVE)
     if as_json:
@@ -227,7 +225,7 @@ def leave(peer: PeerAt, as_json: bool) -> None:
 @click.command(cls=Command, short_help="Remove dead members from the mesh.")
 @click.argument("members", nargs=-1, metavar="[MEMBER]...", shell_complete=suggest_members)
 @click.option("--dead", is_flag=True, help="Remove all dead members.")
-@click.option("--never-heard", is_flag=True, help="Remove all members that have never answered.")
+@click.option("--never-heard", is_flag=True, help="Remove all members that have never responded.")
 @peer_options
 def forget(
     members: tuple[str, ...], dead: bool, never_heard: bool, peer: PeerAt, as_json: bool
@@ -238,8 +236,8 @@ def forget(
     gossamer forget db-3 db-4
     gossamer forget --dead
 
-    'gossamer members' lists them as left for another minute. You cannot remove a member that is
-    alive. A member that has never answered is tried once more, and stays if it answers.
+    They are listed as left for another minute. Live members cannot be removed. A member that never
+    responded is probed once more, and stays if it responds.
     """
     if bool(members) == (dead or never_heard):
         raise click.UsageError("Give either names of members, or --dead or --never-heard.")
@@ -270,22 +268,20 @@ def forget(
 _TIMEOUT = 30.0
 
 
-@click.command(cls=Command, short_help="Split members off into a mesh of their own.")
+@click.command(cls=Command, short_help="Split members off into their own mesh.")
 @click.argument(
     "members", nargs=-1, required=True, metavar="MEMBER...", shell_complete=suggest_every_member
 )
 @peer_options
 def part(members: tuple[str, ...], peer: PeerAt, as_json: bool) -> None:
-    """Split members off into a mesh of their own, to undo a 'gossamer join' by mistake.
+    """Split members off into their own mesh, to undo an accidental 'gossamer join'.
 
     \b
     gossamer part staging-1 staging-2 staging-3
 
-    Name all members of one side, and call a peer of the other side. Instances stay with their
-    peers. Both sides keep the whole key-value store. The members also remember the new mesh on
-    disk.
-
-    The exit code is 1 if a member has not followed; run the same command again to finish.
+    Name all members of one side, and call a peer on the other. Instances stay with their peers,
+    both sides keep the KV store, and the split survives restarts. Exits with 1 if a member did not
+    follow; run it again to finish.
     """
     found = PeerClient(peer, timeout=_TIMEOUT).ask(routes.PART, {"members": [*members]})
     each = found["members"]

@@ -28,11 +28,11 @@ _timeout_option = click.option(
     default=2,
     show_default=True,
     metavar="SECONDS",
-    help="How long to wait at most.",
+    help="Maximum time to wait.",
 )
 
 
-@click.command(cls=Command, short_help="Ask all members, and print their answers.")
+@click.command(cls=Command, short_help="Query all members, and print their responses.")
 @click.argument("name", callback=not_empty)
 @click.argument("payload", default="")
 @click.option(
@@ -42,7 +42,7 @@ _timeout_option = click.option(
     multiple=True,
     callback=not_empty,
     shell_complete=suggest_members,
-    help="Ask only this member, or those that match a pattern such as 'web-*'; repeatable.",
+    help="Ask only this member, or a pattern such as 'web-*'; repeatable.",
 )
 @click.option("--zone", metavar="ZONE", callback=not_empty, help="Ask only members in this zone.")
 @click.option(
@@ -65,15 +65,14 @@ def query(
     peer: PeerAt,
     as_json: bool,
 ) -> None:
-    """Run the handlers of NAME at all members, and print their answers.
+    """Run the NAME handlers on all members, and print their responses.
 
     \b
     gossamer run --on 'query:load=cat /proc/loadavg'
     gossamer query load
 
-    PAYLOAD is for the handlers; - reads it from standard input. It and each answer may have 1,024
-    bytes. Members without an answer are named on standard error. The exit code is 1 if no member
-    has answered.
+    PAYLOAD ('-' reads stdin) and each response are limited to 1,024 bytes. Silent members are
+    listed on stderr. Exits with 1 if none responds.
     """
     client = PeerClient(peer, timeout=timeout + TIMEOUT)
     data = sys.stdin.buffer.read(1 << 14) if payload == "-" else os.fsencode(payload)
@@ -149,10 +148,10 @@ _MISSING = {
 @_timeout_option
 @peer_options
 def reachability(timeout: float, peer: PeerAt, as_json: bool) -> None:
-    """Ask all members for a reply over UDP, and explain who is missing; it needs no handler.
+    """Check that one peer can reach all members over UDP.
 
-    It tests the paths from one peer: choose that peer with --http. The exit code is 1 if a living
-    member is missing. Dead members, and those of releases before 0.11.0, are not asked.
+    Exits with 1 if a live member does not respond. Dead members and those too old to support
+    queries are skipped.
     """
     client = PeerClient(peer, timeout=timeout + TIMEOUT)
     found = _ask(client, routes.query(_REACHABILITY, timeout))

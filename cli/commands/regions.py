@@ -42,16 +42,15 @@ REGION = (
 @click.command(cls=Command, short_help="List the regions, with their state.")
 @peer_options
 def regions(peer: PeerAt, as_json: bool) -> None:
-    """List the own region, and those that its bridges connect it with.
+    """List the local region and those connected by bridges.
 
     \b
-    STATUS   up, or lost if none of its bridges answers
-    RTT      a round trip between its bridges and ours
-    AGE      how old the answers about it may be
-    BRIDGES  its bridges that answer
+    STATUS   up, or lost if none of its bridges responds
+    RTT      round-trip time between its bridges and ours
+    AGE      maximum staleness of its data
+    BRIDGES  its bridges that respond
 
-    The instances of a lost region stay, unverified; 'gossamer accept-loss --region NAME' removes
-    them.
+    A lost region's instances stay, unverified, until 'gossamer accept-loss --region NAME'.
     """
     found = ask_regions(PeerClient(peer))
     if as_json:

@@ -13,20 +13,18 @@ from gossamer.cli.common.output import print_json, say
 from gossamer.peers.inputs import routes
 
 
-@click.command(cls=Command, short_help="Estimate the round trip between two members.")
+@click.command(cls=Command, short_help="Estimate the RTT between two members.")
 @click.argument("a", callback=not_empty, shell_complete=suggest_every_member)
 @click.argument("b", required=False, callback=not_empty, shell_complete=suggest_every_member)
 @peer_options
 def rtt(a: str, b: str | None, peer: PeerAt, as_json: bool) -> None:
-    """Estimate the round trip between the members A and B, from their network coordinates.
+    """Estimate the round-trip time between members A and B from network coordinates.
 
     \b
     gossamer rtt web-1
     gossamer rtt web-1 db-2
 
-    Without B, it is the peer that you ask. No packet is sent to measure it.
-
-    The exit code is 1 if a member is unknown, or has no coordinate.
+    B defaults to the peer you call. Exits with 1 if a member is unknown or has no coordinate.
     """
     client = PeerClient(peer)
     try:

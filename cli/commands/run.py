@@ -61,8 +61,8 @@ _SECTIONS = {
 @click.option(
     "--bind",
     metavar="HOST:PORT",
-    help="Listen here for other peers, on UDP and TCP; port 0 takes any free one, and a range such"
-    " as 7940-7960 its first free one.  [default: port 7940 of all IPv4 and IPv6 addresses]",
+    help="Gossip address, for UDP and TCP; port 0 picks a free port, and a range such as 7940-7960"
+    " the first free one.  [default: port 7940 of all IPv4 and IPv6 addresses]",
 )
 @click.option(
     "--advertise",
@@ -81,56 +81,54 @@ _SECTIONS = {
     "--bootstrap-wait",
     type=SECONDS,
     metavar="SECONDS",
-    help="Begin a mesh after this time, if the seeds lead only to this peer, or to no host."
-    "  [default: 10]",
+    help="Start a new mesh after this time if the seeds resolve to no other peer.  [default: 10]",
 )
 @click.option(
     "--cluster",
     metavar="NAME",
-    help="Name of the mesh; peers with another one stay apart.  [default: default]",
+    help="Name of the mesh; peers of other clusters are ignored.  [default: default]",
 )
 @click.option(
     "--region",
     metavar="NAME",
-    help="Region of the mesh, which is the datacenter for clients of Consul.  [default: that of"
-    " its bridges]",
+    help="Region of the mesh; Consul clients see it as the datacenter.  [default: that of its"
+    " bridges]",
 )
 @click.option(
     "--bridge",
     metavar="HOST:PORT",
-    help="Be a bridge: listen here for the bridges of other regions, on UDP and TCP"
+    help="Act as a bridge: listen here for the bridges of other regions, on UDP and TCP"
     " (docs/guides/run/regions.md).  [default: off]",
 )
 @click.option(
     "--bridge-key-file",
     metavar="FILE",
     shell_complete=suggest_files,
-    help="File with the key that the bridges of all regions share; 'gossamer keygen' makes one.",
+    help="Encryption key shared by the bridges of all regions, from 'gossamer keygen'.",
 )
 @click.option(
     "--bridge-join",
     multiple=True,
     metavar="HOST:PORT",
-    help="Meet the other bridges through the one with this --bridge address; repeatable, and with"
-    " the forms of --join.",
+    help="The --bridge address of another bridge; repeatable, same syntax as --join.",
 )
 @click.option(
     "--bridge-advertise",
     metavar="HOST:PORT",
-    help="Address that other bridges use to reach this one, with the forms of --advertise.",
+    help="Address that other bridges use to reach this one; same syntax as --advertise.",
 )
 @click.option(
     "--export",
     multiple=True,
     metavar="PATTERN",
-    help="Show other regions only these services, such as 'shop-*', or 'off'; repeatable."
+    help="Export only these services to other regions, such as 'shop-*', or 'off'; repeatable."
     "  [default: all]",
 )
 @click.option(
     "--export-keys",
     multiple=True,
     metavar="PREFIX",
-    help="Let other regions read the keys with this prefix; repeatable.  [default: none]",
+    help="Let other regions read KV keys with this prefix; repeatable.  [default: none]",
 )
 @click.option(
     "--routed",
@@ -150,8 +148,8 @@ _SECTIONS = {
     "--http-token-file",
     metavar="FILE",
     shell_complete=suggest_files,
-    help="File with HTTP tokens and what each of them permits (docs/guides/run/security.md)."
-    "  [default: all clients may do everything]",
+    help="File with HTTP tokens and their scopes (docs/guides/run/security.md).  [default: all"
+    " clients may do everything]",
 )
 @click.option(
     "--http-cert",
@@ -169,8 +167,8 @@ _SECTIONS = {
     "--http-client-ca",
     metavar="FILE",
     shell_complete=suggest_files,
-    help="Accept client certificates signed by this authority (PEM).  Without --http-token-file,"
-    " every client needs one.",
+    help="Accept client certificates signed by this CA (PEM).  Without --http-token-file, every"
+    " client needs one.",
 )
 @click.option(
     "--consul",
@@ -183,8 +181,7 @@ _SECTIONS = {
     "--nacos",
     multiple=True,
     metavar="HOST:PORT",
-    help="Serve clients of Nacos here; repeatable (docs/guides/integrate/nacos.md)."
-    "  [default: off]",
+    help="Serve Nacos clients here; repeatable (docs/guides/integrate/nacos.md).  [default: off]",
 )
 @click.option(
     "--xds",
@@ -216,13 +213,14 @@ _SECTIONS = {
     "--services-dir",
     metavar="DIR",
     shell_complete=suggest_directories,
-    help="Register the services in the TOML and JSON files of this directory, and follow changes.",
+    help="Register the services in the TOML and JSON files of this directory, and watch for"
+    " changes.",
 )
 @click.option(
     "--allow-scripts",
     is_flag=True,
     default=None,
-    help="Let clients with the scope 'operate' register health checks that run scripts here.",
+    help="Let clients with the 'operate' scope register script checks on this peer.",
 )
 @click.option(
     "--containers",
@@ -234,7 +232,7 @@ _SECTIONS = {
     "--kubernetes",
     is_flag=True,
     default=None,
-    help="Register the labelled services of the Kubernetes cluster around the peer"
+    help="Register the labelled services of the peer's Kubernetes cluster"
     " (docs/guides/run/sources.md).",
 )
 @click.option(
@@ -248,7 +246,7 @@ _SECTIONS = {
     "--on-timeout",
     type=SECONDS,
     metavar="SECONDS",
-    help="End a command of --on after this time.  [default: 30]",
+    help="Timeout for each --on command.  [default: 30]",
 )
 @click.option(
     "--on-parallel",
@@ -266,7 +264,7 @@ _SECTIONS = {
     "--data-dir",
     metavar="DIR",
     shell_complete=suggest_directories,
-    help="Keep the registry and the key-value store here across restarts.",
+    help="Persist the registry and the key-value store here across restarts.",
 )
 @click.option(
     "--restart-grace",
@@ -279,25 +277,25 @@ _SECTIONS = {
     "--key-file",
     metavar="FILE",
     shell_complete=suggest_files,
-    help="File with the keys that protect the mesh; 'gossamer keygen' makes one.",
+    help="Gossip encryption keys, from 'gossamer keygen'.",
 )
 @click.option(
     "--config",
     metavar="FILE",
     shell_complete=suggest_files,
-    help="TOML file with these options as keys.  Options on the command line and variables win.",
+    help="TOML file with these options as keys.  Options and environment variables override it.",
 )
 @click.option(
     "--profile",
     metavar="lan|wan|local",
     shell_complete=suggest_words("lan", "wan", "local"),
-    help="Choose timeouts for this kind of network.  [default: lan]",
+    help="Tune timeouts for this kind of network.  [default: lan]",
 )
 @click.option(
     "--log-format",
     metavar="text|json",
     shell_complete=suggest_words(*FORMATS),
-    help="Format of the log.  [default: text]",
+    help="Log format.  [default: text]",
 )
 @click.option(
     "--log-level",
@@ -322,12 +320,11 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
     gossamer run --name b --join 127.0.0.1:7940 \\
         --bind 0.0.0.0:7941 --http 127.0.0.1:8762
 
-    Variables give the settings too: GOSSAMER_DATA_DIR for --data-dir, and so on, but
-    GOSSAMER_HTTP_BIND for --http. Lists have commas. The command line wins.
+    Options override environment variables: GOSSAMER_DATA_DIR for --data-dir and so on, but
+    GOSSAMER_HTTP_BIND for --http. Lists are comma-separated.
 
-    The peer prints one line when it is ready, and writes its log to stderr.
-    Ctrl-C or SIGTERM makes it leave the mesh gracefully; a second signal stops it immediately.
-    SIGHUP reloads its settings and files, as 'gossamer reload' does.
+    The peer prints one line when ready, and logs to stderr. On Ctrl-C or SIGTERM it leaves
+    gracefully; a second signal stops it immediately. SIGHUP reloads its settings and files.
     """
     # A start creates many objects and hardly any garbage; `collect_rarely` decides for later.
     gc.set_threshold(30_000)

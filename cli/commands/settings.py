@@ -39,10 +39,8 @@ def validate(file: str, data_dir: str | None, as_json: bool) -> None:
     \b
     gossamer validate /etc/gossamer/gossamer.toml
 
-    It binds no port and changes nothing. GOSSAMER_* variables apply as in 'gossamer run'.
-    Run as root, it reads the named files as the owner of the data directory or key file.
-
-    The exit code is 2 if something is wrong.
+    It binds no port and changes nothing. GOSSAMER_* variables apply. As root, it reads files as the
+    owner of the data directory or key file. Exits with 2 on any error.
     """
     import trio
 
@@ -152,13 +150,13 @@ def _fail_with(messages: Sequence[str]) -> None:
 def reload(peer: PeerAt, as_json: bool) -> None:
     """Make the peer reload its settings and files, as SIGHUP does, and report the result.
 
-    The log level and format apply at once, as does the content of the files with services,
-    tokens, certificates and bridge keys. The command needs the scope 'operate'.
+    This applies the log level and format, and the service, token, certificate and bridge key files.
+    It needs the 'operate' scope.
 
     \b
     Exit code 0   everything is applied
     Exit code 1   a change needs a restart
-    Exit code 2   a file is refused; its earlier content stays in use
+    Exit code 2   a file is invalid; its previous content stays in use
     """
     try:
         result = PeerClient(peer, timeout=_RELOAD_TIMEOUT).ask(routes.RELOAD)

@@ -46,8 +46,8 @@ def snapshot() -> None:
 def save(file: Path, data_dir: str, as_json: bool) -> None:
     """Save a data directory to FILE, even while its peer runs.
 
-    The snapshot includes the key files in the directory, so only you can read it. It replaces an
-    existing FILE only after it is verified.
+    The snapshot includes key files, so only you can read it. It is verified before it replaces
+    FILE.
     """
     from gossamer.peers.runtime.storage.snapshots import save_snapshot
 

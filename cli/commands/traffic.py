@@ -48,15 +48,12 @@ _OTHERS_OF_FAILOVER = (
 @click.argument(
     "none", required=False, type=click.Choice([_NONE], case_sensitive=False), metavar="[none]"
 )
-@click.option("--timeout", metavar="T", help="Time until a request fails, such as 2s; or 'none'.")
-@click.option(
-    "--retries", metavar="N", help="How often a request is sent to another instance; or 'none'."
-)
+@click.option("--timeout", metavar="T", help="Request timeout, such as 2s, or 'none'.")
+@click.option("--retries", metavar="N", help="Retries on other instances, or 'none'.")
 @click.option(
     "--failover",
     metavar="REGIONS",
-    help="Who serves while this region has no instance UP: 'nearest', regions in their order such"
-    " as us,ap, or 'none'.",
+    help="Regions to use when no local instance is UP: 'nearest', a list such as us,ap, or 'none'.",
 )
 @peer_options
 @namespace_option
@@ -78,9 +75,9 @@ def traffic(
     gossamer traffic '*' --failover nearest
     gossamer traffic orders none
 
-    Envoy, gRPC, gossamer.balance and the HTTP clients in Python follow them, at all peers.
-    '*' sets the default failover rule of a namespace; '--failover none' exempts a service.
-    The last command undoes all rules of a service, also those of 'gossamer canary'.
+    Envoy, gRPC, gossamer.balance and the Python HTTP clients follow them. '*' sets a namespace's
+    default failover; '--failover none' exempts a service. The last example removes all rules,
+    including a canary.
     """
     given = {"timeout": timeout, "retries": retries, "failover": failover}
     changes = {name: value for name, value in given.items() if value is not None}
@@ -101,14 +98,13 @@ def traffic(
 @peer_options
 @namespace_option
 def canary(service: str, version: str, share: str | None, peer: PeerAt, as_json: bool) -> None:
-    """Send a share of the requests for SERVICE to its instances of a new VERSION.
+    """Send a share of the requests for SERVICE to a new VERSION.
 
     \b
     gossamer canary orders v2 5%
     gossamer canary orders none
 
-    Instances have the version v2 by the tag v2, or by version=v2 in their metadata. All others get
-    the rest of the requests. With 'none', all instances count alike again.
+    v2 matches the tag v2 or the metadata version=v2. 'none' removes the canary.
     """
     if (share is None) is not (version == _NONE):
         raise click.UsageError("Give a version with its share, as in 'v2 5%', or 'none'.")

@@ -55,7 +55,7 @@ _EVIDENT = {"registered", "found"}
 Instances = dict[str, Json]
 
 
-@click.command(cls=Command, short_help="Show changes of services as they happen.")
+@click.command(cls=Command, short_help="Watch services for changes.")
 @click.argument("service", required=False, shell_complete=suggest_services)
 @click.option(
     "--tag",
@@ -63,9 +63,9 @@ Instances = dict[str, Json]
     metavar="T",
     multiple=True,
     callback=not_empty,
-    help="Show only instances with this tag, or without it: '!T'; repeatable.",
+    help="Filter by tag; '!T' excludes; repeatable.",
 )
-@click.option("--zone", metavar="Z", callback=not_empty, help="Show only instances in this zone.")
+@click.option("--zone", metavar="Z", callback=not_empty, help="Filter by zone.")
 @region_option("Show the instances of this region, or with '*' those of all regions.")
 @click.option("--all", "every", is_flag=True, help="Include instances that are not UP.")
 @click.option(
@@ -73,7 +73,7 @@ Instances = dict[str, Json]
     "command",
     metavar="COMMAND",
     callback=not_empty,
-    help="Run this shell command for each change; it gets the new lookup as JSON on stdin.",
+    help="Run this shell command on each change, with the lookup as JSON on stdin.",
 )
 @peer_options
 @namespace_option
@@ -93,13 +93,8 @@ def watch(
     gossamer watch orders
     gossamer watch orders --tag v2 --exec './update-upstreams'
 
-    With --json, each line is a complete lookup document.
-
-    With --exec, COMMAND runs first for the present state of each service, and then after each
-    change. It never runs twice at a time: if a service changes several times meanwhile, COMMAND
-    gets only the latest state.
-
-    Press Ctrl-C to stop. The exit code is 3 if the connection to the peer is lost.
+    With --json, each line is a complete lookup. --exec runs once per service at the start, then
+    after changes: one run at a time, with the latest state. Exits with 3 if the connection is lost.
     """
     client = PeerClient(peer)
     try:

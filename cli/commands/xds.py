@@ -25,7 +25,7 @@ from gossamer.cli.envoy.upstream_option import refuse_shared_ports, upstream_opt
 
 @click.group(cls=CommandGroup, short_help="Configure Envoy and gRPC.")
 def xds() -> None:
-    """Configure Envoy and gRPC, which find services through peers with 'gossamer run --xds'."""
+    """Configure Envoy and gRPC for peers started with 'gossamer run --xds'."""
 
 
 def read_address(text: str) -> Address:
@@ -42,7 +42,7 @@ def _addresses(_c: click.Context, _p: click.Parameter, texts: tuple[str, ...]) -
     return [read_address(each) for each in texts]
 
 
-@xds.command(cls=Command, short_help="Print the configuration of a proxy or a program.")
+@xds.command(cls=Command, short_help="Print an Envoy or gRPC bootstrap configuration.")
 @click.argument("kind", type=click.Choice(["envoy", "grpc"]))
 @click.option(
     "--peer",
@@ -52,34 +52,33 @@ def _addresses(_c: click.Context, _p: click.Parameter, texts: tuple[str, ...]) -
     default=("127.0.0.1:15010",),
     show_default=True,
     callback=_addresses,
-    help="Address of a peer's --xds; repeatable.  If one fails, the next takes over.",
+    help="A peer's --xds address; repeat for failover.",
 )
-@click.option("--zone", metavar="Z", default="", help="Its zone, whose instances it calls first.")
+@click.option("--zone", metavar="Z", default="", help="Zone to prefer.")
 @click.option(
     "--namespace",
     metavar="NAME",
     default="",
     envvar="GOSSAMER_NAMESPACE",
     show_envvar=True,
-    help="The namespace in which it finds services by their plain names.  [default: the default"
-    " one]",
+    help="Namespace for unqualified service names.",
 )
 @credential_options
 @click.option(
     "--tls",
     is_flag=True,
-    help="The peers have --http-cert, and so speak TLS.  [default: on with --cacert or --cert]",
+    help="Connect to the peers over TLS.  [default: on with --cacert or --cert]",
 )
-@click.option("--id", "name", metavar="NAME", help="Its name in logs.  [default: the host name]")
+@click.option("--id", "name", metavar="NAME", help="Node name in logs.  [default: the host name]")
 @click.option(
     "--listen",
     metavar="HOST:PORT",
     default="127.0.0.1:15001",
     show_default=True,
-    help="Where Envoy accepts requests for other services.",
+    help="Envoy's outbound listener.",
 )
 @upstream_option
-@click.option("--admin", metavar="HOST:PORT", help="Where Envoy shows its state.  [default: off]")
+@click.option("--admin", metavar="HOST:PORT", help="Envoy's admin address.  [default: off]")
 def bootstrap(
     kind: str,
     peers: list[Address],
@@ -92,15 +91,14 @@ def bootstrap(
     admin: str | None,
     **given: str | None,
 ) -> None:
-    """Print the bootstrap configuration of Envoy or of gRPC, as JSON.
+    """Print an Envoy or gRPC bootstrap configuration. It contains the token, so keep it secret.
 
     \b
     gossamer xds bootstrap envoy > envoy.json && envoy -c envoy.json
     gossamer xds bootstrap grpc > grpc.json && GRPC_XDS_BOOTSTRAP=grpc.json ./web
 
-    Programs call http://127.0.0.1:15001 of Envoy, with the service as Host.
-    With gRPC, they connect to xds:///SERVICE, or xds:///NAMESPACE/SERVICE.
-    The configuration contains the token, so keep it as secret.
+    Call Envoy at http://127.0.0.1:15001 with the service as Host. gRPC targets are xds:///SERVICE
+    or xds:///NAMESPACE/SERVICE.
     """
     from gossamer.peers.model import BadInput, one_namespace
 

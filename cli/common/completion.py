@@ -20,16 +20,14 @@ _ZSH_INIT = "(( $+functions[compdef] )) || { autoload -Uz compinit && compinit -
 @click.command(cls=Command, short_help="Print the completion script for your shell.")
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 def completion(shell: str) -> None:
-    """Print a script that completes commands, options, services and ids in your shell.
-
-    Add one line to the configuration of your shell:
+    """Print a shell completion script. Add one line to your shell's configuration:
 
     \b
     ~/.bashrc                    eval "$(gossamer completion bash)"
     ~/.zshrc                     eval "$(gossamer completion zsh)"
     ~/.config/fish/config.fish   gossamer completion fish | source
 
-    Names of services and ids come from the peer at GOSSAMER_HTTP, or 127.0.0.1:8761.
+    Service names and ids come from the peer at GOSSAMER_HTTP, or 127.0.0.1:8761.
     """
     from click.shell_completion import get_completion_class
 

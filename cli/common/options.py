@@ -50,9 +50,9 @@ SECONDS = Seconds()
 def securing_options(function: Function) -> Function:
     """Add --durable and --replicas; the command gets them as `securing`, query parameters."""
 
-    @click.option("--durable", is_flag=True, help="Return when the peer has written it to disk.")
+    @click.option("--durable", is_flag=True, help="Wait until the change is on disk.")
     @click.option(
-        "--replicas", type=int, metavar="N", help="Return when N other peers have it too."
+        "--replicas", type=int, metavar="N", help="Wait until N other peers have the change."
     )
     @wraps(function)
     def command(*args: object, durable: bool, replicas: int | None, **options: object) -> object:
@@ -134,14 +134,13 @@ def not_empty(
 
 
 json_option = click.option(
-    "--json", "as_json", is_flag=True, help="Print one JSON document and nothing else."
+    "--json", "as_json", is_flag=True, help="Print JSON; streams have one document per line."
 )
 
 failing_first_option = click.option(
     "--failing-first",
     is_flag=True,
-    help="Begin with services that have nothing UP, then those with an instance that is not UP or"
-    " is unverified.",
+    help="List services with nothing UP first, then partly failing or unverified ones.",
 )
 
 _http_option = click.option(
@@ -152,7 +151,7 @@ _http_option = click.option(
     callback=server,
     show_default=True,
     show_envvar=True,
-    help="HTTP address of the peer, or its URL, such as https://peer.example.",
+    help="HTTP address or URL of the peer.",
 )
 _access_options = (
     click.option(
@@ -165,20 +164,19 @@ _access_options = (
         "--cacert",
         metavar="FILE",
         shell_complete=suggest_files,
-        help="Certificate of the authority that signed the peer's.  [default: GOSSAMER_CACERT, or"
-        " the authorities of your system]",
+        help="CA certificate to verify the peer.  [default: GOSSAMER_CACERT, or the system CAs]",
     ),
     click.option(
         "--cert",
         metavar="FILE",
         shell_complete=suggest_files,
-        help="Your client certificate, if the peer wants one.  [default: GOSSAMER_CERT]",
+        help="TLS client certificate.  [default: GOSSAMER_CERT]",
     ),
     click.option(
         "--key",
         metavar="FILE",
         shell_complete=suggest_files,
-        help="Its private key, unless --cert contains it.  [default: GOSSAMER_KEY]",
+        help="TLS private key, unless --cert contains it.  [default: GOSSAMER_KEY]",
     ),
 )
 

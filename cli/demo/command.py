@@ -32,7 +32,7 @@ HOSTS, SERVICES = 12, 39
 LARGE, HOSTS_IF_LARGE = 2000, 6
 
 
-@click.command(cls=Command, short_help="Watch a small mesh at work, live.")
+@click.command(cls=Command, short_help="Run a live demo of a small mesh.")
 @click.option(
     "--for",
     "seconds",
@@ -40,7 +40,9 @@ LARGE, HOSTS_IF_LARGE = 2000, 6
     metavar="SECONDS",
     help="How long the demo runs.  [default: 20; with --web until Ctrl-C]",
 )
-@click.option("--web", is_flag=True, help="Open the mesh in your browser, and break it yourself.")
+@click.option(
+    "--web", is_flag=True, help="Open the dashboard of a demo shop, and inject faults yourself."
+)
 @click.option(
     "--hosts",
     type=click.IntRange(3, 60),
@@ -71,16 +73,10 @@ def demo(
     save_svg: str | None,
     as_json: bool,
 ) -> None:
-    """Watch eight real peers at work, in one process and on a network in memory.
+    """Run eight real peers on an in-memory network, through a crash and a partition.
 
-    The peers register services. One crashes and comes back, the network splits in two and heals,
-    and one peer leaves. Meanwhile, clients look up the services all the time.
-    Every time that you see is measured as it happens.
-
-    With --web, you get the dashboard of an online shop in three zones, with buttons to cut a
-    zone, crash a host and deploy.
-
-    The exit code is 1 if a lookup found nothing, or the peers did not agree in the end.
+    All timings are measured live. Exits with 1 if a lookup found nothing or the peers did not
+    converge.
     """
     lasts = USUAL if seconds is None else seconds
     if not LEAST <= lasts <= MOST:

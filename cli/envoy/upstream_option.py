@@ -60,8 +60,8 @@ upstream_option = click.option(
     metavar="SERVICE[:NAME]=[HOST:]PORT",
     multiple=True,
     callback=_read_all,
-    help="Pass TCP connections to this port of 127.0.0.1 on to a service, or to its named port, as"
-    " in cache=6379; repeatable.",
+    help="Forward a TCP port on 127.0.0.1 to a service or its named port, as in cache=6379;"
+    " repeatable.",
 )
 
 

@@ -30,22 +30,22 @@ TLS_OPTIONS = [
     click.Option(
         ["--tls"],
         type=click.Choice(["required", "optional"]),
-        help="With optional, Envoy also accepts plain calls, and calls instances without TLS in"
-        " plain.  [default: required, with --tls-cert]",
+        help="'optional' also allows unencrypted calls, in both directions.  [default: required,"
+        " with --tls-cert]",
     ),
     click.Option(
         ["--allow"],
         metavar="SERVICE,...",
         multiple=True,
-        help="Only these services may call the command; repeatable.  Write NAMESPACE/SERVICE for"
-        " another namespace, and /SERVICE for the default one.  [default: all with a certificate]",
+        help="Allow only these callers: SERVICE, NAMESPACE/SERVICE, or /SERVICE in the default"
+        " namespace; repeatable.  [default: all with a certificate]",
     ),
     click.Option(
         ["--verify-https"],
         metavar="SERVICE=NAME:CA_FILE",
         multiple=True,
-        help="Call SERVICE, which has no sidecar, only over TLS, and require a certificate for NAME"
-        " from this CA; repeatable.  [default: https instances are not verified]",
+        help="Require TLS, with a certificate for NAME from this CA, of a SERVICE without a"
+        " sidecar; repeatable.  [default: https instances are not verified]",
     ),
 ]
 _VERIFIED = re.compile(r"([^=]+)=([A-Za-z0-9_.-]{1,253}):(.+)")

@@ -79,19 +79,17 @@ def _suggest_needs(ctx: click.Context, param: click.Parameter, incomplete: str) 
     multiple=True,
     metavar="CHECK",
     callback=checks,
-    help="A health check, such as http=/health or tcp, as for 'gossamer register'.",
+    help="Health check, as for 'gossamer register'.",
 )
-@click.option("--check-http", metavar="PATH", help="Check that this path answers with 2xx.")
+@click.option("--check-http", metavar="PATH", help="Check that this path returns 2xx.")
 @click.option("--check-tcp", is_flag=True, help="Check that the port accepts connections.")
 @click.option("--check-cmd", metavar="CMD", help="Check that this shell command succeeds.")
-@click.option(
-    "--every", type=SECONDS, metavar="SECONDS", help="Time between two checks.  [default: 5]"
-)
+@click.option("--every", type=SECONDS, metavar="SECONDS", help="Check interval.  [default: 5]")
 @click.option(
     "--timeout",
     type=SECONDS,
     metavar="SECONDS",
-    help="A check that takes longer has failed.  [default: 2]",
+    help="Check timeout.  [default: 2]",
 )
 @click.option(
     "--env",
@@ -100,8 +98,7 @@ def _suggest_needs(ctx: click.Context, param: click.Parameter, incomplete: str) 
     metavar="SERVICE=PREFIX",
     callback=_prefixes,
     shell_complete=_suggest_needs,
-    help="Tell the command where another service is: in the environment variables PREFIX_HOST,"
-    " PREFIX_PORT and PREFIX_ADDRS; repeatable.",
+    help="Pass a service's address in PREFIX_HOST, PREFIX_PORT and PREFIX_ADDRS; repeatable.",
 )
 @click.option(
     "--wait",
@@ -115,8 +112,7 @@ def _suggest_needs(ctx: click.Context, param: click.Parameter, incomplete: str) 
     default=5,
     metavar="SECONDS",
     show_default=True,
-    help="On SIGTERM, wait up to this long until all peers have stopped listing the instance, and"
-    " then stop the command.",
+    help="On SIGTERM, wait up to this long for all peers to stop listing the instance.",
 )
 @click.option(
     "--http",
@@ -153,7 +149,7 @@ def exec_command(
     peer: PeerAt | None,
     **given: Any,
 ) -> int:
-    """Run COMMAND, and register it as an instance of SERVICE until it ends.
+    """Run COMMAND, and register it as an instance of SERVICE until it exits.
 
     \b
     gossamer exec orders --port 8080 --join 10.0.0.7:7940 \\
@@ -161,13 +157,10 @@ def exec_command(
     gossamer exec web --port 80 --http 127.0.0.1:8761 \\
         --env orders=ORDERS --wait 30 -- ./web
 
-    The first example starts a peer of its own, the second one uses a running peer.
-    A peer of its own reads the variables of 'gossamer run', such as GOSSAMER_JOIN.
+    Without --http it starts its own peer, which reads variables such as GOSSAMER_JOIN.
 
-    On SIGTERM or SIGINT, all peers first stop listing the instance; then COMMAND gets the signal.
-    A second signal reaches COMMAND immediately.
-
-    The exit code is the one of COMMAND, or 128 plus the number of the signal that killed it.
+    On SIGTERM or SIGINT, the instance is drained before COMMAND gets the signal; a second signal is
+    forwarded immediately. The exit code is COMMAND's, or 128 plus the signal that killed it.
     """
     from gossamer.peers import GossamerError
     from gossamer.peers.runtime.health import read_plan

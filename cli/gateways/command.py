@@ -39,10 +39,10 @@ _ONCE_WITHIN = 15.0
     "--check",
     metavar="COMMAND",
     callback=not_empty,
-    help="Run this to check OUT; if it fails, the former OUT returns.",
+    help="Command that validates OUT; a failure rolls OUT back.",
 )
 @click.option(
-    "--reload", metavar="COMMAND", callback=not_empty, help="Run this to make a program read OUT."
+    "--reload", metavar="COMMAND", callback=not_empty, help="Command to run after OUT changes."
 )
 @click.option(
     "--quiet",
@@ -50,14 +50,13 @@ _ONCE_WITHIN = 15.0
     default=1,
     show_default=True,
     metavar="SECONDS",
-    help="Write OUT when nothing has changed for this time; under constant changes, after ten times"
-    " as long.",
+    help="Debounce: wait this long after the last change, and at most ten times as long.",
 )
 @click.option("--once", is_flag=True, help="Write OUT once, and exit; '-' prints to stdout.")
 @click.option(
     "--allow-empty",
     is_flag=True,
-    help="Remove the last instance of a service even if the peer is not sure that it is gone.",
+    help="Remove a service's last instance even if the response is degraded.",
 )
 @peers_options
 @namespace_option
@@ -71,25 +70,24 @@ def render(
     allow_empty: bool,
     peers: Sequence[PeerAt],
 ) -> None:
-    """Write the file OUT from a Jinja TEMPLATE, now and whenever services change.
+    """Render a Jinja TEMPLATE to OUT, now and whenever services change.
 
     \b
     gossamer render orders.conf.j2 /etc/nginx/conf.d/orders.conf \\
         --check 'nginx -t' --reload 'nginx -s reload'
 
-    For example, orders.conf.j2 may contain:
+    An example template:
 
     \b
-    {% for each in lookup("orders", tag="v2") %}
-    server {{ each.ip_netloc }} weight={{ each.weight }};
+    {% for instance in lookup("orders", tag="v2") %}
+    server {{ instance.ip_netloc }} weight={{ instance.weight }};
     {% endfor %}
 
-    Templates can also call 'services()' for the names of all services, and 'kv("app/limit")' for
-    the value of a key. All three accept a region, as in 'lookup("orders", region="us")'; without
-    one, a service follows its traffic rule 'failover'.
+    Templates can also call 'services()' and 'kv("app/limit")'. All three accept 'region="us"';
+    without it, lookups follow the failover rule.
 
-    If a peer shows no instance of a service but may be cut off, the known ones stay in OUT.
-    With --once, the exit code is then 1, and 3 if no peer answers.
+    If a possibly partitioned peer shows no instances, OUT keeps the known ones. --once then exits
+    with 1, or with 3 if no peer responds.
     """
     if str(out) == "-" and not once:
         raise click.UsageError("Only --once can write to stdout; name a file, or add --once.")
@@ -146,12 +144,12 @@ def _backends(
     return found
 
 
-@click.group(cls=CommandGroup, short_help="Keep the servers of HAProxy up to date.")
+@click.group(cls=CommandGroup, short_help="Keep HAProxy's servers up to date.")
 def haproxy() -> None:
-    """Keep the servers of a running HAProxy up to date, without reloading it."""
+    """Update a running HAProxy's servers without a reload."""
 
 
-@haproxy.command(short_help="Fill backends with the instances of services.")
+@haproxy.command(short_help="Sync backends with services.")
 @click.argument(
     "backends",
     nargs=-1,
@@ -167,15 +165,14 @@ def haproxy() -> None:
     metavar="PATH",
     shell_complete=suggest_files,
     callback=not_empty,
-    help="Stats socket of HAProxy with 'level admin', as a path or HOST:PORT.",
+    help="HAProxy stats socket with 'level admin': a path or HOST:PORT.",
 )
 @click.option(
     "--parameters",
     default="check inter 1s",
     show_default=True,
     metavar="TEXT",
-    help="Parameters of new servers, as on a 'server' line.  HAProxy does not apply"
-    " 'default-server' to them.",
+    help="'server' parameters for new servers; 'default-server' does not apply.",
 )
 @click.option(
     "--tag",
@@ -183,7 +180,7 @@ def haproxy() -> None:
     multiple=True,
     metavar="T",
     callback=not_empty,
-    help="Use only instances with this tag, as for 'lookup'.",
+    help="Filter by tag; '!T' excludes; repeatable.",
 )
 @click.option(
     "--meta",
@@ -191,13 +188,13 @@ def haproxy() -> None:
     multiple=True,
     metavar="K=V",
     callback=pairs,
-    help="Use only instances with this metadata, as for 'lookup'.",
+    help="Filter by metadata; 'K=!V' excludes; repeatable.",
 )
-@click.option("--zone", metavar="Z", callback=not_empty, help="Use only instances in this zone.")
+@click.option("--zone", metavar="Z", callback=not_empty, help="Filter by zone.")
 @click.option(
     "--allow-empty",
     is_flag=True,
-    help="Remove the last instance of a service even if the peer is not sure that it is gone.",
+    help="Remove a service's last instance even if the response is degraded.",
 )
 @peers_options
 @namespace_option
@@ -211,16 +208,14 @@ def sync(
     allow_empty: bool,
     peers: Sequence[PeerAt],
 ) -> None:
-    """Keep the servers of each BACKEND in line with the instances of a SERVICE, until you stop it.
+    """Keep each BACKEND in sync with the instances of a SERVICE.
 
     \b
     gossamer haproxy sync orders payments=web_payments
 
-    Without '=BACKEND', the backend has the name of the service. It needs a dynamic balancing
-    algorithm, such as roundrobin or leastconn.
-
-    Instances out of service are drained. Instances that have ended are removed when their last
-    connection closes. Servers of your own stay, unless their name is their ADDRESS:PORT.
+    BACKEND defaults to the service name, and needs a dynamic algorithm such as roundrobin or
+    leastconn. Out-of-service instances are drained; deregistered ones are removed after their last
+    connection. Your own servers stay, unless named by their ADDRESS:PORT.
     """
     import trio
 
@@ -260,7 +255,7 @@ def _address(_ctx: click.Context, _param: click.Parameter, text: str) -> tuple[s
         raise click.BadParameter(f"{text!r} {error}.") from None
 
 
-@click.command("agent-check", cls=Command, short_help="Answer HAProxy's agent checks.")
+@click.command("agent-check", cls=Command, short_help="Serve HAProxy agent checks.")
 @click.argument(
     "services",
     nargs=-1,
@@ -274,7 +269,7 @@ def _address(_ctx: click.Context, _param: click.Parameter, text: str) -> tuple[s
     "which",
     metavar="ID",
     callback=not_empty,
-    help="Always answer for this instance, so that HAProxy needs no 'agent-send'.",
+    help="Always report this instance, without 'agent-send'.",
 )
 @click.option(
     "--listen",
@@ -297,16 +292,15 @@ def agent_check(
     \b
     gossamer agent-check orders
 
-    Add this to the server in HAProxy's configuration, in one line:
+    In HAProxy's configuration, on one line:
 
     \b
     server orders-1 10.0.0.5:8080 check weight 100 agent-check
         agent-addr 127.0.0.1 agent-port 7950 agent-inter 1s
         agent-send "orders/orders-1\\n"
 
-    'agent-send' names the instance, as SERVICE/ID or SERVICE/ADDRESS:PORT. A server is ready while
-    its instance is UP, with a percentage of its weight, and drained while it is out of service.
-    If the peer is not sure, HAProxy gets no answer, and leaves the server as it is.
+    'agent-send' is SERVICE/ID or SERVICE/ADDRESS:PORT. UP instances are ready, with a percentage
+    weight; out-of-service ones are drained. If the state is unknown, the server is left unchanged.
     """
     import trio
 

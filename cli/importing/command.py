@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 _CONSUL_TLS = ("CONSUL_CACERT", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY")
 
 
-@click.command("import", cls=Command, short_help="Copy the services of Nacos, Consul or Eureka.")
+@click.command("import", cls=Command, short_help="Migrate from Nacos, Consul or Eureka.")
 @click.argument("addresses", nargs=-1, required=True, metavar="ADDRESS...")
 @click.option("--once", is_flag=True, help="Copy everything once, and exit.")
 @click.option(
@@ -39,7 +39,7 @@ _CONSUL_TLS = ("CONSUL_CACERT", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY")
     type=Seconds(1, 60),
     show_default="5 for Eureka, 2 for Nacos, and 1 for Consul",
     metavar="SECONDS",
-    help="Time between two requests for changes.",
+    help="Polling interval.",
 )
 @click.option(
     "--keep",
@@ -47,13 +47,13 @@ _CONSUL_TLS = ("CONSUL_CACERT", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY")
     default=900,
     show_default=True,
     metavar="SECONDS",
-    help="Keep the copies for this time if the registry does not answer.",
+    help="Keep the copies this long if the registry is unreachable.",
 )
-@click.option("--datacenter", metavar="NAME", help="Datacenter of Consul.  [default: the agent's]")
+@click.option("--datacenter", metavar="NAME", help="Consul datacenter.  [default: the agent's]")
 @click.option(
-    "--group", "groups", multiple=True, metavar="NAME", help="Group of Nacos.  [default: all]"
+    "--group", "groups", multiple=True, metavar="NAME", help="Nacos group.  [default: all]"
 )
-@click.option("--kv", is_flag=True, help="Copy Consul's keys, or Nacos' configurations, too.")
+@click.option("--kv", is_flag=True, help="Also copy Consul KV or Nacos configurations.")
 @peer_options
 @namespace_option
 def import_command(
@@ -67,7 +67,7 @@ def import_command(
     peer: PeerAt,
     as_json: bool,
 ) -> None:
-    """Copy the instances of another registry into the mesh, until you switch that registry off.
+    """Mirror another registry into the mesh during a migration, until you shut it down.
 
     \b
     gossamer import nacos://10.0.0.5:8848
@@ -76,21 +76,16 @@ def import_command(
     gossamer import eureka://10.0.0.5:8761
     gossamer import https://user:password@eureka.example/eureka/
 
-    Use this while you move services from another registry to Gossamer. Lookups show the copies like
-    all other instances. When a service registers with the mesh itself, its own registration
-    replaces the copy.
+    Give several addresses for failover. A service's own registration replaces its copy. Copies
+    expire 2 minutes after this command stops.
 
-    If the registry has several servers, give all addresses: the next one takes over if one fails.
-    CONSUL_HTTP_TOKEN, CONSUL_CACERT, CONSUL_CLIENT_CERT and CONSUL_CLIENT_KEY have the same meaning
-    as for Consul's own commands. So has CONSUL_NAMESPACE: its services get the same namespace in
-    the mesh, unless you give --namespace. The file of CONSUL_HTTP_TOKEN_FILE is read for each
-    request, so you can replace the token.
-    NACOS_USERNAME and NACOS_PASSWORD are for Nacos with accounts. The namespace is the same there
-    and in the mesh.
-    Copies expire 2 minutes after this command has stopped, unless you start it again.
+    CONSUL_HTTP_TOKEN, CONSUL_HTTP_TOKEN_FILE (reread for each request), CONSUL_CACERT,
+    CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY and CONSUL_NAMESPACE work as in Consul. For Nacos, set
+    NACOS_USERNAME and NACOS_PASSWORD. Services keep their namespace; for Consul, --namespace
+    overrides it.
 
-    The exit code is 0 if all services had moved when the registry was switched off, 1 if some had
-    not, and 3 if the registry or the peer cannot be reached, or the registry refuses the login.
+    Exits with 0 if all services had migrated at shutdown, 1 if not, and 3 if a connection or the
+    login fails.
     """
     import trio
 

@@ -27,14 +27,14 @@ _FRAME = 0.5
 def top(failing_first: bool, peer: PeerAt) -> None:
     """Show members, services and events live, as one peer sees them.
 
-    Members with the same records have the same letter and colour, so you notice a network partition
-    immediately. Press ? for the meaning of the letters.
+    Members with the same records share a letter and colour, so a partition stands out. Press ? for
+    the legend.
 
     \b
-    ↑ ↓     choose a service or an instance
+    ↑ ↓     select a service or an instance
     Enter   open it
     /       filter
-    f       failing ones first, or by name again
+    f       toggle failing first
     Esc     go back
     q       quit
     """

@@ -68,116 +68,112 @@ class GossipConfig:
     """A label for the place where the peer runs; most gossip stays inside it."""
 
     probe_interval: float = 1.0
-    """Time between two probes, and the deadline of each probe."""
+    """Probe period and deadline."""
     probe_timeout: float = 0.5
-    """Time for a direct answer, before the prober asks relays."""
+    """Wait for a direct ack before asking relays."""
     probe_schedule: bool = True
     """Whether peers share a schedule that probes each member once a period, mostly from its own
     zone; if not, each peer probes all members in its own random order."""
     indirect_probes: int = 3
-    """Number of relays that a prober asks."""
+    """Relays per indirect probe."""
     nack_share: float = 0.8
-    """Share of its time after which a relay without an answer sends a nack (Lifeguard: 80 %)."""
+    """Fraction of its timeout after which a relay sends a nack."""
     nacks: bool = True
     """Whether relays send nacks; without them, each failed probe counts against local health."""
     stream_probes: bool = True
-    """Whether a prober also tries a stream if the target does not answer datagrams."""
+    """Probe over TCP if UDP fails."""
     path_tests: bool = True
-    """Whether peers test the paths between them, over UDP and TCP, and with large packets."""
+    """Test paths over UDP, TCP and with large packets."""
     evidence: bool = True
-    """Whether a member is declared dead at once if its host reports that the process is gone."""
+    """Declare a member dead at once if its host reports that the process is gone."""
     tell_suspects: bool = True
     """Whether pings and acks to a suspect include the suspicion (Lifeguard's buddy system)."""
     witnesses: bool = True
     """Whether some of the peers that receive a suspicion probe the suspect next, out of turn, and
     whether peers that miss several members probe others at once."""
     suspicion_multiplier: int = 4
-    """Shortest time between suspicion and death, in units of log10(n) probe intervals."""
+    """Minimum suspicion timeout, in log10(n) probe intervals."""
     suspicion_max_multiplier: int = 6
-    """Longest such time, in units of the shortest; 1 ignores confirmations."""
+    """Maximum, as a multiple of the minimum; 1 ignores confirmations."""
     awareness_limit: int = 8
-    """Largest factor by which poor local health stretches interval and timeout; 1 disables it."""
+    """Maximum slowdown of probes by poor local health; 1 disables it."""
     isolation_limit: float = 30.0
-    """An isolated peer accuses members again after this time; 0 disables isolation."""
+    """An isolated peer suspects members again after this time; 0 disables isolation."""
     stop_guard: bool = True
     """Whether a peer that was suspended drops its probes and gives its suspects more time."""
 
     gossip_interval: float = 0.2
-    """Time between two gossip rounds, which send the pending rumors."""
+    """Time between gossip rounds."""
     gossip_nodes: int = 3
-    """Number of members to which each round sends."""
+    """Fanout of each round."""
     gather: float = 0.005
-    """Updates that arrive within this time of the last one are sent together."""
+    """Batching window for updates."""
     eager: bool = True
     """Whether updates are sent along their tree at once; if not, they wait for rounds or probes."""
     rounds: bool = True
     """Whether rounds send rumors; if not, only the datagrams of probes carry them."""
     retransmit_multiplier: int = 4
-    """How often a peer sends a membership rumor, in units of ceil(log10(n + 1))."""
+    """Sends per membership rumor, in units of ceil(log10(n + 1))."""
     registry_multiplier: int = 1
-    """The same for registry rumors, without the first sends, and rounded up to whole rounds."""
+    """The same for registry rumors, after the first sends; rounded up to whole rounds."""
     tree_arity: int = 3
-    """Number of children of a peer in a rumor's tree."""
+    """Fanout of a rumor's tree."""
 
     settle: float = 0.5
-    """Anti-entropy syncs when digests differ and its own has not changed for this time."""
+    """Quiet time before anti-entropy syncs a differing digest."""
     stream_timeout: float = 10.0
-    """A sync ends if its stream makes no progress for this time."""
+    """Idle timeout of a sync."""
     stream_rate: int = 256 * 1024
-    """Bytes per second. A sync keeps its slot for `stream_timeout`, and for the time that its data
-    takes at this rate; then it goes on without a slot. With peers before 0.9.0, which report no
-    progress, a sender also waits this long."""
+    """Assumed bytes per second. A sync holds its slot, or waits for a peer that reports no
+    progress, for `stream_timeout` plus the transfer time."""
     stream_extension: float = 180.0
-    """Upper limit for that additional time."""
+    """Limit for that transfer time."""
     inbound_exchanges: int = 3
-    """Exchanges served at the same time; further peers are asked to come back later. A host may
-    take at most as many places as are free, so one host cannot take all. Short fetches of recent
-    changes have four more places."""
+    """Concurrent inbound syncs, plus four short fetches. One host gets at most as many slots as
+    remain free."""
     exchange_items: int = 100_000
-    """Members, heads and entries that one side may send in one exchange."""
+    """Items that one side may send per sync."""
     host_items: int = 200_000
-    """The same for all exchanges that one host began within ten seconds; after that it is asked to
-    come back later."""
+    """The same per host in ten seconds."""
     sender_datagrams: int = 500
-    """Datagrams per second that are read for one account; a storm of 1,000 peers causes about
-    sixty. Each living member has an account; all other senders of a host share one."""
+    """Datagrams per second per sender: a live member, or all other sources on a host. A storm of
+    1,000 peers causes about 60."""
     sender_updates: int = 3000
-    """Updates per second that are read for one account; known updates do not count."""
+    """New updates per second per sender."""
     senders: int = 4096
-    """Accounts with a counter of their own in each second; all others share one counter."""
+    """Senders with their own rate limit; the rest share one."""
 
     bootstrap_wait: float = 10.0
-    """After this time, a peer whose seeds lead to no other peer begins a mesh."""
+    """Start a new mesh if no seed resolves to another peer in this time."""
     leave_timeout: float = 1.0
-    """Time for other peers to acknowledge a departure."""
+    """Wait for acks of a leave."""
     drain: float = 0.1
-    """Time for which a peer still answers after it left."""
+    """How long a peer responds after leaving."""
 
     dead_for: float = 24 * 3600.0
-    """How long peers keep pinging a dead member."""
+    """How long a dead member is pinged."""
     left_for: float = 60.0
     """How long a member that left is listed."""
     part_for: float = 3600.0
-    """How long the records of a dead owner are stored."""
+    """How long a dead owner's records are kept."""
     tombstone_for: float = 48 * 3600.0
-    """How long the last epoch of a forgotten name is stored."""
+    """How long a forgotten name's last epoch is kept."""
 
     packet_limit: int = 1400
-    """Bytes of one datagram after sealing."""
+    """Maximum datagram bytes, after encryption."""
     hearsay_members: int = 8
-    """Number of members that are listed before this peer received anything from them; one more is
-    allowed for every four verified members. Further ones are pinged first."""
+    """Members listed without direct contact, plus one per four verified ones; others are pinged
+    first."""
     member_limit: int = 20_000
-    """Limit for members, and also for owners."""
+    """Maximum members, and owners."""
     store_bytes: int = 512 * 1024 * 1024
-    """Bytes of all other owners' records together. Stored records stay; the peer retries from time
-    to time to store those that found no room."""
+    """Capacity for other peers' records. Nothing is evicted; rejected records are retried."""
     part_records: int = PART_RECORDS
-    """Number of records in this peer's own part."""
+    """Maximum records that this peer owns."""
     part_bytes: int = PART_BYTES
-    """Bytes of all records in this peer's own part."""
+    """Maximum bytes of those records."""
     queue_limit: int = 2048
-    """Pending rumors of one class."""
+    """Pending rumors per class."""
 
     @classmethod
     def profile(cls, profile: Profile = "lan", **changes: Any) -> Self:

@@ -89,51 +89,46 @@ class RegistryConfig:
     """Settings of the registry; times in seconds."""
 
     instances: int = 10_000
-    """How many instances you can register at this peer. The mesh accepts at most 20,000 records
-    and 32 MiB from one peer, remote operations included, so large instances fill a peer earlier."""
+    """Maximum instances at this peer. It also cannot exceed 20,000 records or 32 MiB, including
+    remote operations."""
 
     overrides: int = 4_096
-    """How many remote operations (overrides, removals and reports for other peers' instances) are
-    kept; then the oldest is dropped."""
+    """Maximum remote operations (overrides, removals and reports for other peers' instances); the
+    oldest is dropped."""
 
     owners_per_instance: int = 32
-    """How many other owners of one instance compete to be shown: the ones with the highest stamps,
-    in whatever order they arrive. The others stay in reserve."""
+    """Other owners considered per instance, by highest stamp; the rest are on standby."""
 
     writers_per_instance: int = 32
-    """How many removals of one instance by other peers take effect, and how many overrides and
-    reports: the latest ones. Earlier ones take effect when those are withdrawn."""
+    """Latest remote removals, and overrides or reports, that apply per instance; the rest are on
+    standby."""
 
     override_kept_for: float = 48 * 3600.0
-    """How long a remote operation is kept for an owner that is gone: as long as the tombstone of
-    the owner."""
+    """How long a remote operation outlives the instance's owner."""
 
     kv_value_bytes: int = KV_VALUE_BYTES
-    """The size of the largest value that you can write to the key-value store at this peer."""
+    """Maximum size of a KV value."""
 
     kv_bytes: int = 64 * 1024 * 1024
-    """The size of the key-value store, earlier values included, above which this peer accepts no
-    further value."""
+    """KV store size, including history, above which writes are rejected."""
 
     preserve_window: float = 60.0
-    """Peers that vanish within this time are counted together as one loss."""
+    """Peers that vanish within this time count as one loss."""
 
     preserve_share: float = 0.3
-    """The share of the living peers whose loss counts as a fault of the network."""
+    """Fraction of live peers whose loss counts as a network fault."""
 
     preserve_for: float = 900.0
-    """How long the instances of such a peer are preserved, from its death on."""
+    """How long their instances are preserved."""
 
     preserve_settle: float = 10.0
-    """How long enough of these peers must be back before the others are given up."""
+    """How long enough of them must be back before the rest are dropped."""
 
     durable: bool = False
-    """Whether this peer answers a change only when it is on disk, unless a request says otherwise.
-    """
+    """Acknowledge writes only once on disk, by default."""
 
     replicas: int = 0
-    """How many other peers must have a change before this peer answers, unless a request says
-    otherwise."""
+    """Other peers that must have a write before it is acknowledged, by default."""
 
     def __post_init__(self) -> None:
         for field in fields(self):

@@ -10,6 +10,7 @@ import inspect
 import json
 import os
 import re
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import MISSING, Field, fields
 from itertools import pairwise
@@ -23,7 +24,7 @@ from virtual.http_wire import open_peer_lab
 from virtual.whole_peers import open_town
 
 from gossamer import PeerConfig
-from gossamer.cli.entry_point import SECTIONS, main
+from gossamer.cli.entry_point import COMMANDS, SECTIONS, main
 from gossamer.gossip import GossipConfig
 from gossamer.peers.model import DnsConfig, RegistryConfig
 from gossamer.peers.runtime.settings._config import _NOT_DNS_ANSWERS, _NOT_PROTOCOL
@@ -32,19 +33,29 @@ from gossamer.peers.runtime.settings._variables import variable_for
 _DOCS: Final = Path(__file__).resolve().parents[2] / "docs"
 _NOTICE: Final = "<!-- `make references` writes this page from the code. Do not edit it. -->"
 _CONNECTION: Final = "Which peer to call"
+_COMMON_FROM: Final = 6  # an option of this many commands is described at the top
+_EXPERIMENT_SWITCHES: Final = (
+    "probe_schedule",
+    "nacks",
+    "tell_suspects",
+    "witnesses",
+    "stop_guard",
+    "eager",
+    "rounds",
+)
 _Option = tuple[str, str]  # the name and the text, as in `--help`
 
 # Variables that no setting or option declares. A test looks for forgotten ones in the source.
 _OTHER_VARIABLES: Final = {
     "GOSSAMER_TOKEN": "Your token for the peer, unless you give `--token-file`.",
     "GOSSAMER_TOKEN_FILE": "A file with your token for the peer.",
-    "GOSSAMER_DEBUG": "If it is set, a command that fails also prints the traceback.",
+    "GOSSAMER_DEBUG": "Print the traceback when a command fails.",
     "GOSSAMER_SERVICE": "`gossamer watch --exec` sets it for your command: the service's name.",
     "GOSSAMER_EVENT GOSSAMER_EVENT_NAME GOSSAMER_EVENT_SENDER GOSSAMER_EVENT_SELF"
     " GOSSAMER_EVENT_MISSED GOSSAMER_EVENT_ID GOSSAMER_EVENT_AT": (
         "A peer sets them for its [handlers](../guides/run/broadcasts.md#handlers)."
     ),
-    "NO_COLOR": "If it is set, messages and the log have no colours.",
+    "NO_COLOR": "Disable colours.",
     "CONSUL_HTTP_TOKEN CONSUL_CACERT CONSUL_CLIENT_CERT CONSUL_CLIENT_KEY CONSUL_NAMESPACE": (
         "How `gossamer import` calls Consul."
     ),
@@ -52,9 +63,7 @@ _OTHER_VARIABLES: Final = {
     "KUBERNETES_SERVICE_HOST KUBERNETES_SERVICE_PORT": (
         "The API server for `--kubernetes`; Kubernetes sets them."
     ),
-    "NOTIFY_SOCKET LISTEN_FDS LISTEN_PID": (
-        "systemd sets them, to learn that a service is ready, and to pass sockets."
-    ),
+    "NOTIFY_SOCKET LISTEN_FDS LISTEN_PID": ("systemd readiness and socket activation."),
 }
 
 _ABOUT_SETTINGS: Final = """\
@@ -81,7 +90,7 @@ _ABOUT_VARIABLES: Final = """\
 | value | example |
 |---|---|
 | a list | `GOSSAMER_JOIN=10.0.0.7:7940,10.0.0.8:7940` |
-| yes or no | `GOSSAMER_KUBERNETES=true`; also `false`, `yes`, `no`, `on`, `off`, `1` and `0`, \
+| a boolean | `GOSSAMER_KUBERNETES=true`; also `false`, `yes`, `no`, `on`, `off`, `1` and `0`, \
 in any letter case |
 | a table | `GOSSAMER_REGISTRY=instances=15000,durable=true`; other values of the file's table \
 stay |
@@ -96,7 +105,7 @@ running peer is.
 The peer of `exec` and `sidecar` serves no HTTP, and `exec` with a running peer ignores these \
 variables.
 Their command inherits all but `GOSSAMER_NAME`, `GOSSAMER_BIND`, `GOSSAMER_ADVERTISE` and \
-`GOSSAMER_DATA_DIR`, which only one peer can use, is never a bridge, and gets no handlers."""
+`GOSSAMER_DATA_DIR`, which only one peer can use, and the bridge and handler settings."""
 
 
 def reference_pages() -> dict[Path, str]:
@@ -172,44 +181,72 @@ def _commands() -> Iterator[str]:
         for section, names in SECTIONS.items()
     }
     yield _table(("group", "commands"), links.items())
-    shared = _HelpSections(next(_contexts(["lookup"]))).sections[_CONNECTION]
-    yield f"## {_CONNECTION}"
-    yield _options("Options", shared)
-    yield "Options that several commands share are described at the first of them."
-    described: dict[_Option, str] = {}
+    connection = _HelpSections(next(_contexts(["lookup"]))).sections[_CONNECTION]
+    uses = Counter(
+        row
+        for context in _contexts(COMMANDS)
+        for rows in _HelpSections(context).sections.values()
+        for row in rows
+    )
+    common = [row for row, count in uses.items() if count >= _COMMON_FROM and row not in connection]
+    yield "## Shared options"
+    yield (
+        'Each command lists these after "Also"; `--http` stands for the whole first table.\n'
+        "An option that only a few commands share links to its description."
+    )
+    yield _options(_CONNECTION, connection)
+    yield _options("Options", common)
+    described = dict.fromkeys([*connection, *common], "")
     for section, names in SECTIONS.items():
         yield f"## {section}"
         for context in _contexts(names):
-            yield from _command(context, shared, described)
+            yield from _description(context)
+            yield from _command_options(context, connection, described)
 
 
-def _command(
-    context: click.Context, shared: Collection[_Option], described: dict[_Option, str]
-) -> Iterator[str]:
-    """Yield a command's section, and add its new options to `described`."""
+def _description(context: click.Context) -> Iterator[str]:
     yield f"### {_path(context)}"
-    usage = " ".join([_path(context), *context.command.collect_usage_pieces(context)])
-    yield f"```text\n{usage}\n```"
+    pieces = context.command.collect_usage_pieces(context)
+    arguments = [piece for piece in pieces if piece != "[OPTIONS]"]
+    if arguments and "COMMAND [ARGS]..." not in arguments:
+        yield f"`{' '.join([_path(context), *arguments])}`"
     for paragraph in inspect.cleandoc(context.command.help or "").split("\n\n"):
         # click does not wrap a paragraph that begins with a backspace.
         is_code = paragraph.startswith("\b")
         yield f"```text{paragraph[1:]}\n```" if is_code else _markdown(paragraph)
+
+
+def _command_options(
+    context: click.Context, connection: Sequence[_Option], described: dict[_Option, str]
+) -> Iterator[str]:
+    """Yield a command's options, and record in `described` the link to each new one."""
     sections = _HelpSections(context).sections
     sections.pop("Commands", None)
-    repeated: dict[str, list[str]] = {}
+    flags_by_link: dict[str, list[str]] = {}
     for heading, rows in sections.items():
-        own = [row for row in rows if heading != _CONNECTION or row not in shared]
-        for row in own:
-            if row in described:
-                repeated.setdefault(described[row], []).append(f"`{row[0].split()[0]}`")
-        if new := [row for row in own if row not in described]:
-            described.update(dict.fromkeys(new, _path(context).replace(" ", "-")))
+        new = []
+        for row in rows:
+            flag = row[0].split()[0]
+            if _is_in_settings_page(context, heading, flag):
+                described[row] = "settings.md#the-peer"
+            if row not in described:
+                described[row] = "#" + _path(context).replace(" ", "-")
+                new.append(row)
+            elif connection[0] not in rows or row not in connection[1:]:
+                flags_by_link.setdefault(described[row], []).append(f"`{flag}`")
+        if new:
             yield _options(heading, new)
-    links = [f"[{', '.join(names)}](#{anchor})" for anchor, names in repeated.items()]
-    if any(row in shared for row in sections.get(_CONNECTION, ())):
-        links.append("[`--http` etc.](#which-peer-to-call)")
-    if links:
-        yield f"Shared options: {', '.join(links)}"
+    unlinked = flags_by_link.pop("", [])
+    links = [f"[{', '.join(flags)}]({link})" for link, flags in flags_by_link.items()]
+    if links or unlinked:
+        yield f"Also: {', '.join([*links, *unlinked])}"
+
+
+def _is_in_settings_page(context: click.Context, heading: str, flag: str) -> bool:
+    """Whether an option is one of the rarer ones of `gossamer run`, and has a setting."""
+    if _path(context) != "gossamer run" or heading == "Common options":
+        return False
+    return flag[2:].replace("-", "_") in {field.name for field in fields(PeerConfig)}
 
 
 def _docstrings(config: type) -> dict[str, str]:
@@ -263,15 +300,16 @@ def _settings() -> Iterator[str]:
     yield "## The table `dns_answers`"
     yield _fields(DnsConfig, _NOT_DNS_ANSWERS)
     yield "## The table `protocol`"
-    yield "Choose a `profile` first: `lan`, `local` or `wan`. The switches are for experiments."
-    yield _fields(GossipConfig, _NOT_PROTOCOL)
+    yield "Choose a `profile` first: `lan`, `local` or `wan`."
+    yield _fields(GossipConfig, [*_NOT_PROTOCOL, *_EXPERIMENT_SWITCHES])
+    yield f"For experiments, `GossipConfig` also has `{'`, `'.join(_EXPERIMENT_SWITCHES)}`."
     yield from _variables()
 
 
 def _variables() -> Iterator[str]:
     yield from _ABOUT_VARIABLES.split("\n\n")
-    yield "### Defaults of options"
-    yield _table(("variable", "option", "meaning"), _option_variables())
+    yield "### Option defaults"
+    yield _table(("variable", "option"), _option_variables().items())
     yield "### Other variables"
     others = (
         ("`" + "`, `".join(names.split()) + "`", _OTHER_VARIABLES[names])
@@ -280,15 +318,15 @@ def _variables() -> Iterator[str]:
     yield _table(("variable", "meaning"), others)
 
 
-def _option_variables() -> Iterator[tuple[str, str, str]]:
-    found: dict[str, tuple[str, str]] = {}
-    for context in _contexts(name for names in SECTIONS.values() for name in names):
+def _option_variables() -> dict[str, str]:
+    flags: dict[str, str] = {}
+    for context in _contexts(COMMANDS):
         for option in context.command.params:
             if isinstance(option, click.Option):
-                text, _, default = (option.help or "").partition("[default: ")
+                default = (option.help or "").partition("[default: ")[2]
                 if name := option.envvar or "".join(re.findall(r"^GOSSAMER_\w+", default)):
-                    found.setdefault(str(name), (f"`{option.opts[0]}`", _markdown(text)))
-    return ((f"`{name}`", *row) for name, row in found.items())
+                    flags.setdefault(f"`{name}`", f"`{option.opts[0]}`")
+    return flags
 
 
 async def _openapi_paths() -> Any:

@@ -94,181 +94,151 @@ class PeerConfig:
     """
 
     name: str = _UNNAMED
-    """The peer's identity in the mesh: unique, and the same after a restart. The default is the
-    name in the data directory, or the host's name with eight random digits; then each peer that you
-    open with these settings gets its own name."""
+    """Unique name, stable across restarts. Default: the name in `data_dir`, or the host name with
+    random digits, new for each peer."""
 
     bind: str = _DefaultBind("0.0.0.0:7940")
-    """The address at which the peer listens for gossip, by UDP and TCP; port 0 means any free port.
-    Of a range, as in `0.0.0.0:7940-7960`, the peer takes the first free port. `0.0.0.0` means all
-    IPv4 addresses, and `[::]` all IPv4 and IPv6 addresses. The default is the first free port from
-    7940 to 7960, or else any free port, at all addresses of both kinds."""
+    """Gossip address, for UDP and TCP. Port 0 or a range picks a free port; `[::]` is dual-stack.
+    Default: all addresses, ports `7940-7960`, then any port."""
 
     advertise: str | None = None
-    """The address at which other peers reach this one, if it is not the bound address: an IP
-    address, a host name, or `interface:NAME` for an interface of this host; port 0 means the bound
-    port."""
+    """Address that other peers use: an IP address, a host name or `interface:NAME`. Port 0 means
+    the bound port."""
 
     join: Sequence[str] = ()
-    """Seeds: gossip addresses of other peers, which the peer tries again and again. `srv:NAME` is
-    an SRV record of DNS, and `file:PATH` a file with a seed in each line. One text may have
-    several seeds, with commas between them."""
+    """Seeds, retried indefinitely: gossip addresses, `srv:NAME` (DNS SRV) or `file:PATH` (one per
+    line). A list, or comma-separated."""
 
     bootstrap_wait: float = 10.0
-    """If no seed leads to another peer within this time, in seconds, the peer begins a mesh as its
-    first member, and keeps trying the seeds."""
+    """Start a new mesh if no seed resolves to another peer in this time."""
 
     cluster: str = "default"
-    """The mesh that the peer belongs to; it ignores peers of other clusters."""
+    """Name of the mesh; peers of other clusters are ignored."""
 
     zone: str | None = None
-    """The zone in which the peer runs; the default zone of its instances."""
+    """Zone of the peer, and default zone of its instances."""
 
     http: str | Sequence[str] | None = None
-    """The address at which the peer serves HTTP, or several; None or "off" means no HTTP."""
+    """Addresses of the HTTP API, or "off". Its token and TLS settings also apply to `consul`,
+    `nacos` and `xds`."""
 
     dns: str | Sequence[str] | None = None
-    """The address at which the peer serves DNS by UDP and TCP, or several; None or "off" means no
-    DNS."""
+    """Addresses of the DNS server, or "off"."""
 
     consul: str | Sequence[str] | None = None
-    """The address at which the peer serves Consul's HTTP API, or several; None or "off" means that
-    it does not. The settings for tokens and certificates of HTTP apply here too."""
+    """Addresses of the Consul API, or "off"."""
 
     nacos: str | Sequence[str] | None = None
-    """The address at which the peer serves clients of Nacos, or several; None or "off" means that
-    it does not. Clients since version 2 also need gRPC, at the port plus 1,000. The settings for
-    tokens and certificates of HTTP apply here too."""
+    """Addresses of the Nacos API, or "off". gRPC uses the port plus 1,000."""
 
     xds: str | Sequence[str] | None = None
-    """The address at which the peer serves discovery for Envoy and gRPC (xDS), or several; None or
-    "off" means that it does not. The settings for tokens and certificates of HTTP apply here too.
-    """
+    """Addresses of the xDS server for Envoy and gRPC, or "off"."""
 
     dns_domain: str = "gossamer"
-    """The domain of its names in DNS, as in `orders.service.gossamer`."""
+    """DNS domain, as in `orders.service.gossamer`."""
 
     dns_recursor: str | Sequence[str] = ()
-    """The name servers, as `HOST` or `HOST:PORT`, to which the peer forwards queries for other
-    domains; without any, it refuses these queries."""
+    """Name servers (`HOST[:PORT]`) for other domains, which are otherwise refused."""
 
     dns_answers: Mapping[str, Any] = field(default_factory=dict, hash=False)
-    """Settings of DNS that replace the defaults of `DnsConfig`, such as `ttl`."""
+    """DNS settings (`DnsConfig`), such as `ttl`."""
 
     serve: Mapping[str, str | Sequence[str]] = field(default_factory=dict, hash=False)
-    """The addresses of each front, by the front's name; the setting `http` is short for one of
-    them."""
+    """Addresses by front name; `http` and others are shorthand for it."""
 
     data_dir: str | os.PathLike[str] | None = None
-    """The directory in which the peer keeps its name, its epoch and its registry for a restart."""
+    """Directory that persists the name, registry and KV store."""
 
     key_file: str | os.PathLike[str] | None = None
-    """The file with the keys of the mesh; other users must not be able to read it (mode 0600)."""
+    """Gossip encryption keys (mode 0600)."""
 
     http_token_file: str | os.PathLike[str] | None = None
-    """The file with the tokens for HTTP and their permissions; other users must not be able to read
-    it."""
+    """HTTP tokens and their scopes (mode 0600)."""
 
     http_cert: str | os.PathLike[str] | None = None
-    """The certificate for HTTPS (PEM, with the certificates of its issuers); it needs
-    `http_key`."""
+    """Certificate chain for HTTPS (PEM)."""
 
     http_key: str | os.PathLike[str] | None = None
-    """The private key of `http_cert` (PEM, without a passphrase)."""
+    """Private key of `http_cert` (PEM, no passphrase)."""
 
     http_client_ca: str | os.PathLike[str] | None = None
-    """The authority whose certificates clients may present; without `http_token_file`, each client
-    must present one."""
+    """CA for client certificates. Without `http_token_file`, every client needs one."""
 
     allow_scripts: bool = False
-    """Whether health checks may be scripts. Anyone who may register an instance can then run
-    programs with this peer's rights."""
+    """Allow script checks. Clients that may register them can run programs as the peer's user."""
 
     profile: Literal["local", "lan", "wan"] = "lan"
-    """The kind of network, which decides the protocol's intervals and timeouts."""
+    """Timing preset: `lan`, `local` or `wan`."""
 
     protocol: Mapping[str, float] = field(default_factory=dict, hash=False)
-    """Settings of the protocol that replace the values of the profile, such as `probe_interval`."""
+    """Overrides of the profile, such as `probe_interval`."""
 
     registry: Mapping[str, float] = field(default_factory=dict, hash=False)
-    """Settings of the registry that replace the defaults of `RegistryConfig`, such as `instances`,
-    the most instances that this peer accepts."""
+    """Registry settings (`RegistryConfig`), such as `instances`."""
 
     services_dir: str | os.PathLike[str] | None = None
-    """The directory whose files `*.toml` define services for the peer to register; the peer follows
-    their changes."""
+    """Directory of TOML and JSON service files, watched for changes."""
 
     services_file: str | os.PathLike[str] | None = None
-    """A single file like the ones in `services_dir`, which may have other settings too; the default
-    is the file that `from_toml` has read."""
+    """A single service file. Default: the settings file."""
 
     containers: str | None = None
-    """The container engine whose containers the peer registers, such as
-    `unix:///run/podman/podman.sock`."""
+    """Register this engine's containers, as in `unix:///run/podman/podman.sock`."""
 
     kubernetes: bool = False
-    """Whether the peer registers the labelled services of its Kubernetes cluster."""
+    """Register the labelled services of the Kubernetes cluster."""
 
     log_format: str = "text"
-    """The format of the command line's log, `text` or `json`. A program that embeds a peer
-    configures `logging` instead."""
+    """`text` or `json`. Embedding programs configure `logging` instead."""
 
     log_level: str = "info"
-    """The lowest level that the command line logs; for embedded peers, as `log_format`."""
+    """Lowest level that commands log."""
 
     # New settings come last, since pickles have the settings by their position.
     region: str | None = None
-    """The name of the region in which the mesh runs, such as `eu1`; clients of Consul see it as the
-    datacenter. A bridge needs it, and the other peers of its mesh learn it from there."""
+    """Region name, and Consul datacenter. Required on bridges; other peers learn it from them."""
 
     bridge: str | None = None
-    """The address at which the peer listens for the bridges of other regions, by UDP and TCP. With
-    None or "off" it is no bridge, and "off" also cancels the other settings of a bridge."""
+    """Act as a bridge, at this UDP and TCP address. "off" disables all bridge settings."""
 
     bridge_advertise: str | None = None
-    """The address at which other bridges reach this one, if it is not the address in `bridge`; it
-    has the forms of `advertise`."""
+    """Address that other bridges use; same syntax as `advertise`."""
 
     bridge_join: Sequence[str] = ()
-    """The addresses of other bridges, as in their setting `bridge`; they have the forms of `join`,
-    and need a port."""
+    """Other bridges; same syntax as `join`, with a port."""
 
     bridge_key_file: str | os.PathLike[str] | None = None
-    """The file with the keys that the bridges of all regions share; none of them may be a key of
-    the mesh."""
+    """Keys shared by all bridges; they must differ from the mesh's."""
 
     export: Sequence[str] = ()
-    """The services that other regions see, as names or patterns such as `shop-*`; without any, they
-    see all, and with "off" none. Give all bridges of a region the same."""
+    """Services that other regions see, such as `shop-*`, or "off". Default: all. Use the same on
+    all bridges of a region."""
 
     export_keys: Sequence[str] = ()
-    """The prefixes of the keys that other regions may read; without any, they read none."""
+    """KV prefixes that other regions may read."""
 
     routed: bool = False
-    """Whether other regions can call the instances of this region at their own addresses; if not,
-    they call only those with a `region_address`."""
+    """Other regions can call instances directly, without a `region_address`."""
 
     on: Sequence[str] = ()
-    """Handlers: shell commands that the peer runs, each as `broadcast:NAME=COMMAND`,
-    `query:NAME=COMMAND`, `member=COMMAND` or `service:NAME=COMMAND`; "off" means none. They need
-    `key_file`, or gossip on loopback."""
+    """Shell handlers as `EVENT=COMMAND`, or "off". Events: `broadcast:NAME`, `query:NAME`,
+    `member`, `service:NAME`. Needs `key_file`, or gossip on loopback."""
 
     on_timeout: float = 30.0
-    """The time limit of one run of a handler, in seconds."""
+    """Handler timeout, in seconds."""
 
     audit_log: str | os.PathLike[str] | None = None
-    """The file to which the peer appends a JSON line for each change that it accepts through an
-    API; a reload reopens it."""
+    """File that gets a JSON line for each API write; reopened on reload."""
 
     restart_grace: float = 0.0
-    """For how many seconds, up to 900, other peers keep listing the instances of `gossamer run`,
-    unverified, after a signal has stopped it; it needs `data_dir`."""
+    """Seconds (up to 900) that instances stay listed, unverified, after a signal stops `gossamer
+    run`. Needs `data_dir`."""
 
     on_parallel: bool = False
-    """Whether each handler has its own queue, so that a slow one does not delay the others."""
+    """Give each handler its own queue."""
 
     on_json: bool = False
-    """Whether `service:` handlers get a JSON array of instances, instead of lines."""
+    """Give `service:` handlers a JSON array instead of lines."""
 
     if not TYPE_CHECKING:  # type checkers find a wrong name themselves
 

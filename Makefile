@@ -105,7 +105,7 @@ newest:
 	env -u PYTHONPATH "$(NEWEST)/env/bin/pytest" -o pythonpath=tests/support -m smoke
 
 pictures: $(VENV)/.installed-test-all
-	@$(BIN)/python benchmarks/pictures.py $${ALL:+--all "$$ALL"}
+	@$(BIN)/python -m benchmarks pictures $${ALL:+--all "$$ALL"}
 
 interop: $(VENV)/.installed-test-all
 	@$(MAKE) --no-print-directory -C tests/interop -j 3 usual PYTHON="$(CURDIR)/$(BIN)/python"
@@ -147,12 +147,12 @@ explore: $(VENV)/.installed-test
 
 # Nothing else may run on the machine meanwhile. It takes under ten minutes, and the first run more.
 bench: $(VENV)/.installed
-	@$(BIN)/python benchmarks/budget.py $${AGAINST:+--against "$$AGAINST"} $${ONLY:+--only $$ONLY} \
+	@$(BIN)/python -m benchmarks budget $${AGAINST:+--against "$$AGAINST"} $${ONLY:+--only $$ONLY} \
 		$${TRIALS:+--trials "$$TRIALS"} $${ALL:+--all}
 
 # Nothing else may run on the machine meanwhile. It takes about twelve minutes.
 reality: $(VENV)/.installed-test
-	@$(BIN)/python benchmarks/reality.py
+	@$(BIN)/python -m benchmarks reality
 
 # The same as in `make test-all`, five times as often; it takes two minutes, and tells what has grown.
 embed-leaks: $(VENV)/.installed-test

@@ -1,7 +1,8 @@
 """One request over a new TCP connection, packet by packet, with the timers of Linux.
 
 Four packets must arrive: SYN, SYN-ACK, request and response. Each passes the rules of the network,
-and is retransmitted until it has arrived. `benchmarks/reality_loss.py` compares this with real TCP.
+and is retransmitted until it has arrived.
+`benchmarks/simulator/reality_loss.py` compares this with real TCP.
 """
 
 from __future__ import annotations

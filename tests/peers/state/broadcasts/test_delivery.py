@@ -1,6 +1,5 @@
 """Each process gets each broadcast once and in order, or a notice; on cores with registries."""
 
-import runpy
 from pathlib import Path
 
 import pytest
@@ -346,9 +345,11 @@ def test_many_are_withdrawn_in_steps_and_a_new_one_does_not_wait_for_that():
 
 
 @pytest.mark.long
-def test_the_benchmark_finds_none_missed_and_none_twice_in_a_small_mesh():
-    script = Path(__file__).parents[4] / "benchmarks" / "broadcasts_simulated.py"
-    found = runpy.run_path(str(script))["run"](30, 40, 0.05, 2, 1)
+def test_the_benchmark_finds_none_missed_and_none_twice_in_a_small_mesh(monkeypatch):
+    monkeypatch.syspath_prepend(Path(__file__).parents[4])
+    from benchmarks.mesh.broadcasts_simulated import run
+
+    found = run(30, 40, 0.05, 2, 1)
     assert [found[each] for each in ("delivered", "missed", "twice", "notices")] == [1200, 0, 0, 0]
 
 

@@ -4,7 +4,7 @@
 // stream is broken, the old state stays, and the page shows its age.  In a hidden tab the page asks
 // for nothing and closes its stream; it catches up when it is shown again.
 //
-// benchmarks/dashboards.py sends the same requests.
+// benchmarks/peer/dashboards.py sends the same requests.
 
 import { ask, follow, Refused, untilShown } from "./requests.js";
 

@@ -1,0 +1,1 @@
+"""Benchmarks, grouped by subject; `python -m benchmarks` lists and runs them."""

@@ -1,0 +1,1 @@
+"""Consul, Nacos, DNS, xDS and gateways."""

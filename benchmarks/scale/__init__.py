@@ -1,0 +1,1 @@
+"""Large meshes and registries."""

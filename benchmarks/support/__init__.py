@@ -1,0 +1,1 @@
+"""Set-up code that benchmarks share."""

@@ -1,0 +1,60 @@
+"""Other programs to compare with, and how to get them.
+
+`etcd` comes from the machine, or else from conda-forge through `micromamba`.
+`go` builds memberlist and Serf; it comes from the same places.
+"""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from benchmarks.support.checkouts import BUILT
+
+_SERF = "github.com/hashicorp/serf/cmd/serf@v0.10.2"
+
+
+def etcd() -> str | None:
+    """Return the path of etcd, if it can be had."""
+    return _find("etcd")
+
+
+def memberlist() -> str | None:
+    """Return the path of a program that measures memberlist, if it can be built."""
+    built = BUILT / "memberlist"
+    return _build(built, "build", "-buildvcs=false", "-o", str(built))
+
+
+def serf() -> str | None:
+    """Return the path of Serf, if it can be built."""
+    return _build(BUILT / "serf", "install", _SERF)
+
+
+def _build(built: Path, *arguments: str) -> str | None:
+    """Run a command of `go` that leaves the program `built`, and return its path."""
+    go = _find("go")
+    if go is None:
+        return None
+    if not built.exists():
+        sys.stderr.write(f"Building {built.name}; this takes some minutes ...\n")
+    environment = {**os.environ, "GOBIN": str(built.parent), "CGO_ENABLED": "0"}
+    done = subprocess.run(
+        [go, *arguments], cwd=Path(__file__).with_name("memberlist"), env=environment, check=False
+    )
+    return None if done.returncode else str(built)
+
+
+def _find(program: str) -> str | None:
+    """Return the path of a program of the machine or of conda-forge."""
+    if found := shutil.which(program):
+        return found
+    place = BUILT / "conda" / program
+    installed = place / "bin" / program
+    micromamba = shutil.which("micromamba")
+    if not installed.exists() and micromamba is not None:
+        sys.stderr.write(f"Installing {program} from conda-forge ...\n")
+        command = [micromamba, "create", "--yes", "--quiet", "--prefix", str(place)]
+        command += ["--override-channels", "--channel", "conda-forge", program]
+        subprocess.run(command, stdout=subprocess.DEVNULL, check=False)
+    return str(installed) if installed.exists() else None

@@ -40,12 +40,12 @@ nav:
           - Services from files and containers: guides/run/sources.md
           - Key-value store: guides/run/kv.md
           - Broadcasts and queries: guides/run/broadcasts.md
-          - Several regions: guides/run/regions.md
+          - Multiple regions: guides/run/regions.md
           - Upgrade, rollback and backup: guides/run/operations.md
           - Tokens and TLS: guides/run/security.md
-          - Encryption keys: guides/run/keys.md
+          - Encryption and key rotation: guides/run/keys.md
           - Dashboard: guides/run/dashboard.md
-          - History: guides/run/history.md
+          - Event history: guides/run/history.md
           - Monitoring: guides/run/metrics.md
           - Rehearse faults: guides/run/simulate.md
       - Embed:
@@ -55,8 +55,8 @@ nav:
           - Attach to a peer: guides/embed/attach.md
           - Python HTTP client: guides/embed/remote.md
           - One API for all handles: guides/embed/handles.md
-          - HTTP clients: guides/embed/clients.md
-          - Balance calls: guides/embed/balance.md
+          - Call services by name: guides/embed/clients.md
+          - Load balancing: guides/embed/balance.md
           - Test your program: guides/embed/testing.md
       - Integrate:
           - DNS: guides/integrate/dns.md
@@ -64,7 +64,7 @@ nav:
           - Eureka clients: guides/integrate/eureka.md
           - Consul clients: guides/integrate/consul.md
           - Nacos clients: guides/integrate/nacos.md
-          - The sidecar: guides/integrate/sidecar.md
+          - Envoy sidecar: guides/integrate/sidecar.md
           - Mutual TLS: guides/integrate/mutual-tls.md
           - Envoy and gRPC: guides/integrate/xds.md
           - Traffic rules: guides/integrate/traffic.md

@@ -18,6 +18,9 @@ each salt, for datagrams that are addressed to its own life. It refuses a counte
 received before, and one that is more than 127 below the highest. Frames have their own salts and
 need no such memory: each frame is bound to one that its sender received in the same conversation
 (context/_exchange.py), so it fits into no other conversation.
+
+Two peers that started in the same millisecond share an epoch, so a datagram to one can be replayed
+to the other. It brings only old updates.
 """
 
 from collections.abc import Callable

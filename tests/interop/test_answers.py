@@ -1,6 +1,6 @@
 """A real Eureka server and a peer get the same requests; the tests compare the responses by field.
 
-Every difference is in the table of eureka.md, or has its reason beside it here.
+Every difference is in differences.toml, or has its reason beside it here.
 """
 
 import json
@@ -155,7 +155,7 @@ def _in_xml(element: ET.Element, path: str) -> Iterator[tuple[str, str]]:
 
 
 def differences(said: Said, theirs: Answer, ours: Answer) -> Iterator[str]:
-    """Yield the differences between two responses, in the words of eureka.md's table."""
+    """Yield the differences between two responses, in the words of differences.toml."""
     if theirs.status != ours.status:
         segments = said.path.partition("?")[0].split("/")[2:]
         if segments[0] == "apps" and segments[1:] != ["delta"]:
@@ -261,7 +261,7 @@ def compare(both: tuple[str, str], said: Said) -> tuple[set[str], str]:
 
 
 def test_peers_answer_as_a_real_eureka_server(both: tuple[str, str]) -> None:
-    """The table of docs/guides/integrate/eureka.md lists exactly the differences that exist."""
+    """differences.toml lists exactly the differences that exist."""
     seen: dict[str, str] = {}
     for said in [*recorded(), *by_hand()]:
         found, answers = compare(both, said)

@@ -1,6 +1,6 @@
 """A Consul agent and a peer get the same requests; the tests compare the responses by field.
 
-The last table of docs/guides/integrate/consul.md lists the differences, each with its reason.
+differences.toml lists the known differences.
 """
 
 import json
@@ -127,7 +127,7 @@ def peer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningPeer]:
 
 
 def test_peers_answer_as_a_real_agent(agent: Agent, peer: RunningPeer) -> None:
-    """The table of docs/guides/integrate/consul.md lists exactly the differences that exist."""
+    """differences.toml lists exactly the differences that exist."""
     seen: dict[str, str] = {}
     real, own = Player(agent.http), Player(address(peer, "consul"))
     for line in [*requests(REQUESTS), *requests(MISTAKES)]:

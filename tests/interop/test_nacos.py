@@ -1,6 +1,6 @@
 """Peers get what clients sent to real Nacos servers; the tests compare the answers by field.
 
-The last table of docs/guides/integrate/nacos.md lists the differences, each with its reason.
+differences.toml lists the known differences.
 `nacos/README.md` says where the transcripts come from, and what their lines mean.
 """
 
@@ -238,7 +238,7 @@ def _by_name(items: list[Any]) -> dict[str, Any]:
 
 
 def test_peers_answer_as_real_servers(peers: Peers, tmp_path: Path) -> None:
-    """The table of docs/guides/integrate/nacos.md lists exactly the differences that exist."""
+    """differences.toml lists exactly the differences that exist."""
     tokens = tmp_path / "tokens.toml"
     tokens.touch(0o600)
     tokens.write_text(f'[nacos]\ntoken = "{SECRET}"\nscopes = {SCOPES}\n')

@@ -10,7 +10,7 @@ Each view calls another service by name, in a registry of 10,000 instances (300 
    one call that it has accepted. A connection may be refused if direct calls are refused too, but
    not at the start and the stop: then the server must not be listed.
 
-With `GOSSAMER_INTEROP=1`, `pytest -s` prints the figures for docs/guides/embed/servers.md.
+With `GOSSAMER_INTEROP=1`, `pytest -s` prints the figures.
 """
 
 import http.client

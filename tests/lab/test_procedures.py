@@ -177,7 +177,7 @@ def reboot(machine, machines, results):
 
 def test_no_procedure_fails_a_request(lab, machines, record_property):
     anonymous, turn_on = blocks(*TOKENS)
-    tokens = blocks("security.md", "Begin with tokens")[0] + anonymous
+    tokens = blocks("security.md", "Create tokens")[0] + anonymous
     with traffic(lab.host("client"), machines) as results:
         for machine in machines:
             (machine.root / "tokens.toml").write_text(tokens)

@@ -24,10 +24,11 @@ def manual_page(name: str) -> Path:
 
 
 def known_differences(name: str) -> set[str]:
-    """Return the patterns for a page's table of differences; fail if their subjects differ."""
+    """Return the patterns of all differences; fail if the page's table has other subjects."""
     text = (DOCS.parent / "tests/interop/differences.toml").read_text("utf-8")
-    patterns = tomllib.loads(text)[name]
+    differences = tomllib.loads(text)[name]
+    listed = differences["listed"]
     table = manual_page(name).read_text("utf-8").rpartition("\n| subject |")[2].partition("\n\n")[0]
     subjects = {row.split("|")[1].strip() for row in table.splitlines()[2:]}
-    assert subjects == patterns.keys(), f"{name} and differences.toml: {subjects ^ patterns.keys()}"
-    return {pattern for row in patterns.values() for pattern in row}
+    assert subjects == listed.keys(), f"{name} and differences.toml: {subjects ^ listed.keys()}"
+    return {pattern for row in (listed | differences["other"]).values() for pattern in row}

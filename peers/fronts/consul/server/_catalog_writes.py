@@ -6,6 +6,10 @@ of another one ends that one, with its services and checks.
 
 Each service has a copy of its node. A caller changes only the copies in services that it may
 register, and it changes the node's record and checks only if it may register all of them.
+
+Checks in the catalog do not run, as at Consul's servers. If `Node` names a peer, `NodeMeta` becomes
+that peer's metadata, a new service lasts only as long as the peer that took the request, and a
+service of that peer changes only its tags, if it has `EnableTagOverride`.
 """
 
 from collections.abc import Iterator, Sequence

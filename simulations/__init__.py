@@ -3,6 +3,7 @@
 from gossamer.gossip import set_module as _set_module
 
 from ._advice import advise as advise
+from ._event_log import EventLog as EventLog
 from ._shared import MissingExtra as MissingExtra, Progress as Progress, Watcher as Watcher
 from ._simulate import (
     FAITHFUL_LIMIT as FAITHFUL_LIMIT,

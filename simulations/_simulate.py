@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, assert_never
 
+from ._event_log import EventLog
 from ._shared import Watcher
 from .report import Model
-from .scenario import Scenario
+from .scenario import Scenario, ScenarioError
 
 if TYPE_CHECKING:
     from .report import SimulationReport
@@ -31,21 +32,29 @@ def choose_model(scenario: Scenario, choice: Choice = "auto") -> tuple[Model, st
 
 
 def simulate(
-    scenario: Scenario, *, model: Choice = "auto", progress: Watcher | None = None
+    scenario: Scenario,
+    *,
+    model: Choice = "auto",
+    progress: Watcher | None = None,
+    events: EventLog | None = None,
 ) -> SimulationReport:
     """Run a scenario and return its report.
 
     `progress` is called from time to time, in the same thread.
+    `events`, an empty `EventLog`, receives the raw events; only the faithful model has them.
     Raises `ScenarioError` if the chosen model cannot run the scenario, and `MissingExtra` if a
     package that it needs is not installed.
     """
+    if events:
+        raise ValueError("this EventLog already holds a run; pass a new one")
     chosen, reason = choose_model(scenario, model)
     if chosen == "faithful":
         from .faithful import run_faithful
 
-        return run_faithful(scenario, reason, progress)
+        return run_faithful(scenario, reason, progress, events)
+    if events is not None:
+        raise ScenarioError(f"the fast model ({reason}) records no events; use model='faithful'")
     from .fast import run_fast
-    from .scenario import ScenarioError
 
     try:
         return run_fast(scenario, reason, progress)

@@ -8,8 +8,9 @@ ends is a censored sample.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from typing import Protocol
 
 from gossamer.simulations.report import ChangeOutcomes, Durations
 
@@ -17,8 +18,22 @@ Version = tuple[int, int]
 """An epoch, and a version within it."""
 
 
+class ChangeListener(Protocol):
+    """Follows single updates, which are numbered from 0."""
+
+    def change_made(self, change: int, origin: int, keys: Collection[str], targets: int) -> None:
+        """An update has begun to wait for `targets` peers."""
+
+    def change_arrived(self, change: int, peer: int, delay: float) -> None:
+        """One of those peers has it."""
+
+    def change_ended(self, change: int, origin: int, outcome: str, delay: float) -> None:
+        """Its observation is over; `outcome` is a field of `ChangeOutcomes`."""
+
+
 @dataclass(slots=True, eq=False)
 class _Update:
+    number: int
     at: float
     version: Version
     keys: set[str]
@@ -65,6 +80,7 @@ class Arrivals:
         meshes: Sequence[int],
     ) -> None:
         self.times = times
+        self.listener: ChangeListener | None = None
         self._reaches = reaches
         self._present = present
         self._meshes = meshes
@@ -89,7 +105,8 @@ class Arrivals:
         others = self._others(origin)
         if not others:
             return
-        update = _Update(now, version, set(keys), _bits(others), self._reachable(origin))
+        number = self.times.counts["made"]
+        update = _Update(number, now, version, set(keys), _bits(others), self._reachable(origin))
         updates = self._open.setdefault(origin, [])
         for earlier in updates:
             if earlier.keys:
@@ -97,6 +114,8 @@ class Arrivals:
                 earlier.superseded = not earlier.keys
         updates.append(update)
         self.times.counts["made"] += 1
+        if self.listener is not None:
+            self.listener.change_made(number, origin, update.keys, len(others))
 
     def seen(self, peer: int, origin: int, now: float, version: Version = (0, 0)) -> None:
         """Record that a peer has the updates of `origin` up to `version`."""
@@ -106,6 +125,8 @@ class Arrivals:
                 if not update.seen:
                     update.seen = True
                     self.times.to_first.finished.append(now - update.at)
+                if self.listener is not None:
+                    self.listener.change_arrived(update.number, peer, now - update.at)
                 self._stop_waiting(origin, update, bit, now)
 
     def stopped(self, peer: int, now: float) -> None:
@@ -134,7 +155,7 @@ class Arrivals:
         """End the observation of the updates of one origin."""
         for update in self._open.pop(origin, ()):
             waited = now - update.at
-            self.times.counts[outcome] += 1
+            self._end(origin, update, outcome, now)
             self.times.to_all.censored.append(waited)
             if update.reachable:
                 self.times.to_reachable.censored.append(waited)
@@ -151,10 +172,15 @@ class Arrivals:
         self._keep_reachable(update, update.waiting, now)
         if not update.waiting:
             self.times.to_all.finished.append(now - update.at)
-            self.times.counts["superseded" if update.superseded else "arrived"] += 1
+            self._end(origin, update, "superseded" if update.superseded else "arrived", now)
             self._open[origin].remove(update)
             if not self._open[origin]:
                 del self._open[origin]
+
+    def _end(self, origin: int, update: _Update, outcome: str, now: float) -> None:
+        self.times.counts[outcome] += 1
+        if self.listener is not None:
+            self.listener.change_ended(update.number, origin, outcome, now - update.at)
 
     def _keep_reachable(self, update: _Update, peers: int, now: float) -> None:
         if update.reachable and not update.reachable & peers:

@@ -11,9 +11,10 @@ tried all of them goes on in the next region, as in `Balancer`.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from heapq import merge
 from random import Random
 from typing import Final
 
@@ -125,6 +126,20 @@ class Calls:
                     )
                     series.append(self._series(service, zone, logs, zero, seconds))
         return reaches, series
+
+    def outcomes(self) -> Iterator[tuple[float, int, int, str]]:
+        """Yield the start, outcome, peer and service of each finished call, the earliest first."""
+
+        def calls_of(log: CallLog, service: str) -> Iterator[tuple[float, int, int, str]]:
+            for began, outcome in sorted(zip(log.began, log.outcomes, strict=True)):
+                yield began, outcome, log.peer, service
+
+        callers = [
+            calls_of(log, service)
+            for (service, _), logs in self._logs.items()
+            for log in logs.values()
+        ]
+        yield from merge(*callers)
 
     def _series(
         self,

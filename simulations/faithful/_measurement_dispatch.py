@@ -20,7 +20,7 @@ from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Mesh, SimulatedPeer
 from gossamer.simulations.report import Convergence, Detection
 
-from ._arrivals import Arrivals, ArrivalTimes
+from ._arrivals import Arrivals, ArrivalTimes, ChangeListener
 from ._detection import AccusationCounter, CrashTracker, Incarnation
 from ._lookup_accuracy import AnswerChecks
 from ._propagation import Propagation
@@ -89,6 +89,10 @@ class Measures:
                 self._update_view(observer, event)
             elif isinstance(event, MemberForgotten):
                 self.views.set_status(observer, self._number[event.name], UNKNOWN)
+
+    def follow_changes(self, listener: ChangeListener) -> None:
+        """Report the progress of each change to `listener`."""
+        self._changes.listener = self._first_joins.listener = listener
 
     def add_running_peer(self, observer: int) -> None:
         """Add a peer that runs already when the measurement begins."""

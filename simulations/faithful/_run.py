@@ -15,6 +15,7 @@ from time import perf_counter, process_time
 from gossamer import __version__
 from gossamer.gossip import GossipConfig
 from gossamer.simulations import Mesh, Rule
+from gossamer.simulations._event_log import EventLog
 from gossamer.simulations._shared import Progress, Watcher
 from gossamer.simulations.report import (
     Recovery,
@@ -29,6 +30,7 @@ from gossamer.simulations.scenario import Scenario, all_peer_zones
 from ._blind_spots import theory_warning
 from ._measurement_dispatch import Measures
 from ._network_model import network_rules
+from ._recorder import Recorder
 from ._samples import EventPeriods, Sampler, TrafficMeter
 from ._theory import theory
 from ._timeline import Timeline
@@ -47,7 +49,7 @@ _RUNS = count()
 
 
 def run_faithful(
-    scenario: Scenario, reason: str, progress: Watcher | None = None
+    scenario: Scenario, reason: str, progress: Watcher | None = None, events: EventLog | None = None
 ) -> SimulationReport:
     """Run the protocol's own code on a virtual clock and network.
 
@@ -67,7 +69,11 @@ def run_faithful(
     workload = Workload(world, scenario)
     writers = workload.writers
     with _few_collections():
-        measures = _warm_up(world, workload, scenario, rules, progress)
+        measures = _warm_up(world, workload, scenario, rules)
+        recorder = None if events is None else Recorder(events, world, scenario)
+        if scenario.start != "settled":
+            measures.all_join()
+            workload.prepare()
     zero = world.now
     meter = TrafficMeter(world.mesh, _zones(scenario))
     sampler = Sampler(world, measures, meter, workload.calls, zero, scenario.duration)
@@ -78,12 +84,15 @@ def run_faithful(
     workload.schedule_until(zero + scenario.duration)
     writers.schedule_until(workload.quiet_from)
     if progress is not None:
+        progress(Progress(0.0, f"mesh of {scenario.peers} peers is ready"))
         _ProgressReporter(world.mesh, zero, scenario.duration, progress)
     with _few_collections():
         world.mesh.clock.run_until(zero + scenario.duration)
     report = _report(
         scenario, reason, world, workload, writers, measures, meter, sampler, timeline, chapters
     )
+    if recorder is not None:
+        recorder.finish(timeline, workload.calls)
     return report(perf_counter() - began, process_time() - cpu)
 
 
@@ -110,13 +119,7 @@ def _few_collections() -> Iterator[None]:
         gc.unfreeze()
 
 
-def _warm_up(
-    world: World,
-    workload: Workload,
-    scenario: Scenario,
-    rules: list[Rule],
-    progress: Watcher | None,
-) -> Measures:
+def _warm_up(world: World, workload: Workload, scenario: Scenario, rules: list[Rule]) -> Measures:
     if scenario.start == "settled":
         world.add_converged_peers(scenario.peers)
         workload.prepare()
@@ -124,18 +127,11 @@ def _warm_up(
     # Only now, so that even a network in which no mesh could form can be measured.
     for rule in rules:
         world.mesh.fabric.add(rule)
-    if scenario.start == "settled":
-        measures = world.measure(workload.callers)
-    else:
+    if scenario.start != "settled":
         world.open()
         for _ in range(scenario.peers):
             world.join(through_first=True)
-        measures = world.measure(workload.callers)
-        measures.all_join()
-        workload.prepare()
-    if progress is not None:
-        progress(Progress(0.0, f"mesh of {scenario.peers} peers is ready"))
-    return measures
+    return world.measure(workload.callers)
 
 
 class _ProgressReporter:

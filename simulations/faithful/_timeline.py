@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from math import ceil
@@ -120,6 +120,14 @@ class Timeline:
             Happening(at=entry.at, what=entry.what, until=entry.until, ongoing=id(entry) in active)
             for entry in ordered
         ]
+
+    def targets(self) -> Iterator[tuple[Happening, str, list[list[int]]]]:
+        """Yield each happening with its action, and its groups of peers if they are fixed."""
+        joined = len(self._world.peers)
+        for happening, entry in zip(self.happenings(), self._entries, strict=True):
+            drawn = self._drawn.get(entry.number, ())
+            groups = [[peer for peer in group if peer < joined] for group in drawn]
+            yield happening, event_name(entry.action), groups
 
     def active_faults(self) -> list[_TimelineEntry]:
         """Return the events that have not ended, except those that cannot hinder gossip."""

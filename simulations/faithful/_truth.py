@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from gossamer.gossip import Status
@@ -121,6 +121,8 @@ class MemberViews:
         self._counts = [[0] * peers for _ in range(5)]
         self.totals = [0] * 5
         """The number of pairs by status; pairs with an unknown member do not count."""
+        self.on_change: Callable[[int, int, int], None] | None = None
+        """Called with the observer, the member and its new status."""
 
     def started(self, observer: int) -> None:
         """Add a peer that has just started, and lists no members."""
@@ -146,6 +148,8 @@ class MemberViews:
         if before == status:
             return
         row[subject] = status
+        if self.on_change is not None:
+            self.on_change(observer, subject, status)
         totals = self.totals
         if before:
             self._counts[before][subject] -= 1

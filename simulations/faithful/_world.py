@@ -89,6 +89,7 @@ class World:
         self.measures: Measures | None = None
         self.restarted: Callable[[int], None] = lambda peer: None
         """Called with each peer that has restarted."""
+        self.process_changed: Callable[[int, str], None] = lambda peer, status: None
         self._then: dict[int, Callable[[], None]] = {}
         self._costs = scenario.costs
         self._cores = scenario.cores
@@ -235,11 +236,13 @@ class World:
         self.peers[peer].pause()
         self.active[peer] = False
         self.reach.pause(peer)
+        self.process_changed(peer, "paused")
 
     def resume(self, peer: int) -> None:
         """Resume a paused process."""
         self.reach.resume(peer)
         self.active[peer] = True
+        self.process_changed(peer, "running")
         self.peers[peer].resume()
 
     def reach_changed(self) -> None:
@@ -274,6 +277,7 @@ class World:
             Observer(partial(self._on_leave, number)),
         ]
         if self.measures is not None:
+            self.process_changed(number, "started")
             self.measures.started(number)
 
     def _on_events(self, number: int, events: Sequence[Event], _: float) -> None:
@@ -309,6 +313,7 @@ class World:
         for provider in owned:
             self.truth.remove(provider)
         if self.measures is not None and was_present:
+            self.process_changed(number, "crashed" if crashed else "left")
             self.measures.stopped(number, crashed=crashed)
             for provider in owned:
                 self.instance_changed(provider)

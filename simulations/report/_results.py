@@ -598,6 +598,12 @@ class SimulationReport:
     theory_warning: str = ""
     """The same for `theory`."""
 
+    def __repr__(self) -> str:
+        from ._verdict import verdict  # it imports this module
+
+        run = f"peers={self.peers}, duration={self.duration:g}, seed={self.seed}"
+        return f"<SimulationReport {self.scenario!r} ({run}, {self.model}): {verdict(self)[0]}>"
+
     def judged_reach(self) -> list[Reach]:
         """Return `reach`, without the workload's services if the scenario names services."""
         named = {*(each.service for each in self.services), *self.uncalled}

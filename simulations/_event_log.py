@@ -1,0 +1,62 @@
+"""The raw events of a run; docs/guides/run/replay.md describes their fields."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterator
+from operator import itemgetter
+from os import PathLike
+from pathlib import Path
+from typing import Any, Final
+
+MAX_BYTES_PER_KIND: Final = 20_000_000
+
+_encode: Final = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
+
+
+class EventLog:
+    """Collects the events of one run: `simulate(scenario, events=log)`.
+
+    Iterating yields dictionaries in order of time, so `pandas.DataFrame(log)` works.
+    Each kind has its own size limit, so that a flood of calls cannot displace the faults.
+    A kind that reaches it ends with one `truncated` event.
+    """
+
+    def __init__(self, max_bytes_per_kind: int = MAX_BYTES_PER_KIND) -> None:
+        self.truncated: dict[str, float] = {}
+        """For each kind that reached the limit, the time of its first missing event."""
+        self._limit = max_bytes_per_kind
+        self._sizes: Counter[str] = Counter()
+        # As JSON, which takes less memory than dictionaries.
+        self._lines: list[tuple[float, str]] = []
+
+    def __len__(self) -> int:
+        return len(self._lines)
+
+    def __iter__(self) -> Iterator[dict[str, Any]]:
+        return map(json.loads, self._sorted_lines())
+
+    def __repr__(self) -> str:
+        truncated = f", truncated: {', '.join(self.truncated)}" if self.truncated else ""
+        return f"<EventLog: {len(self):,} events{truncated}>"
+
+    def add(self, time: float, kind: str, **fields: object) -> None:
+        """Add an event; those of one kind must be added in order of time."""
+        if kind in self.truncated:
+            return
+        time = round(time, 6)
+        line = _encode({"time": time, "kind": kind, **fields})
+        self._sizes[kind] += len(line) + 1
+        if self._sizes[kind] > self._limit:
+            self.truncated[kind] = time
+            line = _encode({"time": time, "kind": "truncated", "dropped": kind})
+        self._lines.append((time, line))
+
+    def write(self, path: str | PathLike[str]) -> None:
+        """Write the events as JSON Lines."""
+        with Path(path).open("w", encoding="utf-8") as file:
+            file.writelines(f"{line}\n" for line in self._sorted_lines())
+
+    def _sorted_lines(self) -> Iterator[str]:
+        return (line for _, line in sorted(self._lines, key=itemgetter(0)))

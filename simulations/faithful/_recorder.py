@@ -1,0 +1,97 @@
+"""Writes what happens in a run to an `EventLog`.
+
+It listens to the measurements behind the report, so both agree. It draws no random numbers and
+schedules nothing, so a recorded run has the same digest.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from gossamer.peers.state.records import INSTANCES, KEY_VALUES, OF_REGIONS, family_of, names_in
+from gossamer.simulations._event_log import EventLog
+from gossamer.simulations.scenario import Scenario
+
+from ._calls import Calls
+from ._outages import FIRST, RETRIED, UNREACHED
+from ._timeline import Timeline
+from ._truth import ALIVE, DEAD, LEFT, SUSPECT, UNKNOWN
+from ._world import World
+
+_STATUSES: Final = {
+    UNKNOWN: "unknown",
+    ALIVE: "alive",
+    SUSPECT: "suspect",
+    DEAD: "dead",
+    LEFT: "left",
+}
+_OUTCOMES: Final = {FIRST: "first", RETRIED: "retried", UNREACHED: "unreached"}
+
+
+class Recorder:
+    """Records from its creation on, which must directly follow `World.measure`."""
+
+    def __init__(self, log: EventLog, world: World, scenario: Scenario) -> None:
+        assert world.measures is not None
+        self._log = log
+        self._world = world
+        self._zero = world.now
+        self._regions = [region.name for region in scenario.regions] or [""]
+        for peer in range(len(world.peers)):
+            self._process_changed(peer, "running" if scenario.start == "settled" else "started")
+        world.process_changed = self._process_changed
+        world.measures.views.on_change = self._view_changed
+        world.measures.follow_changes(self)
+
+    def finish(self, timeline: Timeline, calls: Calls) -> None:
+        """Add the faults and the calls, whose outcomes are known only at the end."""
+        for happening, action, groups in timeline.targets():
+            self._log.add(
+                happening.at,
+                "fault",
+                action=action,
+                description=happening.what,
+                until=None if happening.until is None else round(happening.until, 6),
+                groups=[[self._name(peer) for peer in group] for group in groups],
+            )
+        for began, outcome, peer, service in calls.outcomes():
+            fields = {"peer": self._name(peer), "service": service, "outcome": _OUTCOMES[outcome]}
+            self._log.add(began - self._zero, "call", **fields)
+
+    def change_made(self, change: int, origin: int, keys: Collection[str], targets: int) -> None:
+        descriptions = sorted({self._describe(origin, key) for key in keys}) or ["join"]
+        more = f" and {len(descriptions) - 1:,} more" if descriptions[1:] else ""
+        description = descriptions[0] + more
+        self._add("change", origin, change=change, description=description, targets=targets)
+
+    def change_arrived(self, change: int, peer: int, delay: float) -> None:
+        self._add("arrival", peer, change=change, delay=round(delay, 9))
+
+    def change_ended(self, change: int, origin: int, outcome: str, delay: float) -> None:
+        self._add("change_end", origin, change=change, outcome=outcome, delay=round(delay, 9))
+
+    def _process_changed(self, peer: int, status: str) -> None:
+        region = self._regions[self._world.reach.meshes[peer]]
+        self._add("peer", peer, status=status, zone=self._world.zone(peer), region=region)
+
+    def _view_changed(self, observer: int, subject: int, status: int) -> None:
+        self._add("member", observer, member=self._name(subject), status=_STATUSES[status])
+
+    def _describe(self, origin: int, key: str) -> str:
+        family = family_of(key)
+        if family == INSTANCES:
+            peer = self._world.peers[origin]
+            value = peer.gossip.parts[peer.name].records.get(key)
+            return (
+                f"{'deregister' if value is None else 'publish'} {'/'.join(names_in(key, value))}"
+            )
+        if family in KEY_VALUES:
+            return "update the KV store"
+        return "update region data" if family in OF_REGIONS else "write an internal record"
+
+    def _add(self, kind: str, peer: int, **fields: object) -> None:
+        self._log.add(self._world.now - self._zero, kind, peer=self._name(peer), **fields)
+
+    def _name(self, peer: int) -> str:
+        return self._world.peers[peer].name

@@ -6,6 +6,7 @@
 //
 // benchmarks/peer/dashboards.py sends the same requests.
 
+import { inOrder } from "./order.js";
 import { ask, follow, Refused, untilShown } from "./requests.js";
 
 // The latest events that the page keeps, and those in which it looks for the beginning of a reason.
@@ -112,13 +113,6 @@ function merge(rows, { whole, removed, changed }) {
   for (const name of removed) named.delete(name);
   for (const row of changed) named.set(row.name, row);
   return [...named.values()].sort(byName);
-}
-
-const { compare } = new Intl.Collator("en", { numeric: true });
-
-/** Put `web-2` before `web-10`. */
-export function inOrder(one, other) {
-  return compare(one, other) || (one < other ? -1 : 1);
 }
 
 function byName(one, other) {

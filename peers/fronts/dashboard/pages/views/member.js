@@ -5,7 +5,7 @@
 import { html, useEffect, useState } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
 import { standing } from "../state/members.js";
-import { inOrder } from "../state/mesh.js";
+import { inOrder } from "../state/order.js";
 import { ask } from "../state/requests.js";
 import { useSearch } from "../state/search.js";
 import { Age, duration, moment, Status, useClock, useMesh } from "../parts/common.js";

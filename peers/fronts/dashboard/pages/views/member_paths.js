@@ -2,7 +2,7 @@
 
 import { html } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
-import { inOrder } from "../state/mesh.js";
+import { inOrder } from "../state/order.js";
 import { Status } from "../parts/common.js";
 import { isGone, milliseconds, pathFault } from "./member_facts.js";
 

@@ -3,7 +3,7 @@
 import { html, useMemo } from "../vendor/htm-preact.js";
 import { link, useQuery } from "../state/address.js";
 import { standing, STANDINGS } from "../state/members.js";
-import { inOrder } from "../state/mesh.js";
+import { inOrder } from "../state/order.js";
 import { Age, Status, useClock, useMesh } from "../parts/common.js";
 import { Choice, Filters, Search } from "../parts/filters.js";
 import { Table } from "../parts/table.js";

@@ -5,7 +5,7 @@
 // change, or if a zone outgrows its card or shrinks to a fraction.  A partition has a plan of its own,
 // with two sides; after it, the members return to their cells.
 
-import { inOrder } from "../state/mesh.js";
+import { inOrder } from "../state/order.js";
 
 // All sizes are in pixels.
 const CARD = { width: 68, height: 36, head: 20, pad: 4 };

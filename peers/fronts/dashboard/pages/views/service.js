@@ -4,7 +4,7 @@
 
 import { html, useMemo } from "../vendor/htm-preact.js";
 import { link, useQuery } from "../state/address.js";
-import { inOrder } from "../state/mesh.js";
+import { inOrder } from "../state/order.js";
 import { usePolled } from "../state/polled.js";
 import { pathOf } from "../state/requests.js";
 import { searchOf, useSearch } from "../state/search.js";

@@ -130,9 +130,10 @@ def test_the_wheel_holds_every_module_and_nothing_else(wheel: Path) -> None:
             expected.add(f"gossamer/{path.relative_to(ROOT)}")
     for path in (ROOT / "simulations").rglob("*.toml"):
         expected.add(f"gossamer/{path.relative_to(ROOT)}")
-    for path in (ROOT / "peers" / "fronts" / "dashboard" / "pages").rglob("*"):
-        if path.is_file():
-            expected.add(f"gossamer/{path.relative_to(ROOT)}")
+    for pages in ("peers/fronts/dashboard/pages", "cli/simulate/replay/page"):
+        for path in (ROOT / pages).rglob("*"):
+            if path.is_file():
+                expected.add(f"gossamer/{path.relative_to(ROOT)}")
     assert {name for name in checksums(wheel) if ".dist-info/" not in name} == expected
 
 

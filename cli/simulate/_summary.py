@@ -64,12 +64,17 @@ def show_summary(
         timeline(report, console().width if terminal() else _PIPE_WIDTH, blocks=has_blocks())
     )
     click.echo("")
-    checks = [_expectation(check) for check in report.expectations]
-    show_labelled([*_mesh(report), *_calls(report), *_regions(report), *checks])
+    show_labelled(summary_lines(report))
     if verbose:
         show_details(report)
     if theory:
         show_theory(report)
+
+
+def summary_lines(report: SimulationReport) -> list[tuple[str, str]]:
+    """Return the label and text of each result; a continuation has an empty label."""
+    checks = [_expectation(check) for check in report.expectations]
+    return [*_mesh(report), *_calls(report), *_regions(report), *checks]
 
 
 def show_scenarios(found: Sequence[ScenarioDescription]) -> None:

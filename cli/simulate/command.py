@@ -21,7 +21,7 @@ from gossamer.cli.common.options import json_option
 from gossamer.cli.common.output import note, print_json, say
 
 if TYPE_CHECKING:
-    from gossamer.simulations import Choice
+    from gossamer.simulations import Choice, EventLog
     from gossamer.simulations.mesh import Costs
     from gossamer.simulations.report import SimulationReport
 
@@ -213,7 +213,7 @@ class _RunScenario(Command):
     "--out",
     type=click.Path(path_type=Path, file_okay=False),
     metavar="DIR",
-    help="Write report.json and plots to this directory.",
+    help="Write replay.html, events.jsonl, report.json and plots to this directory.",
 )
 @click.option(
     "--theory", is_flag=True, help="Add charts, all times, and the values that theory predicts."
@@ -250,7 +250,7 @@ def run(
     from gossamer.simulations.report import document_text, unmet_finding
 
     _change(changes, "seed", seed)
-    report = _report(scenario, changes, mesh, model, costs, out, advise, quiet=as_json)
+    report, events = _report(scenario, changes, mesh, model, costs, out, advise, quiet=as_json)
     if as_json:
         click.echo(document_text(report.as_json()), nl=False)
     else:
@@ -259,7 +259,7 @@ def run(
         show_summary(report, theory=theory, verbose=verbose)
         sys.stdout.flush()
     if out is not None:
-        _write(report, out)
+        _write(report, events, out)
     if unmet := unmet_finding(report):
         raise NegativeAnswer(f"The run {unmet}.")
     if not report.converged:
@@ -290,32 +290,35 @@ def _report(
     wants_advice: bool | None,
     *,
     quiet: bool,
-) -> SimulationReport:
+) -> tuple[SimulationReport, EventLog | None]:
     from gossamer.cli.common.progress import ProgressBar
-    from gossamer.simulations import MissingExtra, advise, simulate
+    from gossamer.simulations import EventLog, MissingExtra, advise, choose_model, simulate
     from gossamer.simulations.report import require_plots
     from gossamer.simulations.scenario import ScenarioError, load_scenario
 
     try:
         scenario = replace(load_scenario(name, changes, mesh), costs=costs)
+        events = None
         if out is not None:
             # Fail now, and not after minutes of simulation.
             require_plots()
             _prepare(out)
+            if choose_model(scenario, model)[0] == "faithful":
+                events = EventLog()
         # At exit, the garbage collector would search a large mesh for seconds.
         atexit.register(gc.freeze)
         with ProgressBar(scenario.name, hidden=quiet) as bar:
-            report = simulate(scenario, model=model, progress=bar.show)
+            report = simulate(scenario, model=model, progress=bar.show, events=events)
         try:
             with ProgressBar(scenario.name, hidden=quiet) as bar:
-                return advise(scenario, report, wanted=wants_advice, progress=bar.show)
+                report = advise(scenario, report, wanted=wants_advice, progress=bar.show)
         except KeyboardInterrupt:
             # The run itself is complete.
             note("You have stopped the search for changes that could help.")
-            return report
     except (ScenarioError, MissingExtra) as error:
         said = str(error)
         raise UserError(said if said.endswith(("?", ".")) else f"{said}.") from None
+    return report, events
 
 
 def _prepare(directory: Path) -> None:
@@ -325,12 +328,28 @@ def _prepare(directory: Path) -> None:
         prepare_directory(directory)
 
 
-def _write(report: SimulationReport, directory: Path) -> None:
+def _write(report: SimulationReport, events: EventLog | None, directory: Path) -> None:
     from gossamer.simulations.report import write_report
 
+    from .replay.document import replay_page
+
+    events_file, replay_file = directory / "events.jsonl", directory / "replay.html"
     with _naming(directory):
         written = write_report(report, directory)
-    note(f"{len(written)} files are in {directory}.")
+        if events is None:
+            # Those of an earlier run would contradict the new report.
+            events_file.unlink(missing_ok=True)
+            replay_file.unlink(missing_ok=True)
+            note(
+                f"{len(written)} files are in {directory}; the fast model has no replay or events."
+            )
+            return
+        events.write(events_file)
+        replay_file.write_text(replay_page(report, events), encoding="utf-8")
+        written += [events_file, replay_file]
+    for kind, time in events.truncated.items():
+        note(f"The {kind!r} events reached their size limit and stop at {time:.1f} s.")
+    note(f"{len(written)} files are in {directory}; open {replay_file} in a browser.")
 
 
 @contextmanager

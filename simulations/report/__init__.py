@@ -1,5 +1,6 @@
 """The results of simulations: data, files, plots, and findings in words."""
 
+from ._call_bands import CallBand as CallBand, call_bands as call_bands
 from ._convergence_summary import (
     accused_finding as accused_finding,
     speed_findings as speed_findings,

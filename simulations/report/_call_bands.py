@@ -49,6 +49,11 @@ class CallBand:
     """For each sample, the part of the first share that went to another region; may be empty."""
 
     @property
+    def result(self) -> str:
+        """The outcome in a few words."""
+        return _result(self.reach)
+
+    @property
     def layers(self) -> list[tuple[float, ...]]:
         """The shares, with those that went to another region apart."""
         far = self.failed_over or [0.0] * len(self.shares)
@@ -146,7 +151,7 @@ def calls_panel(
 ) -> tuple[Panel, float, float]:
     """Return a panel with the worst bands, and the widths of the texts to its left and right."""
     shown, rest = bands[:MOST], bands[MOST:]
-    names, results = _names(shown), [_result(band.reach) for band in shown]
+    names, results = _names(shown), [band.result for band in shown]
     edges = [0.0, *seconds[:-1], end]
     outcomes = [
         sign

@@ -154,6 +154,18 @@ def test_out_writes_the_report_and_the_plots(tmp_path: Path) -> None:
     assert json.loads((tmp_path / "new" / "report.json").read_text()) == document
     assert (tmp_path / "new" / "overview.svg").exists()
     assert "files are in" in ran.err
+    assert '"status":"crashed"' in (tmp_path / "new" / "events.jsonl").read_text()
+    assert str(tmp_path / "new" / "replay.html") in ran.err
+
+
+@pytest.mark.long
+def test_the_fast_model_leaves_no_replay_of_an_earlier_run(tmp_path: Path) -> None:
+    stale = [tmp_path / "replay.html", tmp_path / "events.jsonl"]
+    for path in stale:
+        path.touch()
+    ran = gossamer("simulate", "propagate", *SMALL, "--model", "fast", "--out", str(tmp_path))
+    assert "the fast model has no replay or events" in ran.err
+    assert not any(path.exists() for path in stale)
 
 
 @pytest.mark.processes

@@ -1,0 +1,58 @@
+// The mesh at the current time.  The rift is always the real network; the marks follow the chosen view.
+
+import { html, useMemo, useState } from "../dashboard/vendor/htm-preact.js";
+import { shorten } from "../dashboard/views/mesh_shapes.js";
+import { Picture } from "./picture.js";
+import { faultsAt, islands, isPresent, isRecorded, processAt, run, viewAt } from "./run.js";
+
+const TRUTH = -1;
+
+export function Mesh({ time }) {
+  const [chosen, choose] = useState(TRUTH);
+  const options = useMemo(() => run.peers.map(({ index, name }) => html`<option value=${index}>${name}</option>`), []);
+  const observer = run.peers[chosen];
+  const { caption, statusOf } = perspective(observer, time);
+  const peers = run.peers.filter((peer) => processAt(peer, time)).map((peer) => ({ ...peer, status: statusOf(peer) }));
+  const faults = isRecorded(time, "fault") ? faultsAt(time) : [];
+  const groups = islands(peers, faults);
+  return html`<section class="card" id="mesh">
+    <header>
+      <h2>Mesh</h2>
+      <p class="quiet small caption" title=${caption}>${caption}</p>
+      <select aria-label="View" value=${chosen} onChange=${({ target }) => choose(Number(target.value))}>
+        <option value=${TRUTH}>Ground truth</option>
+        ${options}
+      </select>
+    </header>
+    <${Picture} sides=${twoSides(groups, chosen)} faults=${faults.filter((fault) => !isShownAsRift(fault, groups))}
+      own=${observer?.index} ownLabel=${observer && `View of ${shorten(observer.name, 24)}`}
+      onPick=${(index) => choose((current) => (current === index ? TRUTH : index))} />
+  </section>`;
+}
+
+function perspective(observer, time) {
+  const unknown = (caption) => ({ caption, statusOf: () => "unknown" });
+  const kinds = observer ? ["peer", "fault", "member"] : ["peer", "fault"];
+  if (!isRecorded(time, ...kinds)) return unknown("Not recorded: the events reached their size limit.");
+  if (!observer) return { caption: "Click a peer to see its view.", statusOf: (peer) => processAt(peer, time) };
+  if (!isPresent(observer, time)) return unknown(`${observer.name} is not running.`);
+  const view = viewAt(observer, time);
+  return {
+    caption: `Members as ${observer.name} sees them.`,
+    statusOf: (peer) => (peer.region === observer.region ? view[peer.index] : "in another region"),
+  };
+}
+
+/** The layout has two sides, so further islands get cards of their own on the far one. */
+function twoSides(groups, observer) {
+  if (groups.length < 2) return groups;
+  const near = groups.find((group) => group.some(({ index }) => index === observer)) ?? groups[0];
+  const far = groups.filter((group) => group !== near);
+  const labelled = (group, number) => group.map((peer) => ({ ...peer, zone: `side ${number + 2}${peer.zone ? `: ${peer.zone}` : ""}` }));
+  return [near, far.length === 1 ? far[0] : far.flatMap(labelled)];
+}
+
+function isShownAsRift(fault, groups) {
+  const islandOf = ([first]) => groups.findIndex((group) => group.some(({ index }) => index === first));
+  return fault.action === "cut" && new Set(fault.groups.map(islandOf)).size === fault.groups.length;
+}

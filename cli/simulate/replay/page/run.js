@@ -1,0 +1,87 @@
+// The recorded run (see _data.py), and its state at any time.  Nothing here draws.
+
+export const run = JSON.parse(document.getElementById("run").textContent);
+run.peers.forEach((peer, index) => (peer.index = index));
+
+// The actions that impair links or hosts; the groups of others only select instances.
+const IMPAIRMENTS = new Set(["cut", "hold", "block", "disturb", "slow", "skew"]);
+
+/** Whether events of these kinds are complete up to `time`. */
+export function isRecorded(time, ...kinds) {
+  return kinds.every((kind) => time < (run.truncated[kind] ?? Infinity));
+}
+
+/** Return the index of the report's latest sample; the last one can lie just before the end. */
+export function sampleAt(time) {
+  return run.series.seconds.findLastIndex((at) => at <= time);
+}
+
+/** Return `running`, `paused`, `crashed` or `left`; undefined before the peer's first start. */
+export function processAt(peer, time) {
+  const status = peer.process.findLast(([at]) => at <= time)?.[1];
+  return status === "started" ? "running" : status;
+}
+
+export function isPresent(peer, time) {
+  return ["running", "paused"].includes(processAt(peer, time));
+}
+
+/** Return the status of each peer in the member list of `observer`. */
+export function viewAt(observer, time) {
+  const startedAt = observer.process.findLast(([at, status]) => at <= time && status === "started")?.[0];
+  // The peers of a settled mesh list one another from the beginning; a new process lists nobody.
+  const wasListed = (peer) => peer.process[0]?.[1] === "running" && peer.region === observer.region;
+  const view = run.peers.map((peer) => (startedAt === undefined && wasListed(peer) ? "alive" : "unknown"));
+  for (const [at, member, status] of observer.view) {
+    if (at > time) break;
+    if (at >= (startedAt ?? 0)) view[member] = run.memberStatuses[status];
+  }
+  view[observer.index] = "alive";
+  return view;
+}
+
+/** Return the active faults of links and hosts. */
+export function faultsAt(time) {
+  const active = run.faults.filter((fault) => fault.time <= time && time < (fault.until ?? Infinity));
+  return active.filter(({ action }) => IMPAIRMENTS.has(action));
+}
+
+/** Return the groups of `peers` that can still exchange packets, even through others; the largest first. */
+export function islands(peers, faults) {
+  const sideOf = ({ groups }) => new Map(groups.flatMap((group, side) => group.map((index) => [index, side])));
+  const cuts = faults.filter(({ action }) => action === "cut").map(sideOf);
+  const isCut = (one, other) => cuts.some((side) => side.has(one) && side.has(other) && side.get(one) !== side.get(other));
+  // Peers on the same side of every cut are alike, so only one of each class is compared.
+  const classes = new Map();
+  for (const peer of peers) {
+    const key = cuts.map((side) => side.get(peer.index)).join();
+    if (!classes.has(key)) classes.set(key, []);
+    classes.get(key).push(peer);
+  }
+  const unvisited = new Set(classes.values());
+  const result = [];
+  for (const first of unvisited) {
+    const island = [first];
+    unvisited.delete(first);
+    for (const [peer] of island) {
+      for (const other of unvisited) {
+        if (isCut(peer.index, other[0].index)) continue;
+        unvisited.delete(other);
+        island.push(other);
+      }
+    }
+    result.push(island.flat().sort((one, other) => one.index - other.index));
+  }
+  return result.sort((one, other) => other.length - one.length);
+}
+
+/** Return seconds with three digits, as the report writes them. */
+export function duration(seconds) {
+  const rounded = Number(seconds.toPrecision(3));
+  return rounded && rounded < 1 ? `${Number((seconds * 1000).toPrecision(3))} ms` : `${rounded} s`;
+}
+
+/** Return the position of a time on the time axis, for CSS. */
+export function percentOfRun(time) {
+  return `${(100 * time) / run.duration}%`;
+}

@@ -166,7 +166,8 @@ def _with_failover(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, Sc
 
 def _with_leases(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, Scenario] | None:
     wanted = {each.service for each in failed}
-    ended = {each.name for each in scenario.services if each.lease is None} & wanted
+    permanent = {item.name for item in scenario.services if item.permanent}
+    ended = {each.name for each in scenario.services if each.lease is None} & (wanted - permanent)
     if not ended or not any(
         isinstance(action, RestartAction) or (isinstance(action, CrashAction) and not action.host)
         for action in (event.action for event in scenario.events)

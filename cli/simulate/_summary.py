@@ -74,7 +74,7 @@ def show_summary(
 def summary_lines(report: SimulationReport) -> list[tuple[str, str]]:
     """Return the label and text of each result; a continuation has an empty label."""
     checks = [_expectation(check) for check in report.expectations]
-    return [*_mesh(report), *_calls(report), *_regions(report), *checks]
+    return [*_mesh(report), *_writes(report), *_calls(report), *_regions(report), *checks]
 
 
 def show_scenarios(found: Sequence[ScenarioDescription]) -> None:
@@ -123,6 +123,25 @@ def _mesh(report: SimulationReport) -> list[tuple[str, str]]:
         pairs.append(
             ("lookups", f"{lookups.wrong:,} of {lookups.made:,} stale, for up to {longest}")
         )
+    return pairs
+
+
+def _writes(report: SimulationReport) -> list[tuple[str, str]]:
+    pairs = []
+    if (writes := report.writes) is not None:
+        replaced = f"{writes.replaced:,} replaced by later ones"
+        lines = [f"{writes.acknowledged:,} acknowledged, {replaced}, {writes.lost:,} lost"]
+        if writes.lost:
+            lines.append(
+                f"{writes.lost_safe:,} of the lost had reached a second peer or a disk;"
+                " --json lists them"
+            )
+        if writes.offline:
+            lines.append(f"{writes.offline:,} only on a disk at the end, and unavailable")
+        pairs += _labelled("writes", lines)
+    if (totals := report.broadcasts) is not None:
+        counts = f"{totals.sent:,} sent, {totals.delivered:,} received, {totals.missed:,} missed"
+        pairs.append(("broadcasts", counts))
     return pairs
 
 

@@ -200,7 +200,7 @@ class Calls:
         if succeeded:
             is_first = len(call.tried) == 1 and not attempt.retransmitted
             call.log.add(call.began, FIRST if is_first else RETRIED, now)
-            owner = world.number[target.instance.owner]
+            owner = attempt.home
             world.called(peer, target.instance.service, owner)
             if world.reach.meshes[owner] != world.reach.meshes[peer] and is_first:
                 call.log.failed_over.append(call.began)

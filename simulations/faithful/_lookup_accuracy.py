@@ -348,14 +348,17 @@ class AnswerChecks:
         ]
 
     def _ended(self, peer: int, shown: Instance) -> WrongKind:
-        if not self._reach.direct(peer, self._number[shown.owner]):
+        # A permanent instance may have no owner for a moment.
+        if not self._reach.direct(peer, self._number.get(shown.owner, peer)):
             return WrongKind.DEAD_BEHIND_PARTITION
         return WrongKind.DEAD_VERIFIED if shown.verified else WrongKind.DEAD_MARKED
 
     def _serves(self, peer: int, owner: int, subject: Subject) -> bool:
         reach = self._reach
         is_near = reach.meshes[peer] == reach.meshes[owner]
-        return is_near and reach.direct(peer, owner, beside=subject in self._truth.leased)
+        if subject in self._truth.external:
+            return is_near
+        return is_near and reach.direct(peer, owner, beside=subject in self._truth.standalone)
 
     def _record_errors(self, peer: int, service: str, wrong: dict[str, WrongKind]) -> None:
         services = self._open[peer]

@@ -132,8 +132,8 @@ class RegionWorld(World):
         number = self.number[peer.name]
         if number in self._ports:
             self._start_bridge(number, peer)
-        # A region that starts anew has its rules on its disks, which are not simulated.
-        if self._rules and sum(self.present[each] for each in self._mesh_of(number)) == 1:
+        # A region that starts anew gets its rules again, even without disks.
+        if self._rules and sum(self.present[each] for each in self.mesh_of(number)) == 1:
             self.mesh.clock.call_at(self.now, self._write_rules, number)
 
     def _start_bridge(self, number: int, peer: SimulatedPeer) -> None:

@@ -28,6 +28,7 @@ from gossamer.simulations.report import (
 from gossamer.simulations.scenario import Scenario, all_peer_zones
 
 from ._blind_spots import theory_warning
+from ._key_writers import KeyWriters
 from ._measurement_dispatch import Measures
 from ._network_model import network_rules
 from ._recorder import Recorder
@@ -35,7 +36,7 @@ from ._samples import EventPeriods, Sampler, TrafficMeter
 from ._theory import theory
 from ._timeline import Timeline
 from ._truth import peer_address
-from ._workload import KeyWriters, Workload
+from ._workload import Workload
 from ._world import World
 
 # Progress reports, in seconds of real time.
@@ -124,6 +125,7 @@ def _warm_up(world: World, workload: Workload, scenario: Scenario, rules: list[R
         world.add_converged_peers(scenario.peers)
         workload.prepare()
         world.await_converged()
+        world.disks.write(view=True)
     # Only now, so that even a network in which no mesh could form can be measured.
     for rule in rules:
         world.mesh.fabric.add(rule)
@@ -211,6 +213,8 @@ def _report(
             events=events,
             series=series,
             keys=keys,
+            writes=world.write_totals(world.now - scenario.duration),
+            broadcasts=timeline.operations.broadcast_totals(),
             converged=measures.heals.equal(),
             digest=fingerprint.hexdigest(),
             processor=processor,

@@ -75,8 +75,11 @@ class TcpCall:
         self._fabric = fabric
         self._client = client
         self._subject = instance.service, instance.id
-        # An instance with a lease stays on its host, whichever peer owns its record.
-        self._server = world.truth.leased.get(self._subject, world.number[instance.owner])
+        home = world.truth.standalone.get(self._subject)
+        self.home = world.number[instance.owner] if home is None else home
+        """The peer that registered the instance, whichever owns its record now."""
+        # No fault lies on the path to an external instance, as on loopback.
+        self._server = client if self._subject in world.truth.external else self.home
         self._done = done
         self._is_over = False
         self._awaited = _Step.SYN
@@ -137,7 +140,7 @@ class TcpCall:
             return
         if step in (_Step.RESPONSE, _Step.RESET):
             self._finish(step is _Step.RESPONSE)
-        elif step in _FROM_CLIENT and not self._world.truth.runs(self._server, *self._subject):
+        elif step in _FROM_CLIENT and not self._world.truth.accepts_calls(self.home, self._subject):
             self._send(_Step.RESET)
         elif step is _Step.REQUEST and self._is_server_paused():
             self._fabric.clock.call_at(self._world.now + _PAUSE_POLL, self._receive, step)
@@ -150,7 +153,9 @@ class TcpCall:
             self._send(_Step.SYN_ACK)
 
     def _is_server_paused(self) -> bool:
-        return not (self._world.active[self._server] or self._subject in self._world.truth.leased)
+        return not (
+            self._world.active[self._server] or self._subject in self._world.truth.standalone
+        )
 
     def _finish(self, succeeded: bool) -> None:
         if not self._is_over:

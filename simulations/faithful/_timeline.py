@@ -15,23 +15,28 @@ from gossamer.simulations.report import Happening, listed, many, percent
 from gossamer.simulations.scenario import (
     Action,
     BlockAction,
+    BroadcastAction,
     BurstAction,
     CrashAction,
     CutAction,
     DisturbAction,
+    DrainAction,
     Event,
     Group,
     HealAction,
     HoldAction,
     JoinAction,
     LeaveAction,
+    OverrideAction,
     PauseAction,
     RestartAction,
     Scenario,
     ScenarioError,
+    ServiceAction,
     SkewAction,
     SlowAction,
     StopAction,
+    UnhealthyAction,
     event_name,
     is_group_word,
     place_later_peers,
@@ -39,6 +44,7 @@ from gossamer.simulations.scenario import (
 )
 
 from ._faults import Undo, add_rules, block, disturb, partition, pause, silence, skew, slow
+from ._operations import Operations
 from ._samples import HEAL, EventPeriods
 from ._workload import Workload
 from ._world import World
@@ -48,6 +54,7 @@ _NAMES_SHOWN = 3
 # The seconds that a suggested duration leaves after the last event.
 _TIME_TO_RECOVER = 20
 _NetworkAction = CutAction | HoldAction | BlockAction | DisturbAction
+_Operation = ServiceAction | DrainAction | BroadcastAction
 
 
 @dataclass(slots=True)
@@ -92,6 +99,7 @@ class Timeline:
         self._workload = workload
         self._world = world
         self._chapters = chapters
+        self.operations = Operations(world)
         self._scenario = scenario
         self._zero = zero
         self._rng = Random(f"{scenario.seed} events")
@@ -132,7 +140,7 @@ class Timeline:
     def active_faults(self) -> list[_TimelineEntry]:
         """Return the events that have not ended, except those that cannot hinder gossip."""
         entries = (event.entry for event in self._open.values())
-        return [entry for entry in entries if not isinstance(entry.action, SkewAction | StopAction)]
+        return [entry for entry in entries if not isinstance(entry.action, SkewAction | _Operation)]
 
     @property
     def _seconds(self) -> float:
@@ -207,8 +215,8 @@ class Timeline:
                     if isinstance(fault.entry.action, _NetworkAction):
                         self._end(key)
                 return None
-            case CrashAction(who=who, host=host):
-                return self._crash(who, entry, host=host, returns=event.lasts is not None)
+            case CrashAction():
+                return self._crash(action, entry, returns=event.lasts is not None)
             case RestartAction():
                 self._restart(action, entry)
                 return None
@@ -221,24 +229,51 @@ class Timeline:
                 entry.what = f"{many(count, 'new peer')} joined"
                 self._in_turn(entry, apart, [self._world.join] * count)
                 return None
-            case StopAction():
-                return self._stop(action, entry)
             case BurstAction(rates=rates):
                 load = listed([f"{rate:g} {name}" for name, rate in rates], whole=True)
                 entry.what = f"burst of {load} a second"
                 rng = Random(f"{self._scenario.seed} burst {number} {entry.at}")
                 return self._workload.burst(dict(rates), rng)
-            case _:
+            case PauseAction() | SlowAction() | SkewAction():
                 return self._process_fault(action, entry)
+            case _:
+                return self._operation(action, entry)
 
-    def _stop(self, action: StopAction, entry: _TimelineEntry) -> Undo:
+    def _operation(self, action: _Operation, entry: _TimelineEntry) -> Undo | None:
+        if isinstance(action, BroadcastAction):
+            senders = self._draw(action.who, self._numbers(self._world.active))
+            entry.what = f"{_label(action.who, senders)} sent a broadcast"
+            for name in senders:
+                self.operations.broadcast(self._world.number[name])
+            return None
         [peers] = self._same(entry, (action.who,))
-        count, undo = self._workload.stop(action.service, peers)
+        if isinstance(action, DrainAction):
+            entry.what = f"drained {self._label_of(action.who, peers)}"
+            return self.operations.drain(action.who, peers)
+        return self._change_instances(action, peers, entry)
+
+    def _change_instances(
+        self, action: ServiceAction, peers: Sequence[int], entry: _TimelineEntry
+    ) -> Undo:
+        world = self._world
+        if isinstance(action, StopAction):
+            peers = [peer for peer in peers if world.active[peer]]
+        running = (provider for peer in peers for provider in world.truth.of(peer))
+        providers = [provider for provider in running if provider.service == action.service]
         where = "" if action.who == ("all",) else f" in {', '.join(action.who)}"
-        if not count:
+        if not providers:
             raise ScenarioError(f"no instance of {action.service} is running{where}")
-        entry.what = f"stopped {many(count, 'instance')} of {action.service}{where}"
-        return undo
+        instances = f"{many(len(providers), 'instance')} of {action.service}{where}"
+        match action:
+            case StopAction():
+                entry.what = f"stopped {instances}"
+                return self._workload.stop(providers)
+            case UnhealthyAction():
+                entry.what = f"{instances} reported DOWN"
+                return self.operations.fail_checks(providers)
+            case OverrideAction():
+                entry.what = f"took {instances} out of service"
+                return self.operations.override(providers)
 
     def _network_fault(self, action: _NetworkAction, entry: _TimelineEntry) -> Undo:
         world, groups = self._world, _groups(action)
@@ -295,10 +330,8 @@ class Timeline:
 
     # Processes
 
-    def _crash(
-        self, who: Group, entry: _TimelineEntry, *, host: bool, returns: bool
-    ) -> Undo | None:
-        world = self._world
+    def _crash(self, action: CrashAction, entry: _TimelineEntry, *, returns: bool) -> Undo | None:
+        world, who, host = self._world, action.who, action.host
         # A host can also run a service with a lease after its peer has ended.
         alive = [
             present or (host and bool(world.truth.of(peer)))
@@ -310,8 +343,12 @@ class Timeline:
             numbers = [peer for peer in world.at_hosts_of(numbers) if alive[peer]]
             crashed = [f"p{peer}" for peer in numbers]
         entry.what = f"{'hosts' if host else 'processes'} of {_label(who, crashed)} died"
+        if action.lose_disk:
+            self._note_disk_loss(crashed, entry)
         for peer in numbers:
             world.crash(peer, host=host)
+            if action.lose_disk:
+                world.lose_disk(peer)
         if not returns:
             self._fault_ended(world.now)
             return None
@@ -333,21 +370,35 @@ class Timeline:
         chosen = self._draw(action.who, stopped)
         manner = "gracefully" if action.graceful else "by a crash"
         entry.what = f"restarted {_label(action.who, chosen)} {manner}"
+        if action.lose_disk:
+            self._note_disk_loss(chosen, entry)
         steps = [partial(self._end_life, self._number(name), action, entry) for name in chosen]
         self._in_turn(entry, action.apart, steps)
+
+    def _note_disk_loss(self, names: Sequence[str], entry: _TimelineEntry) -> None:
+        count = sum(self._world.disks.has_disk(self._world.mesh[name]) for name in names)
+        if not count:
+            raise ScenarioError('none of its peers has a disk to lose; set disks = "all"')
+        entry.what += f", losing {many(count, 'disk')}"
 
     def _end_life(self, peer: int, action: RestartAction, entry: _TimelineEntry) -> None:
         world = self._world
         self.restarting += 1
         again = partial(self._start, peer, world.now, keep_epoch=action.keep_epoch)
+
+        def stopped() -> None:
+            if action.lose_disk:
+                world.lose_disk(peer)
+            self._after(action.down, again)
+
         if world.active[peer] and action.graceful:
-            world.leave(peer, lambda: self._after(action.down, again))
+            world.leave(peer, stopped)
             return
         if world.present[peer]:
             world.crash(peer)
         if world.peers[peer].state is not ProcessState.CRASHED:
             raise entry.error(f"p{peer} has left before its turn")
-        self._after(action.down, again)
+        stopped()
 
     def _start(self, peer: int, stopped_at: float, *, keep_epoch: bool) -> None:
         self.restarting -= 1
@@ -369,7 +420,7 @@ class Timeline:
             return self._drawn[entry.number]
         world, names = self._world, list(self._zones)
         current, future = names[: len(world.peers)], names[len(world.peers) :]
-        of_hosts = isinstance(entry.action, _NetworkAction | SkewAction)
+        of_hosts = isinstance(entry.action, _NetworkAction | SkewAction | DrainAction)
         drawn = self._resolve(groups, current, whole_hosts=of_hosts)
         sides = [[self._number(name) for name in side] for side in drawn]
         if of_hosts:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
@@ -25,8 +26,8 @@ Subject = tuple[str, str]
 class Provider:
     """The true state of one instance.
 
-    `owner` is the peer at which it was registered. An instance with a lease is a program of its own
-    on that peer's host, and later another peer may own its record.
+    `owner` is the peer at which it was registered. Later, another peer may own the record of a
+    standalone instance.
     """
 
     service: str
@@ -37,21 +38,38 @@ class Provider:
     weight: int = 1
     metadata: dict[str, str] = field(default_factory=dict)
     up: bool = True
+    permanent: bool = False
+    external: bool = False
+
+    @property
+    def subject(self) -> Subject:
+        """Its service and id."""
+        return self.service, self.id
+
+    @property
+    def is_standalone(self) -> bool:
+        """Whether it is a program of its own, which outlives its peer's process."""
+        return self.permanent or self.lease is not None
 
 
 class GroundTruth:
     """The running instances of each peer, independent of the peers' records.
 
     An instance runs from its registration until its deregistration, or until its peer's process
-    ends; one with a lease until its host loses power.
+    ends; a standalone one until its host loses power, which that of an external one never does.
     """
 
     def __init__(self) -> None:
         self._providers: dict[int, dict[Subject, Provider]] = {}
         # The owner of each instance that lookups should return, by service and id.
         self._up: dict[str, dict[str, int]] = {}
-        self.leased: dict[Subject, int] = {}
-        """The peer on whose host each instance with a lease runs, or ran."""
+        self.standalone: dict[Subject, int] = {}
+        """The peer on whose host each standalone instance runs, or ran."""
+        self.external: set[Subject] = set()
+        # These count the active events; `put` an instance again after a change.
+        self.unhealthy = Counter[Subject]()
+        self.overridden = Counter[Subject]()
+        self.drained = Counter[int]()
 
     def __iter__(self) -> Iterator[Provider]:
         for owned in self._providers.values():
@@ -65,14 +83,17 @@ class GroundTruth:
         """Return the owners of the instances that a lookup should return, by id."""
         return self._up.get(service, {})
 
-    def runs(self, owner: int, service: str, name: str) -> bool:
-        """Return whether an instance runs, also if it is out of service."""
-        return (service, name) in self._providers.get(owner, {})
+    def find(self, owner: int, subject: Subject) -> Provider | None:
+        """Return an instance if it runs."""
+        return self._providers.get(owner, {}).get(subject)
+
+    def accepts_calls(self, owner: int, subject: Subject) -> bool:
+        """Return whether an instance runs and is healthy, also if it is out of service."""
+        return self.find(owner, subject) is not None and not self.unhealthy[subject]
 
     def __contains__(self, provider: Provider) -> bool:
         """Whether this life of an instance has not ended."""
-        owned = self._providers.get(provider.owner, {})
-        return owned.get((provider.service, provider.id)) is provider
+        return self.find(provider.owner, provider.subject) is provider
 
     def services(self) -> list[str]:
         """Return the services with at least one instance that is up."""
@@ -82,9 +103,11 @@ class GroundTruth:
         """Add or change an instance."""
         owned = self._providers.setdefault(provider.owner, {})
         owned[provider.service, provider.id] = provider
-        if provider.lease is not None:
-            self.leased[provider.service, provider.id] = provider.owner
-        if provider.up:
+        if provider.is_standalone:
+            self.standalone[provider.subject] = provider.owner
+        if provider.external:
+            self.external.add(provider.subject)
+        if self._is_in_service(provider):
             self._up.setdefault(provider.service, {})[provider.id] = provider.owner
         else:
             self._hide(provider)
@@ -96,6 +119,11 @@ class GroundTruth:
         if not owned:
             del self._providers[provider.owner]
         self._hide(provider)
+
+    def _is_in_service(self, provider: Provider) -> bool:
+        if self.unhealthy[provider.subject] or self.overridden[provider.subject]:
+            return False
+        return provider.up and (provider.external or not self.drained[provider.owner])
 
     def _hide(self, provider: Provider) -> None:
         service = self._up.get(provider.service)

@@ -1,4 +1,4 @@
-"""The load of a scenario: registrations, changes, heartbeats, lookups, and writes of keys."""
+"""The load of a scenario: registrations, changes, heartbeats and lookups."""
 
 from bisect import bisect_right
 from collections import Counter
@@ -12,10 +12,17 @@ from typing import Literal, assert_never
 
 from gossamer.peers.model import NotFound, Registration, Unavailable
 from gossamer.peers.state.registry import Registry
-from gossamer.simulations.report import KeyWrites
-from gossamer.simulations.scenario import Group, Scenario, ScenarioError, ServiceCaller, resolve
+from gossamer.simulations.scenario import (
+    Group,
+    NamedService,
+    Scenario,
+    ScenarioError,
+    ServiceCaller,
+    resolve,
+)
 
 from ._calls import Calls
+from ._key_writers import KeyWriters
 from ._truth import Provider, Subject
 from ._world import World
 
@@ -33,6 +40,8 @@ _HEARTBEATS = 3
 _RETRY = 1.0
 # The workload's callers call as those of a `[[caller]]` with defaults do.
 _ANY = ServiceCaller(service="")
+# No drain of a peer's host or zone covers these.
+_EXTERNAL_ADDRESS, _EXTERNAL_ZONE = "192.0.2.1", "outside-the-mesh"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +59,7 @@ class Workload:
 
     Each kind has its own random generator, so a change of one rate does not affect the others.
     When a process restarts, its services register their instances again. Services with a lease run
-    on, and send heartbeats.
+    on, and send heartbeats. Permanent instances are registered only once.
     Named services of the scenario change otherwise only by `stop`.
     """
 
@@ -99,18 +108,19 @@ class Workload:
         return self._hash.digest()
 
     def prepare(self) -> None:
-        """Register the initial instances, spread over the peers."""
+        """Register the initial instances and keys, spread over the peers."""
         rng = Random(f"{self._seed} instances")
         peers, count = len(self._world.peers), self._plan.instances
         for place in range(count):
-            self._register(place * peers // count, self._service(rng))
+            self._register(place * peers // count, NamedService(name=self._service(rng)))
         for service in self._scenario.services:
             chosen = self._chosen(service.peers, Random(f"{self._seed} service {service.name}"))
             if service.place is not None:
                 chosen = [chosen[service.place % len(chosen)]]
             count = service.instances or len(chosen)
             for place in range(count):
-                self._register(chosen[place * len(chosen) // count], service.name, service.lease)
+                self._register(chosen[place * len(chosen) // count], service)
+        self.writers.prepare()
 
     def schedule_until(self, ends_at: float) -> None:
         """Start the arrivals, which continue until `ends_at`; changes stop shortly before.
@@ -124,19 +134,8 @@ class Workload:
         for caller in self._callers:
             self._plan_call(caller)
 
-    def stop(self, service: str, peers: Sequence[int]) -> tuple[int, Callable[[], None]]:
-        """End the instances of a service at running peers; callers go on calling it.
-
-        Returns their number, and a function that starts them again.
-        """
-        world = self._world
-        stopped = [
-            each
-            for peer in peers
-            if world.active[peer]
-            for each in world.truth.of(peer)
-            if each.service == service
-        ]
+    def stop(self, stopped: Sequence[Provider]) -> Callable[[], None]:
+        """End instances at running peers, and return a function that starts them again."""
         for provider in stopped:
             # Another peer may have taken over its lease, which then runs out.
             with suppress(NotFound):
@@ -146,7 +145,7 @@ class Workload:
             for provider in stopped:
                 self._start_when_possible(replace(provider))
 
-        return len(stopped), undo
+        return undo
 
     def _start_when_possible(self, provider: Provider) -> None:
         world = self._world
@@ -206,7 +205,7 @@ class Workload:
         active = [peer for peer, active in enumerate(self._world.active) if active]
         service = self._service(rng)
         if active:
-            self._register(rng.choice(active), service)
+            self._register(rng.choice(active), NamedService(name=service))
 
     def _on_change(self, rng: Random) -> None:
         provider = self._some_provider(rng)
@@ -242,6 +241,8 @@ class Workload:
         self._world.act(
             provider.owner, lambda registry, now: registry.deregister(*subject, now=now)
         )
+        if provider.permanent:
+            self._world.writes.add_instance(provider.owner, subject, self._world.now, exists=False)
 
     def _on_lookup(self, rng: Random) -> None:
         peer = rng.randrange(len(self._world.peers))
@@ -269,16 +270,24 @@ class Workload:
 
     # Instances
 
-    def _register(self, peer: int, service: str, lease: float | None = None) -> None:
+    def _register(self, peer: int, service: NamedService) -> None:
         self._made += 1
         port = _FIRST_PORT + self._made % _PORTS
-        provider = Provider(service, f"{service}-{self._made}", peer, port, lease)
-        self._offered[self._offer(service, peer)] += 1
+        provider = Provider(service.name, f"{service.name}-{self._made}", peer, port, service.lease)
+        provider.permanent, provider.external = service.permanent, service.external
+        if service.status == "DOWN":
+            self._world.truth.unhealthy[provider.subject] += 1
+        self._offered[self._offer(service.name, peer)] += 1
         self._start(provider)
 
     def _register_again(self, peer: int) -> None:
         for provider in list(self._owned.get(peer, {}).values()):
-            if provider not in self._world.truth:
+            if provider in self._world.truth:
+                continue
+            if provider.permanent:
+                self._world.truth.put(provider)
+                self._world.instance_changed(provider)
+            else:
                 self._start(replace(provider))
 
     def _start(self, provider: Provider) -> None:
@@ -322,7 +331,7 @@ class Workload:
             for peer, active in enumerate(world.active)
             if active
             and world.reach.meshes[peer] == world.reach.meshes[own]
-            and world.reach.stream(peer, own, beside=True)
+            and (provider.external or world.reach.stream(peer, own, beside=True))
         ]
         return self._heartbeats.choice(others) if others else None
 
@@ -330,6 +339,7 @@ class Workload:
         """Register an instance, or its new values, at its own peer or at another one."""
         home = self._world.peers[provider.owner]
         at = provider.owner if peer is None else peer
+        status = "UP" if provider.up else "OUT_OF_SERVICE"
 
         def register(registry: Registry, now: float) -> None:
             registry.register(
@@ -339,10 +349,11 @@ class Workload:
                     port=provider.port,
                     weight=provider.weight,
                     metadata=provider.metadata,
-                    status="UP" if provider.up else "OUT_OF_SERVICE",
+                    status="DOWN" if self._world.truth.unhealthy[provider.subject] else status,
                     ttl=provider.lease,
-                    address=home.address[0],
-                    zone=home.config.zone or None,
+                    permanent=provider.permanent or None,
+                    address=_EXTERNAL_ADDRESS if provider.external else home.address[0],
+                    zone=_EXTERNAL_ZONE if provider.external else home.config.zone or None,
                 ),
                 now,
             )
@@ -351,6 +362,8 @@ class Workload:
         self._note(action, at, provider.service, provider.id)
         self._world.instance_changed(provider)
         self._world.act(at, register)
+        if provider.permanent:
+            self._world.writes.add_instance(at, provider.subject, self._world.now, exists=True)
 
     # A service of the workload is called only in the regions that have it.
     def _offer(self, service: str, peer: int) -> tuple[str, int]:
@@ -381,66 +394,3 @@ class Workload:
     def _note(self, action: str, peer: int, service: str, detail: str) -> None:
         line = f"{self._world.now!r} {action} {peer} {service} {detail}\n"
         self._hash.update(line.encode())
-
-
-class KeyWriters:
-    """Poisson arrivals of writes: random keys at random peers."""
-
-    def __init__(self, world: World, scenario: Scenario) -> None:
-        self._world = world
-        self._plan = scenario.workload
-        self._rng = Random(f"{scenario.seed} writes")
-        self._writes = 0
-        self._ends_at = 0.0
-        self._hash = blake2b(digest_size=16)
-
-    @property
-    def digest(self) -> bytes:
-        """A fingerprint of every write; empty if there are none."""
-        return self._hash.digest() if self._writes else b""
-
-    def schedule_until(self, ends_at: float) -> None:
-        """Start the writes, which continue until `ends_at`."""
-        self._ends_at = ends_at
-        self._plan_next()
-
-    def result(self) -> KeyWrites | None:
-        """Compare the stores within each mesh; return None if there are no writes."""
-        if not (self._plan.writes or self._writes):
-            return None
-        now = self._world.now
-        stores = [
-            (self._world.reach.meshes[number], self._world.states[number].kv.start())
-            for number, present in enumerate(self._world.present)
-            if present
-        ]
-        found = [(mesh, ([*store.items()], store.conflicts("", now))) for mesh, store in stores]
-        firsts = dict(reversed(found))
-        return KeyWrites(
-            writes=self._writes,
-            keys=sum(len(values) for values, _ in firsts.values()),
-            conflicts=sum(len(conflicts) for _, conflicts in firsts.values()),
-            equal=all(each == firsts[mesh] for mesh, each in found),
-        )
-
-    def _plan_next(self) -> None:
-        if self._plan.writes:
-            when = self._world.now + self._rng.expovariate(self._plan.writes)
-            if when < self._ends_at:
-                self._world.mesh.clock.call_at(when, self._write, None)
-
-    def _write(self, _: None) -> None:
-        self.write(self._rng)
-        self._plan_next()
-
-    def write(self, rng: Random) -> None:
-        """Write a random key at a random peer."""
-        active = [number for number, active in enumerate(self._world.active) if active]
-        key = f"key-{rng.randrange(self._plan.keys)}"
-        if active:
-            self._writes += 1
-            number = rng.choice(active)
-            peer = self._world.peers[number]
-            self._world.states[number].kv.start().put(key, str(self._writes), now=self._world.now)
-            peer.drain()
-            self._hash.update(f"{self._world.now!r} {number} {key}\n".encode())

@@ -6,21 +6,25 @@ from random import Random
 from typing import Any, TypeVar
 
 from gossamer.gossip import Event, GossipConfig, LeaveCompleted, Observer, SettingError
-from gossamer.peers.model import Lookup
+from gossamer.peers.model import Lookup, RegistryConfig
 from gossamer.peers.state.assembly import SILENT, PeerState, StateSettings
 from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Address, Mesh, Rule, SimulatedPeer
-from gossamer.simulations.report import RegionTotals
+from gossamer.simulations.mesh.disks import TimedDisks
+from gossamer.simulations.report import RegionTotals, WriteTotals
 from gossamer.simulations.scenario import (
     Scenario,
     ScenarioError,
     all_peer_zones,
     peer_hosts,
+    place_later_peers,
     region_groups,
+    resolve,
 )
 
 from ._measurement_dispatch import Measures
 from ._truth import GroundTruth, Provider, Reachability, peer_address
+from ._write_ledger import WriteLedger
 
 T = TypeVar("T")
 
@@ -68,6 +72,8 @@ class World:
         """Whether each peer is present and not paused."""
         self.states: dict[int, PeerState] = {}
         """The state of each running peer."""
+        self.starts = [0] * capacity
+        """How often each peer has started."""
         self.touched = [False] * capacity
         self.impairments = 0
         """The number of active faults that can fail a call although `reach` has a path."""
@@ -95,6 +101,22 @@ class World:
         self._cores = scenario.cores
         self._watchers = scenario.workload.watchers
         self._rng = Random(f"{scenario.seed} seeds")
+        registry: dict[str, Any] = dict(scenario.registry)
+        self._registry_config = RegistryConfig(**registry)
+        self.writes = WriteLedger(self.reach.meshes)
+        with_disks = self._names_with_disks(scenario)
+        self.disks = TimedDisks(lambda peer: peer.name in with_disks)
+        self.disks.install(self.mesh)
+
+    def _names_with_disks(self, scenario: Scenario) -> set[str]:
+        if not scenario.disks:
+            return set()
+        names = [f"p{peer}" for peer in range(self.capacity)]
+        zones = dict(zip(names, self._zones, strict=True))
+        groups, rng = [scenario.disks], Random(f"{scenario.seed} disks")
+        [initial] = resolve(groups, names[: scenario.peers], zones, rng, self.hosts, self.groups)
+        [later] = place_later_peers(groups, names[scenario.peers :], zones, self.hosts, self.groups)
+        return {*initial, *later}
 
     @property
     def now(self) -> float:
@@ -131,6 +153,11 @@ class World:
     def region_totals(self) -> RegionTotals | None:
         """Return what happened between the regions; None for one mesh."""
         return None
+
+    def write_totals(self, zero: float) -> WriteTotals | None:
+        """Return what became of the acknowledged writes; the scenario began at `zero`."""
+        names = [peer.name for peer in self.peers]
+        return self.writes.result(self.states, self.disks.of.values(), names, zero)
 
     def instance_changed(self, provider: Provider) -> None:
         """Update the measurements; call this after each change of the truth."""
@@ -199,7 +226,7 @@ class World:
         """Add a peer that joins through running peers, or only the first; return its number."""
         number = len(self.peers)
         if through_first:
-            seeds = [self.peers[peer].address for peer in self._mesh_of(number)[:1]]
+            seeds = [self.peers[peer].address for peer in self.mesh_of(number)[:1]]
         else:
             seeds = self._some_seeds(number)
         self.mesh.add(seeds=seeds, address=self._address(number), zone=self.zone(number))
@@ -217,7 +244,7 @@ class World:
             self._stopped(peer, crashed=True)
         if host:
             self.mesh.fabric.power_off(self.peers[peer].address[0])
-            self._end_leased(peer)
+            self._end_standalone(peer)
 
     def leave(self, peer: int, then: Callable[[], None] | None = None) -> None:
         """Let a peer leave; call `then` when its process has ended."""
@@ -228,8 +255,14 @@ class World:
 
     def start(self, peer: int, *, keep_epoch: bool = False) -> None:
         """Start a process that has ended."""
-        self.peers[peer].restart(seeds=self._some_seeds(peer), keep_epoch=keep_epoch)
+        # A disk has the members' addresses, and other seeds would mean a changed configuration.
+        seeds = None if self.peers[peer] in self.disks.of else self._some_seeds(peer)
+        self.peers[peer].restart(seeds=seeds, keep_epoch=keep_epoch)
         self.restarted(peer)
+
+    def lose_disk(self, peer: int) -> None:
+        """Erase the disk of a process that has ended."""
+        self.disks.of.pop(self.peers[peer], None)
 
     def pause(self, peer: int) -> None:
         """Pause a process."""
@@ -265,8 +298,10 @@ class World:
         if number is None:
             number = self.number[peer.name] = len(self.peers)
             self.peers.append(peer)
-        settings = StateSettings(zone=peer.config.zone)
-        state = PeerState(peer.gossip, settings, SILENT, wall=peer.wall, now=self.now, disk=None)
+        settings = StateSettings(self._registry_config, zone=peer.config.zone)
+        disk = self.disks.mount(peer)
+        state = PeerState(peer.gossip, settings, SILENT, wall=peer.wall, now=self.now, disk=disk)
+        self.starts[number] += 1
         registry = state.registry
         self.registries[number], self.states[number] = registry, state
         self.present[number] = self.active[number] = True
@@ -281,6 +316,7 @@ class World:
             self.measures.started(number)
 
     def _on_events(self, number: int, events: Sequence[Event], _: float) -> None:
+        self.writes.note_events(number, events)
         if self.measures is not None:
             self.measures.add_events(number, events)
 
@@ -294,11 +330,17 @@ class World:
             # The process ends at this instant too, but its entry is behind this one.
             self.mesh.clock.call_at(self.now, self._left, number)
             return
-        self.registries[number] = None
-        self.states.pop(number, None)
+        self._release(number)
         then = self._then.pop(number, None)
         if then is not None:
             then()
+
+    def _release(self, number: int) -> None:
+        self.registries[number] = None
+        self.states.pop(number, None)
+        self.disks.unmount(self.peers[number])
+        if (directory := self.disks.of.get(self.peers[number])) is not None:
+            self.writes.note_disk(directory)
 
     def _stopped(self, number: int, *, crashed: bool) -> None:
         was_present, self.present[number] = self.present[number], False
@@ -306,10 +348,9 @@ class World:
             self.reach.resume(number)
         self.active[number] = False
         if crashed:
-            self.registries[number] = None
-            self.states.pop(number, None)
+            self._release(number)
             self._then.pop(number, None)
-        owned = [each for each in self.truth.of(number) if each.lease is None]
+        owned = [each for each in self.truth.of(number) if not each.is_standalone]
         for provider in owned:
             self.truth.remove(provider)
         if self.measures is not None and was_present:
@@ -318,9 +359,9 @@ class World:
             for provider in owned:
                 self.instance_changed(provider)
 
-    def _end_leased(self, number: int) -> None:
+    def _end_standalone(self, number: int) -> None:
         for provider in self.truth.of(number):
-            if provider.lease is not None:
+            if provider.is_standalone and not provider.external:
                 self.truth.remove(provider)
                 self.instance_changed(provider)
 
@@ -330,13 +371,13 @@ class World:
         if self.measures is not None:
             self.measures.answers.view_changed(number, service)
 
-    # The peers so far in the mesh of a peer.
-    def _mesh_of(self, number: int) -> list[int]:
+    def mesh_of(self, number: int) -> list[int]:
+        """Return the peers so far in the region of a peer."""
         meshes = self.reach.meshes
         return [peer for peer in range(len(self.peers)) if meshes[peer] == meshes[number]]
 
     def _some_seeds(self, number: int) -> list[Address]:
-        members = self._mesh_of(number)
+        members = self.mesh_of(number)
         running = [peer for peer in members if self.present[peer]]
         drawn = self._rng.sample(running, min(_SEEDS, len(running)))
         chosen = dict.fromkeys([*members[:_SEEDS], *drawn])

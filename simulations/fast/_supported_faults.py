@@ -125,6 +125,9 @@ def _refuse(scenario: Scenario, config: GossipConfig) -> None:
         ("[[expect]]", scenario.expectations),
         ("[[service]]", scenario.services),
         ("hosts", scenario.hosts),
+        ("disks", scenario.disks),
+        ("[registry]", scenario.registry),
+        ("workload.stored_keys", scenario.workload.stored_keys),
     ):
         if given:
             raise ScenarioError(f"the fast model does not cover {key}: {_INSTEAD}")
@@ -133,6 +136,8 @@ def _refuse(scenario: Scenario, config: GossipConfig) -> None:
         name = event_name(event.action)
         where = f"the fast model does not cover the event {name!r} at {event.at:g} s"
         match event.action:
+            case CrashAction(lose_disk=True):
+                raise ScenarioError(f"{where}, which loses disks: {_INSTEAD}")
             case CrashAction() if event.lasts is None:
                 pass
             case CrashAction():

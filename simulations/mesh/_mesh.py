@@ -76,6 +76,7 @@ class Mesh:
         self.sealer: Callable[[SimulatedPeer], Seal | None] = lambda peer: None
         # Returns the data that a new process has about its earlier mesh; None if it has no disk.
         self.earlier_mesh: Callable[[SimulatedPeer], EarlierMesh | None] = lambda peer: None
+        self.has_disk: Callable[[SimulatedPeer], bool] = lambda peer: False
         # Called with each new process, for example to add to its `followers`.
         self.on_start: Callable[[SimulatedPeer], None] = lambda peer: None
         # The same, under its earlier name.

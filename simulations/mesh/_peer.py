@@ -160,6 +160,7 @@ class SimulatedPeer:
             wall_ms=int(self.wall() * 1000),
             seal=self._mesh.seal(self),
             earlier_mesh=self._mesh.earlier_mesh(self),
+            has_disk=self._mesh.has_disk(self),
         )
         self.followers = [Observer(self._on_events)]
         self.follower = None

@@ -91,3 +91,9 @@ from ._wording import (
     size as size,
     traffic_finding as traffic_finding,
 )
+from ._writes import (
+    BroadcastTotals as BroadcastTotals,
+    LostWrite as LostWrite,
+    WriteKind as WriteKind,
+    WriteTotals as WriteTotals,
+)

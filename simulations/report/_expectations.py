@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import asdict, replace
 
-from gossamer.simulations.scenario import OF_REGIONS, Expectation
+from gossamer.simulations.scenario import OF_REGIONS, OF_WRITES, Expectation
 
 from ._durations import Duration
 from ._results import Checked, LookupTotals, RegionTotals, ServiceLookups, SimulationReport
@@ -36,6 +36,8 @@ def _of_the_run(wanted: Expectation, report: SimulationReport) -> _Reading:
         times = _of_regions(wanted.measure, report.regions) if report.regions else []
         known = [time for time in times if time is not None]
         return max(known) if known and known == times else "did not happen before the end"
+    if wanted.measure in OF_WRITES:
+        return _of_writes(wanted, report)
     alarms = report.false_accusations
     match wanted.measure:
         case "convergence_p99":
@@ -51,6 +53,20 @@ def _of_the_run(wanted: Expectation, report: SimulationReport) -> _Reading:
         case "outage" | "unreached":
             return _of_calls(wanted, report)
     return _of_lookups(wanted, [_totals(wanted, report.lookups, report.services)])
+
+
+def _of_writes(wanted: Expectation, report: SimulationReport) -> _Reading:
+    if wanted.measure == "missed_broadcasts":
+        totals = report.broadcasts
+        if totals is None or not totals.delivered + totals.missed:
+            return "no broadcast had a peer to reach"
+        return totals.missed
+    if (writes := report.writes) is None:
+        return "no write was acknowledged"
+    lost = writes.lost if wanted.measure == "lost_writes" else writes.lost_safe
+    if lost <= wanted.at_most < lost + writes.offline:
+        return "some writes were only on a disk at the end"
+    return lost
 
 
 def _of_calls(wanted: Expectation, report: SimulationReport) -> _Reading:

@@ -15,6 +15,7 @@ from gossamer.simulations._shared import has_grown
 from gossamer.simulations.scenario import Value, ZonePath
 
 from ._durations import Duration, Durations
+from ._writes import BroadcastTotals, WriteTotals
 
 Model = Literal["faithful", "fast"]
 
@@ -597,6 +598,9 @@ class SimulationReport:
     """What the model ignores in this scenario, and how far off that can be."""
     theory_warning: str = ""
     """The same for `theory`."""
+    writes: WriteTotals | None = None
+    """None if the scenario has no keys, drains or permanent instances."""
+    broadcasts: BroadcastTotals | None = None
 
     def __repr__(self) -> str:
         from ._verdict import verdict  # it imports this module

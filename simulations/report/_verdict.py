@@ -46,6 +46,12 @@ def _harms(report: SimulationReport) -> dict[str, set[str]]:
         harms[f"{many(failed, 'call')} failed"] = {"outage", "unreached"}
     elif any(map(is_outage, rows)):
         harms["calls stalled"] = {"outage", "unreached"}
+    if (writes := report.writes) and writes.lost:
+        harms["acknowledged writes were lost"] = {"lost_writes", "lost_safe_writes"}
+    if writes and writes.offline:
+        harms["some writes were only on a disk"] = {"lost_writes", "lost_safe_writes"}
+    if report.broadcasts and report.broadcasts.missed:
+        harms["peers missed broadcasts"] = {"missed_broadcasts"}
     if alarms.deaths > alarms.deaths_by_cut:
         harms["live peers were declared dead"] = {"false_deaths"}
     if report.recovery.times.censored:

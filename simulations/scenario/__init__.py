@@ -1,6 +1,11 @@
 """Scenarios: data that describes a mesh, its network, its services and its faults."""
 
-from ._expectations import OF_REGIONS as OF_REGIONS, SHARES as SHARES, is_time as is_time
+from ._expectations import (
+    OF_REGIONS as OF_REGIONS,
+    OF_WRITES as OF_WRITES,
+    SHARES as SHARES,
+    is_time as is_time,
+)
 from ._groups import (
     BRIDGE_LIMIT as BRIDGE_LIMIT,
     BRIDGES as BRIDGES,
@@ -19,10 +24,12 @@ from ._groups import (
 from ._model import (
     Action as Action,
     BlockAction as BlockAction,
+    BroadcastAction as BroadcastAction,
     BurstAction as BurstAction,
     CrashAction as CrashAction,
     CutAction as CutAction,
     DisturbAction as DisturbAction,
+    DrainAction as DrainAction,
     Event as Event,
     Expectation as Expectation,
     Group as Group,
@@ -33,15 +40,18 @@ from ._model import (
     LeaveAction as LeaveAction,
     NamedService as NamedService,
     NetworkSettings as NetworkSettings,
+    OverrideAction as OverrideAction,
     PauseAction as PauseAction,
     Region as Region,
     RegionLink as RegionLink,
     RestartAction as RestartAction,
     Scenario as Scenario,
+    ServiceAction as ServiceAction,
     ServiceCaller as ServiceCaller,
     SkewAction as SkewAction,
     SlowAction as SlowAction,
     StopAction as StopAction,
+    UnhealthyAction as UnhealthyAction,
     Value as Value,
     WorkloadSettings as WorkloadSettings,
     Zone as Zone,

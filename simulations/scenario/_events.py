@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from math import floor
 from typing import Any, Final, Literal, cast
 
@@ -13,21 +14,26 @@ from ._groups import PEER_LIMIT, check_groups
 from ._model import (
     Action,
     BlockAction,
+    BroadcastAction,
     BurstAction,
     CrashAction,
     CutAction,
     DisturbAction,
+    DrainAction,
     Event,
     Group,
     HealAction,
     HoldAction,
     JoinAction,
     LeaveAction,
+    OverrideAction,
     PauseAction,
     RestartAction,
+    ServiceAction,
     SkewAction,
     SlowAction,
     StopAction,
+    UnhealthyAction,
 )
 from ._table import ScenarioError, Table, shown, suggestion
 
@@ -47,8 +53,8 @@ ACTIONS: Final[Mapping[str, tuple[str, ...]]] = {
     "cut": (),
     "cut_one_way": (),
     "heal": (),
-    "crash": ("host",),
-    "restart": ("down", "apart", "graceful", "keep_epoch"),
+    "crash": ("host", "lose_disk"),
+    "restart": ("down", "apart", "graceful", "keep_epoch", "lose_disk"),
     "leave": ("apart",),
     "join": ("apart", "zone"),
     "pause": (),
@@ -59,8 +65,18 @@ ACTIONS: Final[Mapping[str, tuple[str, ...]]] = {
     "burst": (),
     "skew": ("seconds",),
     "stop": ("peers",),
+    "unhealthy": ("peers",),
+    "override": ("peers",),
+    "drain": (),
+    "broadcast": (),
 }
-_INSTANT: Final = ("heal", "restart", "leave", "join")
+_WITHOUT_OPTIONS: Final[Mapping[str, Callable[..., Action]]] = {
+    "pause": PauseAction,
+    "hold": HoldAction,
+    "drain": DrainAction,
+    "broadcast": BroadcastAction,
+}
+_INSTANT: Final = ("heal", "restart", "leave", "join", "broadcast")
 _INSTEAD: Final = {"restart": "down says how long the peers are away"}
 
 
@@ -213,7 +229,9 @@ def _action(table: Table, key: str) -> Action:
                 raise table.error("heal", "can only be true")
             return HealAction()
         case "crash":
-            return CrashAction(who=_who(table, key), host=table.flag("host"))
+            return CrashAction(
+                who=_who(table, key), host=table.flag("host"), lose_disk=table.flag("lose_disk")
+            )
         case "restart":
             return RestartAction(
                 who=_who(table, key),
@@ -221,23 +239,23 @@ def _action(table: Table, key: str) -> Action:
                 apart=table.seconds("apart", 0.0, most=DAY),
                 graceful=table.flag("graceful"),
                 keep_epoch=table.flag("keep_epoch"),
+                lose_disk=table.flag("lose_disk"),
             )
         case "leave":
             return LeaveAction(who=_who(table, key), apart=table.seconds("apart", 0.0, most=DAY))
-        case "pause":
-            return PauseAction(who=_who(table, key))
-        case "hold":
-            return HoldAction(who=_who(table, key))
+        case _ if key in _WITHOUT_OPTIONS:
+            return _WITHOUT_OPTIONS[key](who=_who(table, key))
         case _:
             return _fault(table, key)
 
 
-def _stop(table: Table, mesh: PlannedMesh) -> StopAction:
-    name = table.text("stop", "", limit=200)
+def _of_service(kind: type[ServiceAction], table: Table, mesh: PlannedMesh) -> ServiceAction:
+    key = _action_key(table)
+    name = table.text(key, "", limit=200)
     if name not in mesh.services:
         near = suggestion(name, mesh.services) if mesh.services else "add one with this name"
-        raise table.error("stop", f"there is no [[service]] named {shown(name)}; {near}")
-    return StopAction(service=name, who=_who(table, "peers") if "peers" in table else ("all",))
+        raise table.error(key, f"there is no [[service]] named {shown(name)}; {near}")
+    return kind(service=name, who=_who(table, "peers") if "peers" in table else ("all",))
 
 
 def _partition(table: Table, key: str) -> CutAction:
@@ -316,7 +334,9 @@ def _burst(table: Table, _: PlannedMesh) -> BurstAction:
 
 
 _READERS: Final[Mapping[str, Callable[[Table, PlannedMesh], Action]]] = {
-    "stop": _stop,
+    "stop": partial(_of_service, StopAction),
+    "unhealthy": partial(_of_service, UnhealthyAction),
+    "override": partial(_of_service, OverrideAction),
     "disturb": _disturb,
     "join": _join,
     "burst": _burst,
@@ -345,7 +365,7 @@ def read_group(table: Table, path: TomlPath, value: Any) -> Group:
 
 
 def _check_groups(table: Table, event: Event, mesh: PlannedMesh, later: int) -> None:
-    key = "peers" if isinstance(event.action, StopAction) else _action_key(table)
+    key = "peers" if isinstance(event.action, ServiceAction) else _action_key(table)
     match event.action:
         case HealAction() | JoinAction() | BurstAction():
             return

@@ -22,8 +22,9 @@ TIMES: Final = ("convergence_p99", "detection_max", "healing_max")
 # The longest times until calls went to another region, until they came back, until a region was
 # seen as lost, and until a change was known in the other regions.
 OF_REGIONS: Final = ("failover_max", "failback_max", "lost_max", "crossing_max")
+OF_WRITES: Final = ("lost_writes", "lost_safe_writes", "missed_broadcasts")
 SHARES: Final = ("unreached", "rate")
-MEASURES: Final = (*OF_CALLS, *OF_LOOKUPS, *ALARMS, *TIMES, *OF_REGIONS)
+MEASURES: Final = (*OF_CALLS, *OF_LOOKUPS, *ALARMS, *TIMES, *OF_REGIONS, *OF_WRITES)
 EXPECT: Final = ("measure", "event", "service", "zone", "at_most")
 
 
@@ -52,7 +53,7 @@ def read_expectations(
             raise table.error("measure", f"{measure} is about regions: add [[region]] tables")
         event = table.text("event", "", limit=100)
         if "event" in table:
-            if measure in (*TIMES, *OF_CALLS, *OF_REGIONS):
+            if measure in (*TIMES, *OF_CALLS, *OF_REGIONS, *OF_WRITES):
                 raise table.error("event", f"{measure} is for the whole run: remove event")
             if event not in names:
                 raise table.error(

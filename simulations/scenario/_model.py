@@ -90,6 +90,7 @@ class NetworkSettings:
     """The send queue of a host with a limited bandwidth; further packets are lost."""
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkloadSettings:
     """The load by services and callers; rates are per second for the whole mesh by default."""
@@ -110,6 +111,8 @@ class WorkloadSettings:
     """Writes to the key-value store; with 0, peers have no store."""
     keys: int = 100
     """The number of keys that are written."""
+    stored_keys: int = 0
+    """The number of keys that are written before the scenario begins."""
 
 
 @has_grown
@@ -131,6 +134,12 @@ class NamedService:
     """The one of `peers` that has all instances, counted from 0 and around; None spreads them."""
     failover: tuple[str, ...] = ()
     """The traffic rule in each region: `("nearest",)`, or regions in order; empty for none."""
+    permanent: bool = False
+    """Whether the instances are registered once, and stay listed when their host dies."""
+    external: bool = False
+    """Whether the instances run outside the mesh's hosts, where no fault affects them."""
+    status: str = "UP"
+    """`DOWN` if the instances fail their health checks for the whole run."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -161,14 +170,17 @@ class HealAction:
     """Ends every partition, hold, block and disturbance that an event began."""
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CrashAction:
     """Processes die; with `host` their hosts lose power as well, so they send no errors."""
 
     who: Group
     host: bool = False
+    lose_disk: bool = False
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestartAction:
     """Processes end and start again `down` seconds later; each is `apart` seconds after the last.
@@ -181,6 +193,7 @@ class RestartAction:
     apart: float = 0.0
     graceful: bool = False
     keep_epoch: bool = False
+    lose_disk: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -273,6 +286,37 @@ class StopAction:
     who: Group = ("all",)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnhealthyAction:
+    """The instances of a named service at these peers refuse calls, and report `DOWN`."""
+
+    service: str
+    who: Group = ("all",)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OverrideAction:
+    """An operator sets the instances of a named service at these peers to `OUT_OF_SERVICE`."""
+
+    service: str
+    who: Group = ("all",)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DrainAction:
+    """An operator takes zones or hosts out of service."""
+
+    who: Group
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BroadcastAction:
+    """Each peer sends one broadcast."""
+
+    who: Group
+
+
+ServiceAction = StopAction | UnhealthyAction | OverrideAction
 Action = (
     CutAction
     | HealAction
@@ -286,7 +330,9 @@ Action = (
     | BlockAction
     | DisturbAction
     | SkewAction
-    | StopAction
+    | ServiceAction
+    | DrainAction
+    | BroadcastAction
     | BurstAction
 )
 
@@ -360,3 +406,7 @@ class Scenario:
     """Empty for one mesh."""
     links: tuple[RegionLink, ...] = ()
     """One for each pair of regions."""
+    disks: Group = ()
+    """The peers that have a data directory."""
+    registry: Mapping[str, float] = field(default_factory=dict)
+    """Settings of `RegistryConfig` that differ from the defaults."""

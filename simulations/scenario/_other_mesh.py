@@ -15,8 +15,8 @@ from ._table import Table, ValueSource
 
 # Those of the scenario are dropped, even if the file has none.
 _REPLACED: Final = ("peers", "zone", "region", "link", "service", "caller", "left_out")
-_MERGED: Final = ("hosts", "cores", "profile")
-_MERGED_TABLES: Final = ("network", "settings", "workload")
+_MERGED: Final = ("hosts", "cores", "profile", "disks")
+_MERGED_TABLES: Final = ("network", "settings", "workload", "registry")
 
 
 def take_mesh(

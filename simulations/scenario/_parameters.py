@@ -46,6 +46,8 @@ NETWORK: Final = tuple(
 )
 LATENCY: Final = ("kind", "low_ms", "high_ms")
 WORKLOAD: Final = tuple(each.name for each in fields(WorkloadSettings))
+# The other settings of the registry are quotas, or belong to requests over HTTP.
+REGISTRY: Final = ("preserve_window", "preserve_share", "preserve_for", "preserve_settle")
 
 # The most common parameters, in this order; `latency` scales the whole table of that name.
 COMMON: Final = ("peers", "duration", "seed", "profile", "start", "loss", "latency", "hosts")
@@ -54,6 +56,8 @@ _PATHS: Final[Mapping[str, TomlPath]] = {
     **{name: (name,) for name in COMMON},
     "loss": ("network", "loss"),
     "cores": ("cores",),
+    "disks": ("disks",),
+    **{f"registry.{name}": ("registry", name) for name in REGISTRY},
     **{f"network.{name}": ("network", name) for name in NETWORK},
     **{f"network.latency.{name}": ("network", "latency", name) for name in LATENCY},
     **{f"workload.{name}": ("workload", name) for name in WORKLOAD},

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final, Literal, NamedTuple, cast
 
 from gossamer.gossip import GossipConfig, Profile, SettingError
-from gossamer.peers.model import BadText, decode_text, find_lines, parse_toml
+from gossamer.peers.model import BadText, RegistryConfig, decode_text, find_lines, parse_toml
 from gossamer.simulations._shared import read_file
 
 from ._events import DAY, EVENT_LIMIT, MINUTE_MS, PlannedMesh, read_events
@@ -28,8 +28,17 @@ from ._model import (
     ZonePath,
 )
 from ._other_mesh import take_mesh
-from ._parameters import LATENCY, NETWORK, SETTINGS, WORKLOAD, apply, own_parameters, text_of
-from ._services import read_callers, read_services
+from ._parameters import (
+    LATENCY,
+    NETWORK,
+    REGISTRY,
+    SETTINGS,
+    WORKLOAD,
+    apply,
+    own_parameters,
+    text_of,
+)
+from ._services import read_callers, read_initial_group, read_services
 from ._table import ScenarioError, Table, ValueSource, shown, suggestion
 
 DEFAULT_PEERS: Final = 64
@@ -46,7 +55,7 @@ SETTING_MOST: Final = 999_999_999
 TOP: Final = (
     "name", "summary", "peers", "hosts", "duration", "seed", "profile", "start",
     "network", "zone", "settings", "workload", "parameters", "event", "expect",
-    "cores", "service", "caller", "left_out", "region", "link",
+    "cores", "service", "caller", "left_out", "region", "link", "disks", "registry",
 )  # fmt: skip
 
 
@@ -121,6 +130,8 @@ def _read(
         expectations=read_expectations(top, events, duration, services, callers, zones),
         regions=regions,
         links=links,
+        disks=read_initial_group(top, "disks", mesh) if document.get("disks", 0) != 0 else (),
+        registry=_registry(top.table("registry")),
     )
     if regions:
         from ._regions import check_effects
@@ -155,6 +166,10 @@ def values_in_force(scenario: Scenario) -> dict[str, Value]:
             values[f"network.latency.{key}"] = getattr(latency, key)
     values.update((f"workload.{key}", getattr(scenario.workload, key)) for key in WORKLOAD)
     values.update((f"settings.{key}", getattr(config, key)) for key in SETTINGS)
+    if len(scenario.disks) < 2:  # a parameter cannot be a list
+        values["disks"] = scenario.disks[0] if scenario.disks else 0
+    for key in REGISTRY:
+        values[f"registry.{key}"] = scenario.registry.get(key, getattr(RegistryConfig(), key))
     return values
 
 
@@ -347,7 +362,19 @@ def _workload(table: Table) -> WorkloadSettings:
         watchers=table.number("watchers", default.watchers, most=1e6),
         writes=table.number("writes", default.writes, most=1e6),
         keys=table.whole("keys", default.keys, least=1, most=1_000_000),
+        stored_keys=table.whole("stored_keys", default.stored_keys, least=0, most=100_000),
     )
+
+
+def _registry(table: Table) -> dict[str, float]:
+    table.allow(REGISTRY)
+    given = {
+        key: table.number(key, 0.0, most=SETTING_MOST)
+        if key == "preserve_share"
+        else table.seconds(key, 0.0, most=SETTING_MOST)
+        for key in table.values
+    }
+    return {key: value for key, value in given.items() if value != getattr(RegistryConfig(), key)}
 
 
 def _settings(table: Table, profile: Profile) -> dict[str, int | float]:

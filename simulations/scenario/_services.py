@@ -21,7 +21,8 @@ SERVICE_LIMIT: Final = 1000
 INSTANCE_LIMIT: Final = 10_000
 # The name is the beginning of the ids of its instances.
 NAME_LENGTH: Final = 60
-SERVICE: Final = ("name", "instances", "peers", "place", "lease", "failover")
+_STATE: Final = ("permanent", "external", "status")
+SERVICE: Final = ("name", "instances", "peers", "place", "lease", "failover", *_STATE)
 CALLER: Final = ("service", "lookups", "peers", "policy", "retries", "timeout")
 RETRY_LIMIT: Final = 100
 _OF_THE_WORKLOAD: Final = re.compile(r"service-[0-9]+")
@@ -48,7 +49,7 @@ def read_services(top: Table, mesh: PlannedMesh) -> tuple[NamedService, ...]:
         if "lease" in table:
             lease = table.seconds("lease", TTL_LEAST, least=TTL_LEAST, most=TTL_MOST)
         place = table.whole("place", 0, least=0, most=PEER_LIMIT) if "place" in table else None
-        service = NamedService(name=name, place=place, lease=lease)
+        service = _with_state(table, NamedService(name=name, place=place, lease=lease))
         if "failover" in table:
             from ._regions import read_failover
 
@@ -61,6 +62,16 @@ def read_services(top: Table, mesh: PlannedMesh) -> tuple[NamedService, ...]:
             instances = table.whole("instances", 1, least=1, most=INSTANCE_LIMIT)
         found[name] = [replace(service, instances=instances, peers=_peers(table, mesh))]
     return tuple(chain.from_iterable(found.values()))
+
+
+def _with_state(table: Table, service: NamedService) -> NamedService:
+    permanent, external = table.flag("permanent"), table.flag("external")
+    if permanent and service.lease is not None:
+        raise table.error("lease", "a permanent instance has no lease: remove one of the two")
+    if external and not (permanent or service.lease):
+        raise table.error("external", "needs permanent = true or a lease beside it")
+    status = table.choice("status", "UP", ("UP", "DOWN"))
+    return replace(service, permanent=permanent, external=external, status=status)
 
 
 # As in `instances = { north = 3, south = 1 }`.
@@ -124,10 +135,13 @@ def _name(table: Table, taken: Collection[str]) -> str:
 
 
 def _peers(table: Table, mesh: PlannedMesh) -> Group:
-    if "peers" not in table:
-        return ("all",)
-    path = table.at("peers")
-    group = read_group(table, path, table.values["peers"])
+    return read_initial_group(table, "peers", mesh) if "peers" in table else ("all",)
+
+
+def read_initial_group(table: Table, key: str, mesh: PlannedMesh) -> Group:
+    """Return a group of the peers that are there from the beginning."""
+    path = table.at(key)
+    group = read_group(table, path, table.values[key])
     items = [(*path, place) for place in range(len(group))]
     check_in_mesh(table, (group,), mesh, 0, [path, *items])
     return group

@@ -26,7 +26,7 @@ class ScenarioError(ValueError):
 # Messages shorten longer values.
 SHOWN: Final = 40
 # Messages do not list more names than this.
-LISTED: Final = 24
+LISTED: Final = 32
 # Messages do not name more wrong values than this.
 NOTED: Final = 5
 # Messages do not show deeper keys than this.

@@ -3,7 +3,6 @@
 from itertools import cycle
 
 import pytest
-from virtual.disks import Disks
 from virtual.registries import Registries
 
 from gossamer.gossip import RETAINED_FOR
@@ -12,6 +11,7 @@ from gossamer.peers.model import RegistryConfig
 from gossamer.peers.state.assembly import StateSettings
 from gossamer.peers.state.registry._reconcile import OwnRecordReconciler
 from gossamer.simulations import Mesh
+from gossamer.simulations.mesh.disks import Disks
 
 ONE = "orders", "one"
 
@@ -22,7 +22,7 @@ class Fleet:
     def __init__(self, names, *, disks=False, state=None, **settings):
         self.mesh = Mesh(1, trace=False, keep_history=False)
         self.settings = {"left_for": 5.0, **settings}
-        self.disks = Disks(for_all=disks)
+        self.disks = Disks(lambda _: disks)
         self.registries = Registries(self.mesh, disks=self.disks, settings=state)
         self.run = self.mesh.run_for
         for name in names:

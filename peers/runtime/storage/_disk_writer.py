@@ -21,7 +21,13 @@ from gossamer.gossip import (
     Reason,
 )
 from gossamer.peers.model import Unavailable
-from gossamer.peers.state.disk import Journal, StoredIdentity, WriteBatch
+from gossamer.peers.state.disk import (
+    SIGN_INTERVAL,
+    WRITE_DELAY,
+    Journal,
+    StoredIdentity,
+    WriteBatch,
+)
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import Supervisor, when_forked
 
@@ -37,8 +43,6 @@ from ._opening import (
 )
 
 # In seconds.
-_GATHER = 0.05
-_SIGN_EVERY = 1.0
 _RETRY_FIRST = 1.0
 _RETRY_LAST = 30.0
 # A disk that hangs must not keep the process from ending.
@@ -170,7 +174,7 @@ class DiskWriter:
         while True:
             await self._wanted.wait()
             self._wanted = trio.Event()
-            with trio.move_on_after(_GATHER):
+            with trio.move_on_after(WRITE_DELAY):
                 await self._hurried.wait()
             self._hurried = trio.Event()
             if self.journal.has_just_joined:
@@ -216,7 +220,7 @@ class DiskWriter:
     async def _sign_regularly(self) -> None:
         while True:
             self._sign()
-            await trio.sleep(_SIGN_EVERY)
+            await trio.sleep(SIGN_INTERVAL)
 
     def _sign(self) -> None:
         try:

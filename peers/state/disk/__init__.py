@@ -15,7 +15,12 @@ from ._identity import (
     mesh_file as mesh_file,
     read_mesh_ids as read_mesh_ids,
 )
-from ._journal import Disk as Disk, Journal as Journal
+from ._journal import (
+    SIGN_INTERVAL as SIGN_INTERVAL,
+    WRITE_DELAY as WRITE_DELAY,
+    Disk as Disk,
+    Journal as Journal,
+)
 from ._local_metadata import (
     CHECKS as CHECKS,
     NOOPS as NOOPS,

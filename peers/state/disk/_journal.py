@@ -47,6 +47,10 @@ from ._saved_state import SavedState
 
 K = TypeVar("K")
 
+WRITE_DELAY = 0.05
+"""The seconds for which a disk gathers local changes into one write."""
+SIGN_INTERVAL = 1.0
+"""The seconds between two updates of `StoredIdentity.signed`."""
 # In seconds.
 _VIEW_INTERVAL = 60.0
 _MEMBERS_INTERVAL = 2.0

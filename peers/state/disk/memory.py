@@ -43,7 +43,7 @@ class MemoryDirectory:
 
 
 class MemoryDisk:
-    """The `Disk` of one run. It never fails, and writes when you call `flush`."""
+    """The `Disk` of one run. It never fails, and writes only when you ask it to."""
 
     def __init__(
         self,
@@ -51,7 +51,10 @@ class MemoryDisk:
         *,
         wall: Callable[[], float],
         seeds: Callable[[], Sequence[str]],
+        changed: Callable[[], object],
     ) -> None:
+        """`changed` is called for the first local change after each write."""
+        self._changed, self._is_dirty = changed, False
         self._directory, self._wall = directory, wall
         self.identity = identity = directory.identity
         self.seeds = seeds
@@ -66,14 +69,23 @@ class MemoryDisk:
         self._journal = journal
 
     def write_soon(self) -> None:
-        """Do nothing: each `flush` writes the local changes."""
+        """As `Disk.write_soon`."""
+        if not self._is_dirty:
+            self._is_dirty = True
+            self._changed()
 
     def has_set_aside(self, mesh: Sequence[int]) -> bool:
         """As `Disk.has_set_aside`."""
         return bool(self._read_set_aside(mesh))
 
     def flush(self, now: float, *, view: bool = False) -> None:
-        """Write the local part, the members, and the view if it is due or wanted.
+        """Write the local part, the members, and the view if it is due or wanted."""
+        self.write_due(now)
+        for batch in self._journal.view_batches(now) if view else self._journal.member_batches(now):
+            self._directory.write(batch)
+
+    def write_due(self, now: float) -> None:
+        """Write the local part, and the periodic batches if their time has come.
 
         Drain the core afterwards: it may have got records back from an earlier stay in its mesh.
         """
@@ -82,8 +94,8 @@ class MemoryDisk:
         if journal.has_just_joined:
             journal.finish_join(self._read_set_aside(self.identity.mesh), now)
         directory.write(WriteBatch(journal.own_changes()))
-        wanted = journal.view_batches(now) if view else journal.member_batches(now)
-        for batch in (*journal.periodic_batches(now), *wanted):
+        self._is_dirty = False
+        for batch in journal.periodic_batches(now):
             directory.write(batch)
         self.identity.signed = self._wall()
 

@@ -23,5 +23,9 @@ From `put` to the wire, and from a received record to `get`:
 """
 
 from ._eviction import Core as Core
-from ._record_format import FAMILY as FAMILY, records_tied_to_namespace as records_tied_to_namespace
+from ._record_format import (
+    FAMILY as FAMILY,
+    record_key as record_key,
+    records_tied_to_namespace as records_tied_to_namespace,
+)
 from ._store import KeyValueStore as KeyValueStore

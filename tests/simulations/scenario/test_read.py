@@ -392,7 +392,8 @@ def test_the_reference_names_every_key() -> None:
     """The manual and the complete example contain every key; `region-loss` has some."""
     regions = (files("gossamer.simulations.scenario") / "builtin/region-loss.toml").read_text()
     page = DOCUMENT.read_text("utf-8")
-    examples = complete_example() + regions + "".join(page.split("```")[1::2])
+    disks = (DOCUMENT.parents[2] / "examples/power-failure.toml").read_text()
+    examples = complete_example() + regions + disks + "".join(page.split("```")[1::2])
     options = {option for options in ACTIONS.values() for option in options}
     tables = {*NETWORK, *LATENCY, *WORKLOAD, *SERVICE, *CALLER, *EXPECT, *TOP}
     for key in {*tables, *ACTIONS, *options, *MOMENTS}:

@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from virtual.answers import DATABASE, KEY, STOCK, UNOWNED, Answers, Places, Topic, latest
-from virtual.disks import Disks
 from virtual.promises import (
     ADDRESSES,
     AGREE,
@@ -60,6 +59,7 @@ from gossamer.simulations import (
     Verdict,
     host_address,
 )
+from gossamer.simulations.mesh.disks import Disks
 
 SEED = 1
 # A decision that changes nothing may lose to one that is so little earlier.
@@ -104,7 +104,7 @@ class SmallWorld(ModelledWorld):
     limits: Sequence[str] = LIMITS
 
     def __init__(self, peers: int, apart: int = 0) -> None:
-        self.disks = Disks(for_all=True)
+        self.disks = Disks()
         self.backups: dict[str, tuple[MemoryDirectory, list[str], int]] = {}
         """The copy of each peer's disk, with the instances and the mesh of that time."""
         self.faults: list[NextDatagram] = []

@@ -36,7 +36,7 @@ _PROBE_INTERVAL = 600.0
 _SLOW_POLLING = (
     "gossip.replication._replicas._REAP_INTERVAL",
     "peers.runtime.network._seeds._PERIOD",
-    "peers.runtime.storage._disk_writer._SIGN_EVERY",
+    "peers.runtime.storage._disk_writer.SIGN_INTERVAL",
     "peers.state.disk._journal._MEMBERS_INTERVAL",
     "peers.state.disk._journal._VIEW_INTERVAL",
     "peers.state.history._convergence.PERIOD",

@@ -8,7 +8,7 @@ from gossamer.peers.state.assembly import SILENT, PeerState, StateSettings
 from gossamer.peers.state.kv import Core, KeyValueStore
 from gossamer.peers.state.registry import OwnChange, Registry
 from gossamer.simulations import Mesh, SimulatedPeer
-from virtual.disks import Disks
+from gossamer.simulations.mesh.disks import Disks
 
 T = TypeVar("T")
 
@@ -33,8 +33,8 @@ class Registries:
         self._of: dict[SimulatedPeer, PeerState] = {}
         self.notify: Callable[[SimulatedPeer, OwnChange], object] = lambda *_: None
         """Receives what a real peer logs about its own instances."""
-        self._disks = disks or Disks()
-        mesh.earlier_mesh = self._disks.earlier_mesh
+        self._disks = disks or Disks(lambda _: False)
+        self._disks.install(mesh)
         mesh.on_start = self._attend
         for peer in mesh:
             self._attend(peer)

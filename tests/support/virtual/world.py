@@ -30,7 +30,7 @@ from gossamer.simulations import (
     State,
     host_address,
 )
-from virtual.disks import Disks
+from gossamer.simulations.mesh.disks import Disks
 from virtual.future import FAMILY, LATER, NextVersion
 from virtual.invariants import (
     DatagramLimit,

@@ -1,10 +1,10 @@
 """The rules of the directory, at cores with registries."""
 
 import pytest
-from virtual.disks import Disks
 from virtual.regions import Regions
 
 from gossamer.peers.state.regions import _format as records, directory as directory_module
+from gossamer.simulations.mesh.disks import Disks
 
 # Parts of members that are gone are dropped after `part_for`.
 SHORT = {"part_for": 30.0}
@@ -165,9 +165,9 @@ def test_a_newcomer_during_a_cut_has_the_lost_region():
 
 def test_a_peer_that_restarts_during_a_cut_has_the_lost_region_from_its_disk():
     world = Regions()
-    world._disks = disks = Disks(for_all=True)
+    world._disks = disks = Disks()
     world, eu = two_regions(world=world)
-    world.mesh.earlier_mesh = disks.earlier_mesh
+    disks.install(world.mesh)
     world.cut_off("us")
     become(world, eu, LOST)
     world.mesh.run_for(5)

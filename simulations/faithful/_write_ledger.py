@@ -1,0 +1,143 @@
+"""Records each acknowledged write, and looks for it at the end of the run.
+
+The last write of a key or a permanent instance is kept if a running peer has it, offline if only a
+disk has it, and otherwise lost. Earlier writes count as replaced, with one exception: a lost write
+that never left its peer's memory does not excuse the loss of the last one that did.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from gossamer.gossip import Event, PartChanged
+from gossamer.peers.model import DRAIN_KEYS, KeyValue
+from gossamer.peers.state.assembly import PeerState
+from gossamer.peers.state.disk.memory import MemoryDirectory
+from gossamer.peers.state.kv import record_key
+from gossamer.peers.state.records import instance_record_key, remote_op_record_key
+from gossamer.simulations.report import LostWrite, WriteKind, WriteTotals
+
+from ._truth import Subject
+
+_MAX_LISTED: Final = 1000
+
+
+@dataclass(slots=True, eq=False)
+class _Write:
+    kind: WriteKind
+    name: str
+    peer: int
+    at: float
+    is_applied: Callable[[PeerState], bool]
+    stamp: str = ""
+    """Orders the writes of a key; those of an instance are never concurrent."""
+    replicated: bool = False
+    on_disk: bool = False
+
+    @property
+    def was_safe(self) -> bool:
+        return self.replicated or self.on_disk
+
+
+class WriteLedger:
+    """The writes that must outlive their peers; `meshes` has the region of each peer."""
+
+    def __init__(self, meshes: Sequence[int]) -> None:
+        self._meshes = meshes
+        self._histories: dict[tuple[int, str], list[_Write]] = {}
+        self._by_record: dict[str, _Write] = {}
+
+    def add_key(self, peer: int, entry: KeyValue, now: float) -> None:
+        """Record that a peer has acknowledged a value or a deletion."""
+        key, stamp = entry.key, entry.stamp
+
+        def is_applied(state: PeerState) -> bool:
+            store = state.kv.started
+            return store is not None and store.state(key).stamp == stamp
+
+        kind: WriteKind = "drain" if key.startswith(DRAIN_KEYS) else "key"
+        self._add(record_key(key, stamp), _Write(kind, key, peer, now, is_applied, stamp))
+
+    def add_instance(self, peer: int, subject: Subject, now: float, *, exists: bool) -> None:
+        """Record that a peer has registered or deregistered a permanent instance."""
+
+        def is_applied(state: PeerState) -> bool:
+            return (state.registry.find(*subject) is not None) == exists
+
+        kind: WriteKind = "permanent instance" if exists else "deregistration"
+        record = instance_record_key(subject) if exists else remote_op_record_key(subject)
+        self._add(record, _Write(kind, "/".join(subject), peer, now, is_applied))
+
+    def note_events(self, peer: int, events: Sequence[Event]) -> None:
+        """Mark the writes that have reached a peer."""
+        if not self._by_record:
+            return
+        for event in events:
+            if type(event) is PartChanged:
+                for record, value in event.changes:
+                    if value is not None and (write := self._by_record.get(record)):
+                        write.replicated |= write.peer != peer
+
+    def note_disk(self, directory: MemoryDirectory) -> None:
+        """Mark the writes on a disk; call this before it is erased or restored from."""
+        for write in self._stored_in(directory):
+            write.on_disk = True
+
+    def result(
+        self,
+        states: Mapping[int, PeerState],
+        directories: Iterable[MemoryDirectory],
+        names: Sequence[str],
+        zero: float,
+    ) -> WriteTotals | None:
+        """Compare the writes with the running peers and the disks; None if there were none."""
+        if not self._histories:
+            return None
+        stored = {write for directory in directories for write in self._stored_in(directory)}
+        lost: list[_Write] = []
+        kept = offline = 0
+        for (mesh, _), history in self._histories.items():
+            running = [state for peer, state in states.items() if self._meshes[peer] == mesh]
+            for write in _expected(history):
+                if any(map(write.is_applied, running)):
+                    kept += 1
+                    break
+                if write in stored:
+                    offline += 1
+                    break
+                lost.append(write)
+        lost.sort(key=lambda write: (not write.was_safe, write.at))
+        acknowledged = sum(map(len, self._histories.values()))
+        return WriteTotals(
+            acknowledged=acknowledged,
+            replaced=acknowledged - kept - offline - len(lost),
+            lost=len(lost),
+            lost_safe=sum(write.was_safe for write in lost),
+            offline=offline,
+            losses=[
+                LostWrite(
+                    kind=write.kind,
+                    name=write.name,
+                    peer=names[write.peer],
+                    at=max(0.0, write.at - zero),
+                    replicated=write.replicated,
+                    on_disk=write.on_disk,
+                )
+                for write in lost[:_MAX_LISTED]
+            ],
+        )
+
+    def _add(self, record: str, write: _Write) -> None:
+        self._histories.setdefault((self._meshes[write.peer], write.name), []).append(write)
+        self._by_record[record] = write
+
+    def _stored_in(self, directory: MemoryDirectory) -> Iterator[_Write]:
+        for part in directory.content.parts.values():
+            yield from filter(None, map(self._by_record.get, part.records))
+
+
+def _expected(history: Sequence[_Write]) -> list[_Write]:
+    """Return the last write, then the one that must remain if that was never safe."""
+    *earlier, last = sorted(history, key=lambda write: write.stamp)
+    fallback = [] if last.was_safe else [write for write in earlier if write.was_safe][-1:]
+    return [last, *fallback]

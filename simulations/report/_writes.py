@@ -1,0 +1,48 @@
+"""What became of the acknowledged writes and the broadcasts of a run."""
+
+from dataclasses import dataclass
+from typing import Literal
+
+WriteKind = Literal["key", "permanent instance", "deregistration", "drain"]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LostWrite:
+    """An acknowledged write that no peer and no disk had at the end."""
+
+    kind: WriteKind
+    name: str
+    """The key, or SERVICE/ID."""
+    peer: str
+    """The peer that acknowledged it."""
+    at: float
+    """0 if it was made before the scenario began."""
+    replicated: bool
+    """Whether it had reached a second peer."""
+    on_disk: bool
+    """Whether it had reached a disk."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WriteTotals:
+    """The acknowledged writes of keys, drains and permanent instances."""
+
+    acknowledged: int
+    replaced: int
+    """Those that a later write replaced."""
+    lost: int
+    lost_safe: int
+    """Those of `lost` that had reached a second peer or a disk."""
+    offline: int
+    """Those that only a disk had at the end, as that of a stopped peer."""
+    losses: list[LostWrite]
+    """Up to 1,000 lost writes; those of `lost_safe` come first."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BroadcastTotals:
+    """Deliveries to the other peers of the sender's region that ran from then until the end."""
+
+    sent: int
+    delivered: int
+    missed: int

@@ -1,0 +1,187 @@
+"""Disks, permanent instances and operators, and what becomes of acknowledged writes."""
+
+from pathlib import Path
+
+import pytest
+from samples.scenario_files import simulate_text
+
+from gossamer.cli.simulate._summary import show_summary
+from gossamer.simulations import ScenarioError, load_scenario, simulate
+from gossamer.simulations.report import report_of, verdict
+
+pytestmark = pytest.mark.long
+RESTART = 'at = 2, restart = "all", down = 1'
+
+
+def run(*events, db="permanent = true", measure="lost_writes", **changes):
+    tables = ", ".join(f"{{ {event} }}" for event in events)
+    text = f"""
+        peers = 4
+        duration = 14
+        zone = [{{ name = "a" }}, {{ name = "b" }}]
+        workload = {{ instances = 0, lookups = 0, stored_keys = 8, keys = 1 }}
+        service = [{{ name = "db", peers = "b", {db} }}]
+        caller = [{{ service = "db", peers = "a", lookups = 5, timeout = 1, retries = 0 }}]
+        event = [{tables}]
+        expect = [{{ measure = "{measure}", at_most = 0 }}]
+    """
+    return simulate_text(text, **changes)
+
+
+def fates(report):
+    return {(loss.kind, loss.replicated, loss.on_disk) for loss in report.writes.losses}
+
+
+def test_a_restart_without_disks_loses_keys_and_permanent_instances(capsys):
+    report = run(RESTART)
+
+    assert (report.writes.acknowledged, report.writes.lost, report.writes.lost_safe) == (10, 10, 10)
+    assert fates(report) == {("key", True, False), ("permanent instance", True, False)}
+    assert report.expectations[0].status == "missed"
+    assert report.reach[0].outages[-1].ongoing
+    assert report_of(report.as_json()).writes == report.writes
+    show_summary(report)
+    assert "10 lost" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("disks", ["all", "p0"])
+@pytest.mark.parametrize(
+    "event", [RESTART, f"{RESTART}, graceful = true", 'at = 2, for = 1, crash = "all", host = true']
+)
+def test_one_disk_restores_everything(event, disks):
+    report = run(event, disks=disks)
+
+    assert report.expectations[0].met
+    assert report.converged
+    assert not report.lookups.still_wrong
+
+
+@pytest.mark.parametrize("event", [f"{RESTART}, graceful = true", 'at = 2, crash = "all"'])
+def test_writes_are_lost_with_the_last_disk(event):
+    report = run(f"{event}, lose_disk = true", disks="a")
+
+    assert fates(report) == {("key", True, True), ("permanent instance", True, True)}
+
+
+def test_the_mesh_replaces_one_lost_disk():
+    assert run('at = 2, restart = "p3", lose_disk = true', disks="all").expectations[0].met
+
+
+def test_writes_on_the_disk_of_a_stopped_peer_are_neither_lost_nor_confirmed():
+    report = run('at = 1, crash = "p3"', 'at = 2, restart = "p0..p2", down = 1', disks="p3")
+
+    assert (report.writes.lost, report.writes.offline) == (0, 10)
+    assert report.expectations[0].status == "not measured"
+
+
+@pytest.mark.parametrize(("crash_at", "lost"), [(2.52, {("drain", False, False)}), (2.6, set())])
+def test_a_write_reaches_the_disk_after_a_delay(crash_at, lost):
+    report = run(
+        'at = 2, for = 1, cut = ["p3", "rest"]',
+        'at = 2.5, drain = "p3"',
+        f'at = {crash_at}, for = 1, crash = "p3"',
+        disks="all",
+        measure="lost_safe_writes",
+    )
+
+    assert fates(report) == lost
+    assert report.expectations[0].met
+
+
+def test_an_unreplicated_write_does_not_hide_the_loss_of_the_one_before():
+    report = run(
+        'at = 1, for = 1.5, cut = ["p0", "p1", "p2", "p3"]',
+        "at = 1.1, for = 0.5, burst = { writes = 20 }",
+        RESTART,
+    )
+
+    assert (report.writes.lost, report.writes.lost_safe) == (11, 10)
+    assert report.writes.replaced == report.keys.writes - 1 > 0
+
+
+def test_the_example_meets_its_expectations():
+    report = simulate(load_scenario(Path(__file__).parents[3] / "examples/power-failure.toml"))
+
+    assert report.converged
+    assert [check.met for check in report.expectations] == [True, True]
+
+
+def test_a_loss_without_a_limit_is_a_warning():
+    word, why = verdict(run(RESTART, db="lease = 3", measure="false_deaths"))
+
+    assert word == "WARNING"
+    assert "acknowledged writes were lost" in why
+
+
+@pytest.mark.parametrize(
+    ("host", "external", "fails"),
+    [("false", "false", False), ("true", "false", True), ("true", "true", False)],
+)
+def test_a_permanent_instance_dies_only_with_its_host(host, external, fails):
+    report = run(
+        f'at = 2, crash = "b", host = {host}', db=f"permanent = true, external = {external}"
+    )
+
+    assert bool(report.reach[0].unreached) == fails
+    assert report.expectations[0].met
+
+
+@pytest.mark.parametrize("db", ['status = "UP"', "lease = 3", "permanent = true"])
+@pytest.mark.parametrize(
+    "action", ['unhealthy = "db"', 'override = "db"', 'drain = "b"', 'drain = "p2..p3"']
+)
+def test_instances_stay_out_of_service_through_a_restart_until_the_last_event_ends(action, db):
+    events = f"at = 1, for = 3, {action}", f"at = 2, for = 4, {action}", 'at = 3, restart = "p3"'
+    report = run(*events, db=db, disks="all", duration=8)
+
+    assert report.reach[0].outage == pytest.approx(5, abs=1)
+    assert report.lookups.wrong_for.max < 1
+    assert report.expectations[0].met
+
+
+def test_an_external_instance_renews_its_lease_at_another_peer():
+    report = run('at = 1, crash = "b", host = true', db="lease = 3, external = true")
+
+    assert (report.reach[0].unreached, report.lookups.missing) == (0, 0)
+
+
+def test_an_instance_can_be_down_from_the_beginning():
+    report = run(db='status = "DOWN"', duration=2)
+
+    assert (report.reach[0].unreached, report.lookups.wrong) == (1, 0)
+
+
+def test_a_deregistration_replaces_the_registration():
+    report = run('at = 1, stop = "db"', RESTART, disks="all")
+
+    assert (report.writes.replaced, report.writes.lost, report.writes.offline) == (2, 0, 0)
+
+
+@pytest.mark.parametrize(("heal", "missed"), [("", 2), (", for = 3", 0)])
+def test_a_broadcast_crosses_a_partition_when_it_heals(heal, missed):
+    events = f'at = 1, cut = ["a", "b"]{heal}', 'at = 2, broadcast = "p0"'
+    report = run(*events, measure="missed_broadcasts")
+
+    assert (report.broadcasts.delivered, report.expectations[0].measured) == (3 - missed, missed)
+
+
+def test_self_preservation_follows_the_settings_of_the_registry():
+    event, options = 'at = 1, crash = "b", host = true', {"db": "instances = 2", "peers": 8}
+
+    assert run(event, duration=25, **options).lookups.still_wrong
+    options["registry.preserve_for"] = 1
+    assert not run(event, duration=25, **options).lookups.still_wrong
+
+
+@pytest.mark.parametrize(
+    ("event", "db", "message"),
+    [
+        (f"{RESTART}, lose_disk = true", "lease = 3", "none of its peers has a disk"),
+        (RESTART, "lease = 3, permanent = true", "has no lease"),
+        (RESTART, "external = true", "needs permanent"),
+        ('at = 1, unhealthy = "db", peers = "a"', "lease = 3", "no instance of db is running"),
+    ],
+)
+def test_what_cannot_happen_is_refused(event, db, message):
+    with pytest.raises(ScenarioError, match=message):
+        run(event, db=db)

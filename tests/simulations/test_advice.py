@@ -43,11 +43,11 @@ def test_an_instance_in_the_zone_is_proposed_after_a_run_with_it() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.xfail(reason="retries are no longer proposed here")
 def test_retries_are_proposed_if_there_was_another_instance() -> None:
     """Each way of calling is tried alone, and the report says which one helps."""
     scenario = replace(
         SCENARIO,
+        duration=8.0,  # each caller loses about one call, which must exceed 1 % of its calls
         zones=(),
         services=(NamedService(name="pay", instances=3),),
         events=(Event(at=2, action=CrashAction(who=("p2",), host=True)),),

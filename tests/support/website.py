@@ -36,10 +36,10 @@ def _metrics() -> list[str]:
         clock = trio.testing.MockClock(autojump_threshold=0)
         metrics = trio.run(all_metrics, Path(folder), clock=clock)
     rows = {
-        f"| `{each.name}` | {each.kind} | {', '.join(each.labels)} | {each.sentence} |"
+        f"| `{each.name}` | {each.kind}<br>{', '.join(each.labels)} | {each.sentence} |"
         for each in metrics
     }
-    return ["| metric | kind | labels | meaning |", "|---|---|---|---|", *sorted(rows)]
+    return ["| metric | kind, labels | meaning |", "|---|---|---|", *sorted(rows)]
 
 
 def _reference(markdown: str) -> str:

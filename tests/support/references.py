@@ -20,13 +20,14 @@ from typing import Any, Final
 import click
 import trio
 import trio.testing
-from virtual.http_wire import open_peer_lab
+from virtual.http_wire import serve_lab
 from virtual.whole_peers import open_town
 
 from gossamer import PeerConfig
 from gossamer.cli.entry_point import COMMANDS, SECTIONS, main
 from gossamer.gossip import GossipConfig
 from gossamer.peers.model import DnsConfig, RegistryConfig
+from gossamer.peers.runtime.peer import http_front
 from gossamer.peers.runtime.settings._config import _NOT_DNS_ANSWERS, _NOT_PROTOCOL
 from gossamer.peers.runtime.settings._variables import variable_for
 
@@ -330,8 +331,10 @@ def _option_variables() -> dict[str, str]:
 
 
 async def _openapi_paths() -> Any:
-    async with open_town() as town, open_peer_lab(await town.start(1)) as lab:
-        return (await lab.connect().get("/v1/openapi.json")).json["paths"]
+    async with open_town() as town:
+        peer = await town.start(1)
+        async with serve_lab(http_front(peer).server(peer)) as lab:
+            return (await lab.connect().get("/v1/openapi.json")).json["paths"]
 
 
 def _routes() -> Iterator[str]:

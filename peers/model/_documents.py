@@ -189,6 +189,8 @@ class MemberJson(TypedDict):
     root: str | None
     version: str | None
     release: Release
+    disk: bool | None
+    """Whether it has a data directory; null if that is unknown."""
 
 
 class MissingJson(TypedDict):

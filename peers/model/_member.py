@@ -26,6 +26,11 @@ def release_of(version: str | None) -> str | None:
     return version if is_number and version != "0.1.0" else None
 
 
+def is_older(version: str | None, release: tuple[int, int]) -> bool:
+    """Return whether a member's version is unknown, or before a release such as `(0, 13)`."""
+    return tuple(map(int, re.findall(r"[0-9]{1,9}", version or "")[:2])) < release
+
+
 @late_dataclass(frozen=True, slots=True)
 class Maintenance:
     """Since when a peer is out of service with all its instances, and why."""
@@ -82,6 +87,8 @@ class MemberInfo:
     three comparisons in a row have found one."""
     version: str | None = None
     """Its version of Gossamer; None if it is unknown."""
+    disk: bool | None = None
+    """Whether it has a data directory; None if its release does not announce that."""
 
     @property
     def release(self) -> str | None:
@@ -109,6 +116,7 @@ class MemberInfo:
             rtt=shown["rtt"],
             root=shown["root"],
             version=shown["version"],
+            disk=shown.get("disk"),
         )
 
     def to_json(self) -> MemberJson:
@@ -131,6 +139,7 @@ class MemberInfo:
             "root": self.root,
             "version": self.version,
             "release": self.release,
+            "disk": self.disk,
         }
 
 

@@ -1,6 +1,5 @@
 """Routes that drain a host, a zone or a member; they need the scope `operate`."""
 
-import re
 from functools import partial
 from itertools import count
 from typing import Annotated, NamedTuple, TypedDict
@@ -19,6 +18,7 @@ from gossamer.peers.model import (
     GossamerError,
     Selector,
     check_seconds,
+    is_older,
     read_duration,
     selectors_of,
     with_effect,
@@ -131,7 +131,8 @@ class DrainRoutes:
             "outdated_members": [
                 member.name
                 for member in self._catalog.each_member()
-                if member.status in ("alive", "suspect") and _ignores_drains(member.version)
+                if member.status in ("alive", "suspect")
+                and is_older(member.version, _FIRST_RELEASE)
             ],
         }
         return json_response(result)
@@ -186,7 +187,3 @@ def _read_selector(request: Request) -> Selector:
     if len(kinds) != 1:
         raise HttpError(400, "Give exactly one of host, zone and member.", "host")
     return Selector.read(kinds[0], request.arguments[kinds[0]])
-
-
-def _ignores_drains(version: str | None) -> bool:
-    return tuple(map(int, re.findall(r"[0-9]{1,9}", version or "")[:2])) < _FIRST_RELEASE

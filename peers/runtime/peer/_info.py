@@ -10,6 +10,7 @@ from gossamer.gossip import (
     Gossip,
     Kind,
     Member,
+    MemberFlags,
     Metric,
     Quarantine,
     Reason,
@@ -28,6 +29,7 @@ from gossamer.peers.model import (
     PeerInfo,
     format_address,
     format_mesh_id,
+    is_older,
 )
 from gossamer.peers.runtime.network import SeedAddresses
 from gossamer.peers.runtime.settings import PeerConfig
@@ -38,6 +40,7 @@ if TYPE_CHECKING:
 
 _UNHEARD = "not heard since this peer started"
 _OTHER_MESHES_SHOWN = 3
+_ANNOUNCES_DISK = (0, 13)
 
 
 def each_member(
@@ -47,13 +50,14 @@ def each_member(
     names: Iterable[str] | None,
     *,
     zone: str | None,
+    has_disk: bool,
     has_left: bool,
     began: float,
     quarantine: Quarantine,
 ) -> Iterator[MemberInfo]:
     """Yield all members by name, with this peer, or those with `names`, as users see them.
 
-    `zone`, `has_left` and `began`, a time on the monotonic clock, describe this peer.
+    `zone`, `has_disk`, `has_left` and `began`, a time on the monotonic clock, describe this peer.
     The members in `kept`, which only this peer's disk has, are shown as suspect.
     The membership may change during the iteration.
     """
@@ -75,6 +79,7 @@ def each_member(
         since=wall(began) / 1000,
         root=gossip.root.hex(),
         version=__version__,
+        disk=has_disk,
     )
     for name in sorted({gossip.name, *gossip.members, *kept}) if names is None else names:
         is_met = name in gossip.members
@@ -101,11 +106,18 @@ def each_member(
                 rtt=member.rtt,
                 root=_digest(member, own.root),
                 version=member.about.version,
+                disk=_has_disk(member),
             )
         except Exception as error:  # noqa: BLE001 - one member must not hide the others
             quarantine.set_aside(error, "members", member.name)
         else:
             yield other
+
+
+def _has_disk(member: Member) -> bool | None:
+    if is_older(member.about.version, _ANNOUNCES_DISK):
+        return None
+    return MemberFlags.HAS_DISK in member.about.marks
 
 
 def _digest(member: Member, own: str | None) -> str | None:

@@ -237,6 +237,7 @@ class Peer(Lookups, Actions, Broadcasting):
             {} if self._restored is None else self._restored.kept,
             names,
             zone=self.config.zone,
+            has_disk=self.config.data_dir is not None,
             has_left=self._life.has_departed,
             began=self._life.began,
             quarantine=self._life.quarantine,

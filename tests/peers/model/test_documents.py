@@ -31,6 +31,7 @@ MEMBER = MemberInfo(
     rtt=0.0012,
     root="5f" * 16,
     version="1.2.3",
+    disk=True,
 )
 PLAIN = make_instance("orders", id="one")
 FULL = replace(

@@ -26,9 +26,9 @@ from gossamer.peers.state.regions._packs import JOINED_BYTES
 from gossamer.simulations import Mesh, SimulatedPeer, ZoneTraffic
 from gossamer.simulations.faithful._network_model import latency_rule
 from gossamer.simulations.faithful._regions import LongLinks, RegionWorld
-from gossamer.simulations.faithful._truth import peer_address
+from gossamer.simulations.faithful._truth import peer_addresses
 from gossamer.simulations.faithful._world import World
-from gossamer.simulations.scenario import Latency, Region, RegionLink, Scenario, Zone
+from gossamer.simulations.scenario import Latency, Layout, Region, RegionLink, Scenario, Zone
 
 DELAYS_MS = (80, 110, 150)
 BRIDGES = 2
@@ -57,7 +57,8 @@ class Trial:
             ),
         )
         self.regions, self.peers = regions, peers
-        places = {peer_address(scenario, n)[0]: names[n // peers] for n in range(scenario.peers)}
+        addresses = peer_addresses(Layout(scenario))
+        places = {addresses[n][0]: names[n // peers] for n in range(scenario.peers)}
         near = latency_rule(Latency())
         if one_mesh:
             self.world = World(replace(scenario, regions=()), LongLinks(scenario, places, near))

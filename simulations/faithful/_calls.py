@@ -15,6 +15,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from heapq import merge
+from math import inf
 from random import Random
 from typing import Final
 
@@ -43,6 +44,9 @@ class _Call:
     log: CallLog
     began: float
     tried: list[str] = field(default_factory=list)
+
+    def time_left(self, now: float) -> float:
+        return self.began + (self.caller.deadline or inf) - now
 
 
 class Calls:
@@ -89,7 +93,8 @@ class Calls:
         pool = self._pool(peer, registry, service, caller.policy)
         now = self._world.now
         own, found = found, self._world.to_call(peer, found)
-        is_in_time = not self._world.impairments and self._slowest_call < caller.timeout
+        timeout = min(caller.timeout, caller.deadline or inf)
+        is_in_time = not self._world.impairments and self._slowest_call < timeout
         if is_in_time and answer.sound and found is own and not pool.failures:
             # Any choice reaches its instance, and the pool has no failures to forget. Most calls of
             # a run end here, since a choice and its packets take longer than all the rest.
@@ -176,7 +181,7 @@ class Calls:
             call.log.doubted.append(now)
         target: Target | None
         try:
-            target = call.pool.begin_call(found, now, None, call.tried)
+            target = call.pool.begin_call(found, now, None, call.tried, call.caller.canary)
         except NoInstanceError:
             others = self._world.for_retry(call.peer, found.service) if call.tried else ()
             target = call.pool.begin_elsewhere(others, now, None, call.tried)
@@ -187,7 +192,7 @@ class Calls:
         self._waiting[call] = None
         done = partial(self._on_result, call, target)
         TcpCall(self._world, self._fabric, call.peer, target.instance, done).start(
-            call.caller.timeout
+            min(call.caller.timeout, call.time_left(now))
         )
 
     def _on_result(self, call: _Call, target: Target, attempt: TcpCall, succeeded: bool) -> None:
@@ -218,7 +223,8 @@ class Calls:
 
     @staticmethod
     def _may_retry(call: _Call, now: float) -> bool:
-        return len(call.tried) <= call.caller.retries and call.pool.budget.retry(now)
+        is_allowed = len(call.tried) <= call.caller.retries and call.time_left(now) > 0
+        return is_allowed and call.pool.budget.retry(now)
 
     def _pool(self, peer: int, registry: Registry, service: str, policy: str) -> Pool:
         known = self._pools.get(peer)

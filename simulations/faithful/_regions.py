@@ -30,7 +30,7 @@ from gossamer.simulations.scenario import BRIDGES, Scenario
 from ._measurement_dispatch import Measures
 from ._network_model import latency_rule
 from ._region_measures import Crossings, RegionPair, ServiceInRegion
-from ._truth import Provider, peer_address
+from ._truth import Provider
 from ._world import NO_CALLERS, Callers, World
 
 # Below the ports of peers; a host can have several bridges.
@@ -76,10 +76,10 @@ class RegionWorld(World):
         self._names = names = [region.name for region in scenario.regions]
         self._region_of = [names[mesh] for mesh in self.reach.meshes]
         for peer, region in enumerate(self._region_of):
-            hosts[peer_address(scenario, peer)[0]] = region
+            hosts[self._address(peer)[0]] = region
         bridges = [peer for name in names for peer in self.groups[name + BRIDGES]]
         self._ports = {
-            peer: (peer_address(scenario, peer)[0], _FIRST_PORT + place)
+            peer: (self._address(peer)[0], _FIRST_PORT + place)
             for place, peer in enumerate(bridges)
         }
         self._outer: dict[int, SimulatedPeer] = {}

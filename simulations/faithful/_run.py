@@ -25,7 +25,7 @@ from gossamer.simulations.report import (
     Work,
     check_expectations,
 )
-from gossamer.simulations.scenario import Scenario, all_peer_zones
+from gossamer.simulations.scenario import Layout, Scenario
 
 from ._blind_spots import theory_warning
 from ._key_writers import KeyWriters
@@ -35,7 +35,7 @@ from ._recorder import Recorder
 from ._samples import EventPeriods, Sampler, TrafficMeter
 from ._theory import theory
 from ._timeline import Timeline
-from ._truth import peer_address
+from ._truth import peer_addresses
 from ._workload import Workload
 from ._world import World
 
@@ -98,8 +98,9 @@ def run_faithful(
 
 
 def _zones(scenario: Scenario) -> dict[str, str]:
-    zones = all_peer_zones(scenario)
-    return {peer_address(scenario, number)[0]: zone for number, zone in enumerate(zones) if zone}
+    layout = Layout(scenario)
+    peers = zip(peer_addresses(layout), layout.zones, strict=True)
+    return {ip: zone for (ip, _), zone in peers if zone}
 
 
 @contextmanager

@@ -222,8 +222,8 @@ class Timeline:
                 return None
             case LeaveAction(who=who, apart=apart):
                 leaving = self._draw(who, self._numbers(self._world.active))
-                entry.what = f"{_label(who, leaving)} left"
-                self._in_turn(entry, apart, [partial(self._leave, name, entry) for name in leaving])
+                entry.what = f"{self._label(who, leaving)} left"
+                self._in_turn(entry, apart, [partial(self._leave, peer, entry) for peer in leaving])
                 return None
             case JoinAction(count=count, apart=apart):
                 entry.what = f"{many(count, 'new peer')} joined"
@@ -242,13 +242,13 @@ class Timeline:
     def _operation(self, action: _Operation, entry: _TimelineEntry) -> Undo | None:
         if isinstance(action, BroadcastAction):
             senders = self._draw(action.who, self._numbers(self._world.active))
-            entry.what = f"{_label(action.who, senders)} sent a broadcast"
-            for name in senders:
-                self.operations.broadcast(self._world.number[name])
+            entry.what = f"{self._label(action.who, senders)} sent a broadcast"
+            for peer in senders:
+                self.operations.broadcast(peer)
             return None
         [peers] = self._same(entry, (action.who,))
         if isinstance(action, DrainAction):
-            entry.what = f"drained {self._label_of(action.who, peers)}"
+            entry.what = f"drained {self._label(action.who, peers)}"
             return self.operations.drain(action.who, peers)
         return self._change_instances(action, peers, entry)
 
@@ -278,7 +278,7 @@ class Timeline:
     def _network_fault(self, action: _NetworkAction, entry: _TimelineEntry) -> Undo:
         world, groups = self._world, _groups(action)
         sides = self._same(entry, groups)
-        labels = [self._label_of(*pair) for pair in zip(groups, sides, strict=True)]
+        labels = [self._label(*pair) for pair in zip(groups, sides, strict=True)]
         if isinstance(action, CutAction):
             entry.what = _partition_label(labels, one_way=action.one_way)
             return partition(world, sides, one_way=action.one_way)
@@ -305,7 +305,7 @@ class Timeline:
     ) -> Undo:
         world = self._world
         peers = [peer for peer in self._same(entry, (action.who,))[0] if peer < len(world.peers)]
-        label = self._label_of(action.who, peers)
+        label = self._label(action.who, peers)
         if isinstance(action, SkewAction):
             entry.what = f"set the clocks of {label} {action.seconds:+g} s"
             return skew(world, peers, action.seconds)
@@ -337,14 +337,12 @@ class Timeline:
             present or (host and bool(world.truth.of(peer)))
             for peer, present in enumerate(world.present)
         ]
-        crashed = self._draw(who, self._numbers(alive))
-        numbers = [self._number(name) for name in crashed]
+        numbers = self._draw(who, self._numbers(alive))
         if host:
             numbers = [peer for peer in world.at_hosts_of(numbers) if alive[peer]]
-            crashed = [f"p{peer}" for peer in numbers]
-        entry.what = f"{'hosts' if host else 'processes'} of {_label(who, crashed)} died"
+        entry.what = f"{'hosts' if host else 'processes'} of {self._label(who, numbers)} died"
         if action.lose_disk:
-            self._note_disk_loss(crashed, entry)
+            self._note_disk_loss(numbers, entry)
         for peer in numbers:
             world.crash(peer, host=host)
             if action.lose_disk:
@@ -369,14 +367,14 @@ class Timeline:
         ]
         chosen = self._draw(action.who, stopped)
         manner = "gracefully" if action.graceful else "by a crash"
-        entry.what = f"restarted {_label(action.who, chosen)} {manner}"
+        entry.what = f"restarted {self._label(action.who, chosen)} {manner}"
         if action.lose_disk:
             self._note_disk_loss(chosen, entry)
-        steps = [partial(self._end_life, self._number(name), action, entry) for name in chosen]
+        steps = [partial(self._end_life, peer, action, entry) for peer in chosen]
         self._in_turn(entry, action.apart, steps)
 
-    def _note_disk_loss(self, names: Sequence[str], entry: _TimelineEntry) -> None:
-        count = sum(self._world.disks.has_disk(self._world.mesh[name]) for name in names)
+    def _note_disk_loss(self, peers: Sequence[int], entry: _TimelineEntry) -> None:
+        count = sum(self._world.disks.has_disk(self._world.peers[peer]) for peer in peers)
         if not count:
             raise ScenarioError('none of its peers has a disk to lose; set disks = "all"')
         entry.what += f", losing {many(count, 'disk')}"
@@ -397,7 +395,7 @@ class Timeline:
         if world.present[peer]:
             world.crash(peer)
         if world.peers[peer].state is not ProcessState.CRASHED:
-            raise entry.error(f"p{peer} has left before its turn")
+            raise entry.error(f"{world.peers[peer].name} has left before its turn")
         stopped()
 
     def _start(self, peer: int, stopped_at: float, *, keep_epoch: bool) -> None:
@@ -406,10 +404,10 @@ class Timeline:
             self._world.start(peer, keep_epoch=keep_epoch)
             self._fault_ended(stopped_at)
 
-    def _leave(self, name: str, entry: _TimelineEntry) -> None:
-        if not self._world.active[self._number(name)]:
-            raise entry.error(f"{name} is not running at its turn")
-        self._world.leave(self._number(name))
+    def _leave(self, peer: int, entry: _TimelineEntry) -> None:
+        if not self._world.active[peer]:
+            raise entry.error(f"{self._world.peers[peer].name} is not running at its turn")
+        self._world.leave(peer)
         self._fault_ended(self._world.now)
 
     # Groups
@@ -432,11 +430,12 @@ class Timeline:
         self._drawn[entry.number] = sides
         return sides
 
-    def _draw(self, who: Group, candidates: Sequence[int]) -> list[str]:
+    def _draw(self, who: Group, candidates: Sequence[int]) -> list[int]:
         try:
-            return self._resolve((who,), [f"p{peer}" for peer in candidates])[0]
+            [drawn] = self._resolve((who,), [f"p{peer}" for peer in candidates])
         except ScenarioError as error:
             raise ScenarioError(f"among the peers that are left, {error}") from None
+        return list(map(self._number, drawn))
 
     def _resolve(
         self, groups: Sequence[Group], names: Sequence[str], *, whole_hosts: bool = False
@@ -446,8 +445,15 @@ class Timeline:
             groups, names, self._zones, self._rng, hosts, regions, whole_hosts=whole_hosts
         )
 
-    def _label_of(self, group: Group, peers: Sequence[int]) -> str:
-        return _label(group, [f"p{peer}" for peer in peers if peer < len(self._world.peers)])
+    def _label(self, group: Group, peers: Sequence[int]) -> str:
+        joined = self._world.peers
+        names = [joined[peer].name for peer in peers if peer < len(joined)]
+        # Zones and hosts have names that users know.
+        names_peers = any(is_group_word(word) or word in names for word in group)
+        if names_peers and len(names) <= _NAMES_SHOWN:
+            return listed(names)
+        words = ("the rest" if word == "rest" else word for word in group)
+        return f"{', '.join(words)} ({len(names)} {'peer' if len(names) == 1 else 'peers'})"
 
     @staticmethod
     def _number(name: str) -> int:
@@ -460,14 +466,6 @@ class Timeline:
 
 def _call(action: Undo) -> None:
     action()
-
-
-def _label(group: Group, found: Sequence[str]) -> str:
-    # Zones and hosts have names that users know.
-    if len(found) <= _NAMES_SHOWN and any(map(is_group_word, group)):
-        return listed(found)
-    words = ("the rest" if word == "rest" else word for word in group)
-    return f"{', '.join(words)} ({len(found)} {'peer' if len(found) == 1 else 'peers'})"
 
 
 def _groups(action: _NetworkAction) -> Sequence[Group]:

@@ -8,14 +8,16 @@ from dataclasses import dataclass, field
 
 from gossamer.gossip import Status
 from gossamer.simulations import Address, host_address
-from gossamer.simulations.scenario import Scenario, place_on_host
+from gossamer.simulations.scenario import Layout
 
 
-def peer_address(scenario: Scenario, peer: int) -> Address:
-    """Return the address of a peer; peers of one host have consecutive ports."""
-    host, place = place_on_host(peer, scenario.peers, scenario.hosts)
-    address, first = host_address(host)
-    return address, first + place
+def peer_addresses(layout: Layout) -> list[Address]:
+    """Return the address of each peer; peers of one host have consecutive ports."""
+    addresses: dict[int, Address] = {}
+    for host, peers in enumerate(layout.on_host.values()):
+        ip, first_port = host_address(host)
+        addresses |= {peer: (ip, port) for port, peer in enumerate(peers, first_port)}
+    return [addresses[peer] for peer in sorted(addresses)]
 
 
 Subject = tuple[str, str]

@@ -13,12 +13,10 @@ from typing import Literal, assert_never
 from gossamer.peers.model import NotFound, Registration, Unavailable
 from gossamer.peers.state.registry import Registry
 from gossamer.simulations.scenario import (
-    Group,
     NamedService,
     Scenario,
     ScenarioError,
     ServiceCaller,
-    resolve,
 )
 
 from ._calls import Calls
@@ -87,7 +85,7 @@ class Workload:
         """The peers that look up each named service."""
         for place, caller in enumerate(scenario.callers):
             rng = Random(f"{seed} caller {place}")
-            peers = self._chosen(caller.peers, rng)
+            peers = world.layout.select(caller.peers, rng)
             rate = caller.lookups * len(peers)
             self._callers.append(_LookingPeers(caller, peers, rate, rng))
             self.callers.setdefault(caller.service, set()).update(peers)
@@ -114,12 +112,8 @@ class Workload:
         for place in range(count):
             self._register(place * peers // count, NamedService(name=self._service(rng)))
         for service in self._scenario.services:
-            chosen = self._chosen(service.peers, Random(f"{self._seed} service {service.name}"))
-            if service.place is not None:
-                chosen = [chosen[service.place % len(chosen)]]
-            count = service.instances or len(chosen)
-            for place in range(count):
-                self._register(chosen[place * len(chosen) // count], service)
+            for owner in self._world.layout.owners(service):
+                self._register(owner, service)
         self.writers.prepare()
 
     def schedule_until(self, ends_at: float) -> None:
@@ -275,6 +269,8 @@ class Workload:
         port = _FIRST_PORT + self._made % _PORTS
         provider = Provider(service.name, f"{service.name}-{self._made}", peer, port, service.lease)
         provider.permanent, provider.external = service.permanent, service.external
+        if service.version:
+            provider.metadata = {"version": service.version}
         if service.status == "DOWN":
             self._world.truth.unhealthy[provider.subject] += 1
         self._offered[self._offer(service.name, peer)] += 1
@@ -382,14 +378,6 @@ class Workload:
     def _service(self, rng: Random) -> str:
         place = bisect_right(self._ranks, rng.random() * self._ranks[-1])
         return self._names[min(place, len(self._names) - 1)]
-
-    # Chooses from the initial peers.
-    def _chosen(self, who: Group, rng: Random) -> list[int]:
-        world = self._world
-        numbers = {f"p{number}": number for number in range(self._scenario.peers)}
-        zones = {name: world.zone(number) for name, number in numbers.items()}
-        [found] = resolve([who], list(numbers), zones, rng, world.hosts, world.groups)
-        return [numbers[name] for name in found]
 
     def _note(self, action: str, peer: int, service: str, detail: str) -> None:
         line = f"{self._world.now!r} {action} {peer} {service} {detail}\n"

@@ -13,17 +13,15 @@ from gossamer.simulations import Address, Mesh, Rule, SimulatedPeer
 from gossamer.simulations.mesh.disks import TimedDisks
 from gossamer.simulations.report import RegionTotals, WriteTotals
 from gossamer.simulations.scenario import (
+    Layout,
     Scenario,
     ScenarioError,
-    all_peer_zones,
-    peer_hosts,
     place_later_peers,
-    region_groups,
     resolve,
 )
 
 from ._measurement_dispatch import Measures
-from ._truth import GroundTruth, Provider, Reachability, peer_address
+from ._truth import GroundTruth, Provider, Reachability, peer_addresses
 from ._write_ledger import WriteLedger
 
 T = TypeVar("T")
@@ -45,7 +43,8 @@ class World:
     """
 
     def __init__(self, scenario: Scenario, latency: Rule | None) -> None:
-        self._zones = all_peer_zones(scenario)
+        self.layout = layout = Layout(scenario)
+        self._zones = layout.zones
         self.capacity = capacity = len(self._zones)
         # Any, since only the configuration has the names and types of settings, and checks them.
         settings: dict[str, Any] = dict(scenario.settings)
@@ -60,9 +59,8 @@ class World:
             )
         except SettingError as error:
             raise ScenarioError(str(error)) from error
-        self._address = partial(peer_address, scenario)
-        self.hosts = peer_hosts(scenario.peers, scenario.hosts)
-        """The shared host of each peer, by name."""
+        self._address = peer_addresses(layout).__getitem__
+        self.hosts = layout.shared_hosts
         self.peers: list[SimulatedPeer] = []
         self.number: dict[str, int] = {}
         self.registries: list[Registry | None] = [None] * capacity
@@ -79,8 +77,8 @@ class World:
         """The number of active faults that can fail a call although `reach` has a path."""
         self.slowdowns: dict[int, list[float]] = {}
         """By peer: the seconds per packet of each active `slow` event."""
-        self.groups = region_groups(scenario.peers, scenario.zones, scenario.regions)
-        """The peers of each region, and its bridges, by their words in groups."""
+        self.groups = dict(layout.groups)
+        """The peers of regions, bridges, members and hosts, by their words in groups."""
         self._regions = [self.groups[region.name] for region in scenario.regions]
         meshes = [mesh for mesh, peers in enumerate(self._regions) for _ in peers]
         if meshes:
@@ -116,7 +114,7 @@ class World:
         groups, rng = [scenario.disks], Random(f"{scenario.seed} disks")
         [initial] = resolve(groups, names[: scenario.peers], zones, rng, self.hosts, self.groups)
         [later] = place_later_peers(groups, names[scenario.peers :], zones, self.hosts, self.groups)
-        return {*initial, *later}
+        return {self.layout.names[int(peer.removeprefix("p"))] for peer in (*initial, *later)}
 
     @property
     def now(self) -> float:
@@ -169,7 +167,11 @@ class World:
     def add_converged_peers(self, peers: int) -> None:
         """Add `peers` peers that list one another, as if they had joined long ago."""
         self.peers = self.mesh.settle(
-            peers, zone_of=self.zone, address_of=self._address, apart=self._regions
+            peers,
+            zone_of=self.zone,
+            address_of=self._address,
+            apart=self._regions,
+            names=self.layout.names,
         )
         for number, peer in enumerate(self.peers):
             self.number[peer.name] = number
@@ -229,7 +231,8 @@ class World:
             seeds = [self.peers[peer].address for peer in self.mesh_of(number)[:1]]
         else:
             seeds = self._some_seeds(number)
-        self.mesh.add(seeds=seeds, address=self._address(number), zone=self.zone(number))
+        name = self.layout.names[number]
+        self.mesh.add(name, seeds=seeds, address=self._address(number), zone=self.zone(number))
         return number
 
     def at_hosts_of(self, peers: Sequence[int]) -> list[int]:

@@ -124,6 +124,7 @@ def _refuse(scenario: Scenario, config: GossipConfig) -> None:
     for key, given in (
         ("[[expect]]", scenario.expectations),
         ("[[service]]", scenario.services),
+        ("[[member]]", scenario.members),
         ("hosts", scenario.hosts),
         ("disks", scenario.disks),
         ("[registry]", scenario.registry),

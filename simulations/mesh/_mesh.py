@@ -180,6 +180,7 @@ class Mesh:
         zone_of: Callable[[int], str] | None = None,
         address_of: Callable[[int], Address] | None = None,
         apart: Sequence[Sequence[int]] = (),
+        names: Sequence[str] = (),
     ) -> list[SimulatedPeer]:
         """Add `count` peers to an empty mesh, in a state as if they had joined long ago.
 
@@ -192,6 +193,7 @@ class Mesh:
             raise RuntimeError("only an empty mesh can be settled: use add_peers")
         added = [
             self.add(
+                names[number] if names else None,
                 zone="" if zone_of is None else zone_of(number),
                 address=None if address_of is None else address_of(number),
             )

@@ -11,16 +11,15 @@ from ._groups import (
     BRIDGES as BRIDGES,
     REGION_LIMIT as REGION_LIMIT,
     ZONE_LIMIT as ZONE_LIMIT,
-    all_peer_zones as all_peer_zones,
+    can_name_member as can_name_member,
     can_name_zone as can_name_zone,
     is_group_word as is_group_word,
-    peer_hosts as peer_hosts,
     peer_zones as peer_zones,
     place_later_peers as place_later_peers,
-    place_on_host as place_on_host,
     region_groups as region_groups,
     resolve as resolve,
 )
+from ._layout import Layout as Layout
 from ._model import (
     Action as Action,
     BlockAction as BlockAction,
@@ -38,6 +37,7 @@ from ._model import (
     JoinAction as JoinAction,
     Latency as Latency,
     LeaveAction as LeaveAction,
+    NamedMember as NamedMember,
     NamedService as NamedService,
     NetworkSettings as NetworkSettings,
     OverrideAction as OverrideAction,
@@ -58,12 +58,16 @@ from ._model import (
     ZonePath as ZonePath,
     event_name as event_name,
 )
+from ._parameters import REGISTRY as REGISTRY
 from ._read import (
     ScenarioDescription as ScenarioDescription,
     builtin_names as builtin_names,
     describe as describe,
+    from_document as from_document,
+    load_document as load_document,
     load_scenario as load_scenario,
     parameter_names as parameter_names,
 )
 from ._services import SERVICE_LIMIT as SERVICE_LIMIT, can_name_service as can_name_service
 from ._table import ScenarioError as ScenarioError
+from ._toml_writer import toml_lines as toml_lines, toml_value as toml_value

@@ -13,7 +13,7 @@ from difflib import get_close_matches
 from random import Random
 from typing import Final, assert_never
 
-from ._model import Group, JoinAction, Region, Scenario, Zone
+from ._model import Group, JoinAction, NamedMember, Region, Scenario, Zone
 from ._table import LISTED, ScenarioError, shown, suggestion
 
 # Shared hosts. They take the peers in order, like zones: of 64 peers on 4 hosts, `h0` has `p0` to
@@ -24,19 +24,6 @@ def host_blocks(peers: int, hosts: int) -> dict[str, range]:
     """Return the numbers of the peers on each host."""
     first = [-(-host * peers // hosts) for host in range(hosts + 1)] if hosts else []
     return {f"h{host}": range(first[host], first[host + 1]) for host in range(hosts)}
-
-
-def place_on_host(peer: int, peers: int, hosts: int) -> tuple[int, int]:
-    """Return the number of a peer's host, and the peer's number there.
-
-    Without `hosts` each peer has its own host. Peers that join later always have.
-    """
-    if not hosts:
-        return peer, 0
-    if peer >= peers:
-        return hosts + peer - peers, 0
-    host = peer * hosts // peers
-    return host, peer + -host * peers // hosts
 
 
 def peer_hosts(peers: int, hosts: int) -> Mapping[str, str]:
@@ -74,7 +61,7 @@ class _PeerRange:
 
 @dataclass(frozen=True, slots=True)
 class _Location:
-    """A zone, a shared host, a region, or bridges."""
+    """A zone, a host, a named member, a region, or bridges."""
 
     name: str
 
@@ -108,10 +95,8 @@ _Item = _PeerRange | _Location | _Percentage | _Number | _All | _Rest
 
 def is_group_word(name: str) -> bool:
     """Return whether this name has another meaning in groups, so that no zone can have it."""
-    try:
-        return not isinstance(_parse(name, (name,)), _Location)
-    except ScenarioError:  # as `0%`
-        return True
+    forms = (_PEER, _RANGE, _SHARE, _NUMBER)
+    return name in ("all", "rest") or any(form.fullmatch(name) for form in forms)
 
 
 def can_name_zone(name: str) -> bool:
@@ -119,7 +104,14 @@ def can_name_zone(name: str) -> bool:
     return bool(name) and not name.startswith("$") and not is_group_word(name)
 
 
+def can_name_member(name: str) -> bool:
+    """Like `can_name_zone`, but a member can be called `p3`, whatever its number is."""
+    return can_name_zone(name) or bool(_PEER.fullmatch(name))
+
+
 def _parse(text: str, places: Collection[str]) -> _Item:
+    if text in places:
+        return _Location(text)
     if text == "all":
         return _All()
     if text == "rest":
@@ -138,8 +130,6 @@ def _parse(text: str, places: Collection[str]) -> _Item:
         if int(text) == 0:
             raise ScenarioError("a number of peers must be at least 1, not 0")
         return _Number(int(text))
-    if text in places:
-        return _Location(text)
     words = [*places, "all", "rest"]
     if get_close_matches(text, words):
         near = suggestion(text, words)
@@ -202,6 +192,22 @@ def region_groups(
         found[region.name + BRIDGES] = last[: region.bridges]
         found[region.name + BRIDGE] = last[:1]
     return found
+
+
+def named_groups(
+    peers: int, zones: Sequence[Zone], regions: Sequence[Region], members: Sequence[NamedMember]
+) -> dict[str, Sequence[int]]:
+    """Return `region_groups`, plus the members and their hosts."""
+    groups = region_groups(peers, zones, regions)
+    bridges = [member.number for member in members if member.bridge]
+    for region in regions:
+        if own := [peer for peer in bridges if peer in groups[region.name]]:
+            groups[region.name + BRIDGES], groups[region.name + BRIDGE] = own, own[:1]
+    for member in members:
+        groups[member.name] = [member.number]
+        if member.host:
+            groups[member.host] = [*groups.get(member.host, ()), member.number]
+    return groups
 
 
 def check_groups(
@@ -295,7 +301,7 @@ def resolve(
     """Return the peers of each group, chosen from `names` and in that order.
 
     `zones` has the zone of each peer, and `hosts` the host of each peer that shares one.
-    `regions` is as from `region_groups`. With `whole_hosts`, a draw never divides a host.
+    `regions` is as from `named_groups`. With `whole_hosts`, a draw never divides a host.
     A peer that is not in `names`, since it has left or has not joined yet, is ignored.
     Raises `ScenarioError` for an empty group, for a peer in two groups, and if fewer peers exist
     than the groups draw.

@@ -8,6 +8,7 @@ from fnmatch import fnmatchcase
 from typing import Literal
 
 from gossamer.gossip import Profile
+from gossamer.peers.model import Canary
 from gossamer.simulations._shared import has_grown
 from gossamer.simulations.mesh import Costs
 
@@ -36,6 +37,17 @@ class Zone:
 
     name: str
     share: float = 1.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NamedMember:
+    """The name and host of one of the initial peers."""
+
+    name: str
+    number: int
+    host: str = ""
+    """Empty if it has a host to itself."""
+    bridge: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -140,8 +152,11 @@ class NamedService:
     """Whether the instances run outside the mesh's hosts, where no fault affects them."""
     status: str = "UP"
     """`DOWN` if the instances fail their health checks for the whole run."""
+    version: str = ""
+    """What the `canary` of a caller refers to."""
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServiceCaller:
     """Peers that look up a named service, each `lookups` times per second, and then call it."""
@@ -154,7 +169,10 @@ class ServiceCaller:
     retries: int = 3
     """Further instances that a call may try."""
     timeout: float = 5.0
-    """Seconds after which an attempt without an answer fails."""
+    """Seconds after which an attempt without a response fails."""
+    deadline: float | None = None
+    """Seconds for a call with all its retries, like the `timeout` of a traffic rule."""
+    canary: Canary | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -410,3 +428,4 @@ class Scenario:
     """The peers that have a data directory."""
     registry: Mapping[str, float] = field(default_factory=dict)
     """Settings of `RegistryConfig` that differ from the defaults."""
+    members: tuple[NamedMember, ...] = ()

@@ -14,7 +14,7 @@ from ._services import SERVICE_LIMIT
 from ._table import Table, ValueSource
 
 # Those of the scenario are dropped, even if the file has none.
-_REPLACED: Final = ("peers", "zone", "region", "link", "service", "caller", "left_out")
+_REPLACED: Final = ("peers", "member", "zone", "region", "link", "service", "caller", "left_out")
 _MERGED: Final = ("hosts", "cores", "profile", "disks")
 _MERGED_TABLES: Final = ("network", "settings", "workload", "registry")
 
@@ -46,6 +46,8 @@ def take_mesh(
             places[str(each.values.get("name"))] = services[0]["name"]
     for key in _REPLACED:
         document.pop(key, None)
+    if "member" in mesh:
+        document.pop("hosts", None)
     for key in (*_REPLACED, *_MERGED):
         if key in mesh:
             _copy_values(document, source, mesh, file, (key,))

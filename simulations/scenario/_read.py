@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from copy import deepcopy
 from dataclasses import replace
 from importlib.resources import files
 from os import PathLike, sep
@@ -15,7 +16,8 @@ from gossamer.simulations._shared import read_file
 
 from ._events import DAY, EVENT_LIMIT, MINUTE_MS, PlannedMesh, read_events
 from ._expectations import read_expectations
-from ._groups import PEER_LIMIT, ZONE_LIMIT, host_blocks, is_group_word, region_groups, zone_blocks
+from ._groups import PEER_LIMIT, ZONE_LIMIT, host_blocks, is_group_word, named_groups, zone_blocks
+from ._members import members_by_zone, read_members
 from ._model import (
     Latency,
     NetworkSettings,
@@ -54,7 +56,7 @@ UNLIMITED: Final = "unlimited"
 SETTING_MOST: Final = 999_999_999
 TOP: Final = (
     "name", "summary", "peers", "hosts", "duration", "seed", "profile", "start",
-    "network", "zone", "settings", "workload", "parameters", "event", "expect",
+    "network", "zone", "settings", "workload", "parameters", "member", "event", "expect",
     "cores", "service", "caller", "left_out", "region", "link", "disks", "registry",
 )  # fmt: skip
 
@@ -85,9 +87,10 @@ def _read(
     top = Table(source, (), document)
     top.allow(TOP)
     own, latency = apply(document, source, changes)
-    peers = top.whole("peers", DEFAULT_PEERS, least=1, most=PEER_LIMIT)
     duration = top.seconds("duration", DEFAULT_DURATION, most=DAY, open=True)
     profile = cast(Profile, top.choice("profile", "lan", ("lan", "wan", "local")))
+    named = len(top.tables("member", limit=PEER_LIMIT))
+    peers = top.whole("peers", named or DEFAULT_PEERS, least=1, most=PEER_LIMIT)
     tables = _zones(top)
     regions: tuple[Region, ...] = ()
     links: tuple[RegionLink, ...] = ()
@@ -96,10 +99,13 @@ def _read(
 
         regions, tables = read_regions(top, tables)
         links = read_links(top, regions, _latency)
-    zones = _filled(tables, peers, regions)
+    member_tables = members_by_zone(top, tables)
+    sizes = {zone: float(len(inside)) for zone, inside in member_tables.items()}
+    zones = _filled(tables, peers, regions, sizes)
+    members = read_members(member_tables, peers, zones, regions)
     hosts = _hosts(top, peers, zones)
     blocks = zone_blocks(peers, zones) | host_blocks(peers, hosts)
-    groups = {**blocks, **region_groups(peers, zones, regions)}
+    groups = {**blocks, **named_groups(peers, zones, regions, members)}
     mesh = PlannedMesh(peers, duration, groups, [region.name for region in regions])
     mesh.zones = [zone.name for zone in zones]
     services = read_services(top, mesh)
@@ -122,6 +128,7 @@ def _read(
         hosts=hosts,
         cores=top.whole("cores", DEFAULT_CORES, least=1, most=CORES_LIMIT),
         zones=zones,
+        members=members,
         settings=_settings(top.table("settings"), profile),
         workload=_workload(top.table("workload")),
         services=services,
@@ -198,10 +205,10 @@ def _zones(top: Table) -> dict[str, Table]:
 
 # Each table is that of a zone, or of a region without zones.
 def _filled(
-    tables: Mapping[str, Table], peers: int, regions: tuple[Region, ...]
+    tables: Mapping[str, Table], peers: int, regions: tuple[Region, ...], sizes: Mapping[str, float]
 ) -> tuple[Zone, ...]:
     zones = tuple(
-        Zone(name=name, share=table.number("share", 1.0, most=1e6, open=True))
+        Zone(name=name, share=table.number("share", sizes.get(name, 1.0), most=1e6, open=True))
         for name, table in tables.items()
     )
     blocks = zone_blocks(peers, zones)
@@ -448,6 +455,19 @@ def load_scenario(
         take_mesh(document, source, file, origin)
     texts = {name: text_of(name, value) for name, value in (changes or {}).items()}
     return read_scenario(document, source, texts, name)
+
+
+def load_document(name_or_path: str) -> dict[str, Any]:
+    """Return the checked values of a scenario, with its parameters filled in."""
+    document, source, name = _open(name_or_path)
+    read_scenario(document, source, {}, name)
+    document.pop("parameters", None)
+    return document
+
+
+def from_document(document: Mapping[str, Any], name: str) -> Scenario:
+    """Return the scenario of a file with these values; raises `ScenarioError`."""
+    return read_scenario(deepcopy(dict(document)), ValueSource(name), {}, name)
 
 
 def describe(name_or_path: str) -> ScenarioDescription:

@@ -9,7 +9,7 @@ from itertools import chain
 from typing import Final
 
 from gossamer.peers.balancing.policies import PICKERS
-from gossamer.peers.model import TTL_LEAST, TTL_MOST, BadInput, check_name
+from gossamer.peers.model import TTL_LEAST, TTL_MOST, BadInput, Canary, check_name
 
 from ._events import DAY, PlannedMesh, check_in_mesh, read_group
 from ._groups import PEER_LIMIT
@@ -18,13 +18,25 @@ from ._table import Table, shown, suggestion
 
 # For services and for callers; the report has totals for each service after each event.
 SERVICE_LIMIT: Final = 1000
+# A service has a table for each kind of its instances.
+_TABLE_LIMIT: Final = 10 * SERVICE_LIMIT
 INSTANCE_LIMIT: Final = 10_000
 # The name is the beginning of the ids of its instances.
 NAME_LENGTH: Final = 60
-_STATE: Final = ("permanent", "external", "status")
+_STATE: Final = ("permanent", "external", "status", "version")
 SERVICE: Final = ("name", "instances", "peers", "place", "lease", "failover", *_STATE)
-CALLER: Final = ("service", "lookups", "peers", "policy", "retries", "timeout")
+CALLER: Final = (
+    "service",
+    "lookups",
+    "peers",
+    "policy",
+    "retries",
+    "timeout",
+    "deadline",
+    "canary",
+)
 RETRY_LIMIT: Final = 100
+_TEXT_LENGTH: Final = 300
 _OF_THE_WORKLOAD: Final = re.compile(r"service-[0-9]+")
 
 
@@ -39,12 +51,13 @@ def _is_taken(name: str) -> bool:
 
 def read_services(top: Table, mesh: PlannedMesh) -> tuple[NamedService, ...]:
     """Return the services under `[[service]]`, with one item for each zone that is named."""
-    found: dict[str, list[NamedService]] = {}
-    for table in top.tables("service", limit=SERVICE_LIMIT):
+    kinds: dict[NamedService, list[NamedService]] = {}
+    rules: dict[str, tuple[str, ...]] = {}
+    for table in top.tables("service", limit=_TABLE_LIMIT):
         table.allow(SERVICE)
         if "name" not in table:
             raise table.error("name", "is missing: say how callers name the service")
-        name = _name(table, found)
+        name = _name(table)
         lease = None
         if "lease" in table:
             lease = table.seconds("lease", TTL_LEAST, least=TTL_LEAST, most=TTL_MOST)
@@ -54,14 +67,20 @@ def read_services(top: Table, mesh: PlannedMesh) -> tuple[NamedService, ...]:
             from ._regions import read_failover
 
             service = replace(service, failover=read_failover(table, mesh.regions))
+        if service in kinds:
+            raise table.error("name", f"there is a service {name!r} already: choose another name")
+        if rules.setdefault(name, service.failover) != service.failover:
+            raise table.error("failover", f"must be the same in all tables of {name!r}")
         if type(table.values.get("instances")) is dict:
-            found[name] = _by_zone(table, service, mesh)
+            kinds[service] = _by_zone(table, service, mesh)
             continue
         instances = None
         if "instances" in table:
             instances = table.whole("instances", 1, least=1, most=INSTANCE_LIMIT)
-        found[name] = [replace(service, instances=instances, peers=_peers(table, mesh))]
-    return tuple(chain.from_iterable(found.values()))
+        kinds[service] = [replace(service, instances=instances, peers=_peers(table, mesh))]
+    if len(rules) > SERVICE_LIMIT:
+        raise top.error("service", f"at most {SERVICE_LIMIT:,} are possible, not {len(rules):,}")
+    return tuple(chain.from_iterable(kinds.values()))
 
 
 def _with_state(table: Table, service: NamedService) -> NamedService:
@@ -71,7 +90,8 @@ def _with_state(table: Table, service: NamedService) -> NamedService:
     if external and not (permanent or service.lease):
         raise table.error("external", "needs permanent = true or a lease beside it")
     status = table.choice("status", "UP", ("UP", "DOWN"))
-    return replace(service, permanent=permanent, external=external, status=status)
+    version = table.text("version", "", limit=_TEXT_LENGTH)
+    return replace(service, version=version, permanent=permanent, external=external, status=status)
 
 
 # As in `instances = { north = 3, south = 1 }`.
@@ -107,9 +127,18 @@ def read_callers(
                 policy=table.choice("policy", "p2c", PICKERS),
                 retries=table.whole("retries", 3, least=0, most=RETRY_LIMIT),
                 timeout=table.seconds("timeout", 5.0, most=DAY, open=True),
+                deadline=table.seconds("deadline", 0.0, most=DAY, open=True) or None,
+                canary=_canary(table) if "canary" in table else None,
             )
         )
     return tuple(found)
+
+
+def _canary(table: Table) -> Canary:
+    try:
+        return Canary.read(table.values["canary"])
+    except BadInput as error:
+        raise table.error("canary", str(error).removeprefix("canary ")) from None
 
 
 def read_service_name(table: Table, names: Collection[str]) -> str:
@@ -121,7 +150,7 @@ def read_service_name(table: Table, names: Collection[str]) -> str:
     return name
 
 
-def _name(table: Table, taken: Collection[str]) -> str:
+def _name(table: Table) -> str:
     name = table.text("name", "", limit=NAME_LENGTH)
     try:
         check_name("it", name, NAME_LENGTH)
@@ -129,8 +158,6 @@ def _name(table: Table, taken: Collection[str]) -> str:
         raise table.error("name", str(error).removeprefix("it ")) from None
     if _is_taken(name):
         raise table.error("name", "services of [workload] have such names: choose another name")
-    if name in taken:
-        raise table.error("name", f"there is a service {name!r} already: choose another name")
     return name
 
 

@@ -1,0 +1,85 @@
+"""Named members, and the traffic rules of callers."""
+
+import tomllib
+
+import pytest
+
+from gossamer.simulations import ScenarioError, simulate
+from gossamer.simulations.scenario import Layout, from_document, toml_lines
+
+MESH = """
+duration = 6
+workload = { instances = 0, lookups = 0 }
+zone = [{ name = "a" }, { name = "b" }]
+member = [
+  { name = "db-1", zone = "b", host = "big" },
+  { name = "web-3", zone = "a" },
+  { name = "db-2", zone = "b", host = "big" },
+]
+"""
+
+
+def read(text):
+    return from_document(tomllib.loads(text), "test")
+
+
+def test_results_name_the_members_and_a_host_takes_all_of_its_own():
+    report = simulate(read(MESH + 'event = [{ at = 1, crash = "db-2", host = true }]'))
+    assert report.series.peers == ["web-3", "db-1", "db-2"]
+    assert report.timeline[0].what == "hosts of db-1 and db-2 died"
+
+
+@pytest.mark.parametrize("action", ["broadcast", "drain", "leave", "lose_disk = true, restart"])
+def test_every_kind_of_event_takes_names(action):
+    report = simulate(read(f'disks = "big"{MESH}event = [{{ at = 1, {action} = "db-2" }}]'))
+    assert "db-2" in report.timeline[0].what
+
+
+def test_a_name_wins_over_a_number():
+    scenario = read(
+        'peers = 2\nmember = [{ name = "p1" }]\nservice = [{ name = "x", peers = "p1" }]'
+    )
+    layout = Layout(scenario)
+    assert (layout.names, layout.owners(scenario.services[0])) == (["p1", "p1-new"], [0])
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        ("db-2", "db-1", "'db-1' is already a member"),
+        ("db-2", "a", "'a' is already a zone"),
+        ("db-2", "all", "special meaning"),
+        (', zone = "a"', "", "zone: is missing"),
+        ('zone = "a"', 'zone = "c"', "named 'c'"),
+        ('zone = "a"', 'zone = "a", host = "big"', "already a host in zone 'a'"),
+        ('zone = "a"', 'zone = "a", bridge = true', "needs regions"),
+        ("duration = 6", "peers = 2", "has 2 members but only 1"),
+        ("duration = 6", "hosts = 2", "cannot be combined"),
+    ],
+)
+def test_mistakes(old, new, message):
+    with pytest.raises(ScenarioError, match=message):
+        read(MESH.replace(old, new))
+
+
+@pytest.mark.parametrize(
+    ("rules", "fails"),
+    [
+        ('canary = "v2 100%", deadline = 0.1', True),
+        ('canary = "v2 100%", deadline = 0.5', False),
+        ('canary = "v2 0%", deadline = 0.1', False),
+    ],
+)
+def test_calls_to_a_dead_canary_fail_if_the_deadline_leaves_no_retry(rules, fails):
+    services = """
+    service = [{ name = "x", peers = "web-3" }, { name = "x", peers = "db-1", version = "v2" }]
+    event = [{ at = 1, crash = "big", host = true }]
+    """
+    caller = f'caller = [{{ service = "x", peers = "a", lookups = 5, timeout = 0.2, {rules} }}]'
+    [reach] = simulate(read(MESH + services + caller)).reach
+    assert bool(reach.unreached) == fails
+
+
+def test_written_toml_reads_back():
+    document = {"a.b": [{'"\x7fß': [1e-7, True]}], "empty": [], "table": {"inner": {}}}
+    assert tomllib.loads("\n".join(toml_lines(document))) == document

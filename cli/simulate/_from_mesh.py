@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from functools import cache, partial
 
 import click
@@ -16,9 +15,12 @@ from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.common.options import several_peers
 from gossamer.cli.common.output import natural, note
 from gossamer.peers.inputs import Json, routes
-from gossamer.simulations.scenario import REGION_LIMIT, ZONE_LIMIT
+from gossamer.peers.model import parse_address
+from gossamer.simulations.scenario import REGION_LIMIT, REGISTRY, ZONE_LIMIT
 
-from ._scenario_writer import Mesh, Peer, Region, RoundTrip, Service, left_out, mesh_file
+from ._mesh_facts import Gaps, Mesh, Peer, RoundTrip
+from ._scenario_writer import left_out, mesh_file
+from ._service_reader import ServiceReader, is_local
 
 # Without zones, a group of members ends where the round trips from its first one become this many
 # times as long, and longer than these seconds.
@@ -35,22 +37,17 @@ _Estimates = Callable[[str], Mapping[str, float]]
     " zone to have all measured."
 )
 def from_mesh(peers: Sequence[PeerAt]) -> None:
-    """Print the members, zones, services and round trips of a running mesh as a scenario.
+    """Print a running mesh as a scenario: its members, hosts, zones, services and settings.
 
     \b
     gossamer simulate from-mesh > mine.toml
+    gossamer simulate find-outages mine.toml
     gossamer simulate zone-loss --mesh mine.toml
 
-    The file has comments, and is yours to change. Peers do not know which programs call a service,
-    so the file has callers in every zone.
+    Peers do not know who calls a service, so the file has callers at every peer: edit them.
+    With regions, ask peers of one region.
 
-    In a mesh without zones, members that are near each other become the zones of the file.
-
-    With regions, ask peers of one region. The file has the others as these see them: their bridges,
-    their round trips, and their instances of your services.
-
-    A scenario has room for 1,000 services. Those that live in one zone or on one host are kept
-    first. Whatever is left out is said on stderr, and by each run with the file.
+    Whatever is unknown, simplified or left out is listed on stderr, and by each run of the file.
     """
     mesh = _ask(peers)
     click.echo(mesh_file(mesh), nl=False)
@@ -75,6 +72,11 @@ def _ask(peers: Sequence[PeerAt]) -> Mesh:
         raise failure
     client, info, listed = answers[0]
     note_doubt(listed)
+    gaps: Gaps = defaultdict(list)
+    gaps["whatever the asked peer lacks while it is degraded"] += [
+        reason["code"] for reason in info.get("reasons", ())
+    ]
+    gaps["dead members"] += [m["name"] for m in listed["members"] if m["status"] == "dead"]
     for other, theirs, _ in answers[1:]:
         if (theirs["cluster"], theirs["mesh"]) != (info["cluster"], info["mesh"]):
             raise UserError(
@@ -86,16 +88,25 @@ def _ask(peers: Sequence[PeerAt]) -> Mesh:
     estimates = cache(partial(_estimates, client))
     groups = {} if any(zones.values()) else _groups(sorted(zones, key=natural), info, estimates)
     zones |= groups
-    regions = _regions(client)
-    abroad = _Abroad(client, regions)
-    services, down = _services(client, zones, abroad)
+    regions = _regions(client, gaps)
+    ips = {name: parse_address(running[name]["address"], "address")[0] for name in running}
+    hosts = _hosts(ips, zones, gaps)
+    bridges = regions[0]["bridges"] if regions else ()
+    gaps["the disks of members whose release does not announce them"] += [
+        name for name, member in running.items() if member.get("disk") is None
+    ]
+    reader = ServiceReader(client, running, ips, regions, gaps)
     return Mesh(
         profile=info["profile"],
-        peers=[Peer(name, zones[name]) for name in sorted(zones, key=natural)],
-        dead=sorted((m["name"] for m in listed["members"] if m["status"] == "dead"), key=natural),
-        services=services,
-        down=down,
-        regions=[abroad.describe(each) for each in regions],
+        peers=[
+            Peer(name, zones[name], hosts[name], bool(running[name].get("disk")), name in bridges)
+            for name in sorted(zones, key=natural)
+        ],
+        services=reader.services(),
+        regions=[reader.describe(region) for region in regions],
+        keys=len(reader.read_keys(routes.kv_keys("", recurse=True), "keys")),
+        settings=_settings({theirs["name"]: asked for asked, theirs, _ in answers}, gaps),
+        gaps=gaps,
         asked=[theirs["name"] for _, theirs, _ in answers],
         round_trips=[
             RoundTrip(zones.get(theirs["name"], ""), zones[member["name"]], member["rtt"])
@@ -106,6 +117,40 @@ def _ask(peers: Sequence[PeerAt]) -> Mesh:
         estimates=[*_between(zones, estimates(info["name"]), estimates)],
         has_groups=bool(groups),
     )
+
+
+def _hosts(ips: Mapping[str, str], zones: Mapping[str, str], gaps: Gaps) -> dict[str, str]:
+    """Return the host of each member, which is its IP address if possible."""
+    first, *others = set(ips.values())
+    if len(ips) > 1 and not others and is_local(first):
+        # A trial mesh on one machine stands for a deployment.
+        gaps["that all members share a loopback address; each counts as a host"].append(first)
+        return dict.fromkeys(ips, "")
+    zone_counts = Counter(ip for ip, _ in {(ip, zones[name]) for name, ip in ips.items()})
+    split = sorted(ip for ip, count in zone_counts.items() if count > 1)
+    gaps["that a host has members of several zones; it counts as one in each"] += split
+    return {name: f"{ip}/{zones[name]}" if ip in split else ip for name, ip in ips.items()}
+
+
+def _settings(clients: Mapping[str, PeerClient], gaps: Gaps) -> dict[str, Json]:
+    """Return the tables `settings` and `registry`, as the first peer has them."""
+    tables: dict[str, dict[str, Json]] = {name: {} for name in clients}
+    for name, client in clients.items():
+        try:
+            settings = client.ask(routes.SETTINGS)
+        except (UserError, NegativeAnswer):
+            gaps["settings, which need the scope operate and a current release"].append(name)
+            continue
+        registry = {key: value for key, value in settings["registry"].items() if key in REGISTRY}
+        gaps["registry settings"] += sorted(settings["registry"].keys() - registry.keys())
+        if settings.get("restart_grace"):
+            gaps["the restart grace"].append(name)
+        tables[name] = {"settings": settings["protocol"], "registry": registry}
+    first = next(iter(tables.values()))
+    gaps["settings that differ from the first peer's"] += [
+        name for name, theirs in tables.items() if theirs and theirs != first
+    ]
+    return first
 
 
 def _estimates(client: PeerClient, origin: str) -> dict[str, float]:
@@ -156,7 +201,7 @@ def _runs(member: Json) -> bool:
     return member["status"] in ("alive", "suspect")
 
 
-def _regions(client: PeerClient) -> list[Json]:
+def _regions(client: PeerClient, gaps: Gaps) -> list[Json]:
     """Return the own region and then the others, the nearest first; none if there is no other."""
     try:
         found: list[Json] = client.ask(routes.REGIONS)["regions"]
@@ -165,104 +210,5 @@ def _regions(client: PeerClient) -> list[Json]:
     if len(found) < 2 or not found[0]["own"]:
         return []
     found[1:] = sorted(found[1:], key=lambda each: (not each["rtt"], each["rtt"] or 0))
-    if found[REGION_LIMIT:]:
-        note(f"Left out: all but the nearest {REGION_LIMIT} of {len(found)} regions.")
+    gaps["the farthest regions"] += [region["name"] for region in found[REGION_LIMIT:]]
     return found[:REGION_LIMIT]
-
-
-class _Abroad:
-    """The rules `failover`, and what the instances of their services show of other regions."""
-
-    def __init__(self, client: PeerClient, regions: Sequence[Json]) -> None:
-        self._client = client
-        self._found: dict[str, list[Json]] = {each["name"]: [] for each in regions[1:]}
-        self.rules = self._read_rules() if regions else {}
-
-    def rule(self, name: str) -> tuple[str, ...]:
-        """Return a service's own failover rule, or else the default."""
-        from gossamer.peers.model import default_for
-
-        return self.rules.get(name, self.rules.get(default_for(name), ()))
-
-    def instances(self, name: str) -> Mapping[str, int]:
-        """Return the number of instances in each other region.
-
-        Without a rule one stands for all, which is enough to try whether a rule would help.
-        """
-        if not self._found:
-            return {}
-        found = [
-            each
-            for each in _instances(self._client, name, "*")
-            if each.get("region") in self._found
-        ]
-        if not self.rule(name):
-            found = [*{x["region"]: x for x in sorted(found, key=_is_routed)}.values()]
-        for each in found:
-            self._found[each["region"]].append(each)
-        return Counter(each["region"] for each in found)
-
-    def describe(self, region: Json) -> Region:
-        """Return a region of `/v1/regions`; call this after `instances`."""
-        found = self._found.get(region["name"], [])
-        routed = not found or any(map(_is_routed, found))
-        owners = len({each["owner"] for each in found})
-        return Region(region["name"], len(region["bridges"]), region["rtt"], owners, routed)
-
-    def _read_rules(self) -> dict[str, tuple[str, ...]]:
-        from gossamer.peers.model import FAILOVER_KEYS, BadInput, Traffic
-
-        rules = {}
-        try:
-            items = self._client.ask(routes.kv_items(FAILOVER_KEYS)).get("items", [])
-        except NegativeAnswer:
-            items = []
-        except UserError as error:
-            note(f"The file has no rules for fail-over: {error.format_message()}")
-            items = []
-        for item in items:
-            with suppress(BadInput):
-                value = str(item.get("value") or "").encode()
-                rule = Traffic.read(value, key=item["key"]).failover or ()
-                rules[item["key"].removeprefix(FAILOVER_KEYS)] = rule
-        return rules
-
-
-def _is_routed(instance: Json) -> bool:
-    return bool(instance.get("routed", True))
-
-
-def _instances(client: PeerClient, name: str, region: str | None = None) -> list[Json]:
-    namespace, _, short = name.rpartition("/")
-    line = routes.lookup(short, namespace=namespace or None).with_query(region=region)
-    try:
-        return list(client.ask(line)["instances"])
-    except NegativeAnswer:
-        return []
-
-
-def _services(
-    client: PeerClient, zones: dict[str, str], abroad: _Abroad
-) -> tuple[list[Service], list[str]]:
-    """Return the services of all namespaces, and the names of those without a usable instance."""
-    try:
-        listed = client.ask(routes.services("*"))
-    except UserError:  # a peer that has no namespaces yet
-        listed = client.ask(routes.services())
-    found, down = [], []
-    for name in sorted(
-        {*(each["name"] for each in listed["services"]), *abroad.rules}, key=natural
-    ):
-        instances = [one for one in _instances(client, name) if one["owner"] in zones]
-        elsewhere = abroad.instances(name)
-        if not (instances or (elsewhere and abroad.rule(name))):
-            down.append(name)
-            continue
-        places = Counter(
-            one["zone"] if one["zone"] in zones.values() else zones[one["owner"]]
-            for one in instances
-        )
-        owners = frozenset(one["owner"] for one in instances)
-        addresses = len({one["address"] for one in instances})
-        found.append(Service(name, places, owners, addresses, abroad.rule(name), elsewhere))
-    return found, down

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import json
-import re
 import shlex
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from statistics import median
 from textwrap import wrap
@@ -15,14 +12,19 @@ from typing import Final, NamedTuple
 
 from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.output import natural, number
-from gossamer.simulations.report import listed, many
+from gossamer.simulations.report import listed
 from gossamer.simulations.scenario import (
     BRIDGE_LIMIT,
     SERVICE_LIMIT,
     ZONE_LIMIT,
+    can_name_member,
     can_name_service,
     can_name_zone,
+    toml_lines,
+    toml_value,
 )
+
+from ._mesh_facts import Kind, Mesh, Region, RoundTrip, Service
 
 # Longer lists of names are shortened.
 _NAMES: Final = 4
@@ -49,73 +51,8 @@ _LOOKUPS: Final = 5000
 _ZONE_LOOKUPS: Final = 2
 # The names of left-out services in a comment; more could make the file too large to read.
 _COMMENTED: Final = 5000
-_BARE_KEY: Final = re.compile(r"[A-Za-z0-9_-]+")
-
-
-class Peer(NamedTuple):
-    """A running member; its zone is empty if it has none."""
-
-    name: str
-    zone: str
-
-
-class Service(NamedTuple):
-    """A service with the number of its instances in each zone."""
-
-    name: str
-    instances: Mapping[str, int]
-    owners: frozenset[str] = frozenset()
-    """The peers with which its instances end."""
-    addresses: int = 1
-    """The number of different addresses of its instances."""
-    failover: tuple[str, ...] = ()
-    elsewhere: Mapping[str, int] = {}
-    """The number of its instances in each other region; at most 1 unless it fails over."""
-
-    @property
-    def hosts(self) -> int:
-        """The number of hosts that must fail to end it; several peers can share one."""
-        return min(len(self.owners), self.addresses)
-
-
-class RoundTrip(NamedTuple):
-    """The seconds that a peer of one zone waited for the answer of a peer in `other`."""
-
-    zone: str
-    other: str
-    seconds: float
-
-
-class Region(NamedTuple):
-    """A region, as the peers of the own one see it."""
-
-    name: str
-    bridges: int
-    rtt: float | None = None
-    owners: int = 0
-    """The number of its peers that have one of the instances in `elsewhere`."""
-    routed: bool = True
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Mesh:
-    """A running mesh, as some of its peers see it."""
-
-    profile: str
-    peers: Sequence[Peer]
-    dead: Sequence[str]
-    services: Sequence[Service]
-    down: Sequence[str] = ()
-    """Services without an instance that is UP at a running member."""
-    asked: Sequence[str]
-    """The peers that measured the round trips."""
-    round_trips: Sequence[RoundTrip]
-    regions: Sequence[Region] = ()
-    """The own region, and then at least one other; or none."""
-    estimates: Sequence[RoundTrip] = ()
-    """Round trips from network coordinates; they count where none was measured."""
-    has_groups: bool = False
-    """Whether the mesh has no zones, and those here are groups of members near each other."""
+# Every peer has every key, so a few stand for all.
+_KEYS: Final = 20
 
 
 def mesh_file(mesh: Mesh) -> str:
@@ -126,74 +63,63 @@ def mesh_file(mesh: Mesh) -> str:
         zones = []
     regions = _named([each.name for each in mesh.regions], "region-", can_name_zone)
     taken = {name + end for name in regions.values() for end in ("", ".bridge", ".bridges")}
-    names = _named(zones, "zone-", lambda name: can_name_zone(name) and name not in taken)
+    names = _named(zones, "zone-", can_name_zone, taken)
     own = next(iter(regions.values()), "")
-    kept, rest = _choose(mesh.services)
+    kept, rest = _choose(mesh)
     services = _named([each.name for each in kept], "my-", can_name_service)
     rate = _rate(len(kept), [sizes[zone] for zone in names] or [len(mesh.peers)])
-    parts = [_heading(mesh, names), _peers(mesh, names, own), _regions(mesh, regions, names)]
-    parts.append(_network(mesh, names))
-    parts.append(_workload(kept, rest))
-    for each in kept:
-        name = services[each.name]
-        if own:
-            parts.append(_service_of_regions(each, name, mesh, names, regions))
-        else:
-            parts.append(_service(each, name, mesh, sizes, names))
-        parts.append(_caller(name, names, rate, own))
+    taken.update(names.values())
+    members = _named([peer.name for peer in mesh.peers], "member-", can_name_member, taken)
+    taken.update(members.values())
+    hosts = _named([peer.host for peer in mesh.peers if peer.host], "host-", can_name_zone, taken)
+    parts = [
+        _heading(mesh, names),
+        _members(mesh, members, hosts, names, regions),
+        _zones(mesh, names, own),
+        _regions(mesh, regions, names),
+        _network(mesh, names),
+        _settings(mesh),
+        _workload(mesh, kept, rest),
+    ]
+    for service in kept:
+        name = services[service.name]
+        parts.append(_service(service, name, members, regions))
+        parts.append(_caller(service, name, names, rate, own))
     return "".join(f"{line}\n" for part in parts for line in part)
 
 
 def left_out(mesh: Mesh) -> list[str]:
     """Return the parts of the mesh that its scenario lacks, in words."""
-    _, rest = _choose(mesh.services)
-    no_room = f"beyond the limit of {SERVICE_LIMIT:,}"
-    kinds = (
-        (
-            [each.name for each in rest if _is_fragile(each)],
-            "service",
-            f" {no_room} that one fault could end, since each is in one zone or on one host",
-        ),
-        (
-            [each.name for each in rest if not _is_fragile(each)],
-            "service",
-            f" {no_room}, each in several zones",
-        ),
-        (mesh.down, "service", " with no instance UP"),
-        (mesh.dead, "dead member", ""),
-    )
+    _, rest = _choose(mesh)
+    gaps = {f"services beyond the limit of {SERVICE_LIMIT:,}": [service.name for service in rest]}
     said = [
-        f"{many(len(names), noun)}{why} ({harmless(listed(names))})"
-        for names, noun, why in kinds
+        f"{gap} ({harmless(listed([*dict.fromkeys(names)]))})"
+        for gap, names in (gaps | mesh.gaps).items()
         if names
     ]
+    if mesh.keys > _KEYS:
+        said.append(f"all but {_KEYS} of {mesh.keys:,} keys")
     if (zones := len({peer.zone for peer in mesh.peers})) > ZONE_LIMIT:
         said.append(f"all {zones} zones, since a scenario can have {ZONE_LIMIT}")
     if others := [each.name for each in mesh.regions[1:]]:
         said.append(
-            f"the real size of {listed(others)}, the zones and callers there, and the services"
-            " that are only there"
+            f"the real size of {listed(others)}, the hosts, zones, disks and callers there, and"
+            " remote services without a failover rule"
         )
     return said
 
 
-def _choose(services: Sequence[Service]) -> tuple[list[Service], list[Service]]:
+def _choose(mesh: Mesh) -> tuple[list[Service], list[Service]]:
     """Return the services for the file, and the rest; those that fail most easily come first."""
-    ranked = sorted(
-        services,
-        key=lambda each: (
-            not _is_fragile(each),
-            len(each.instances),
-            each.hosts,
-            len(each.owners),
-            sum(each.instances.values()),
-        ),
-    )
+    peers = {peer.name: peer for peer in mesh.peers}
+
+    def redundancy(service: Service) -> tuple[int, int, int]:
+        owners = [peers[name] for name in service.owners]
+        hosts = {peer.host or peer.name for peer in owners}
+        return len({peer.zone for peer in owners}), len(hosts), service.size
+
+    ranked = sorted(mesh.services, key=redundancy)
     return ranked[:SERVICE_LIMIT], ranked[SERVICE_LIMIT:]
-
-
-def _is_fragile(service: Service) -> bool:
-    return len(service.instances) == 1 or len(service.owners) == 1
 
 
 # The lookups of a service per second at each peer.
@@ -208,6 +134,8 @@ def _heading(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
     if mesh.has_groups:
         yield "# The zones are estimated: your mesh has none, so members near each other form one."
     yield "#"
+    yield "# Which faults cause an outage?"
+    yield "#   gossamer simulate find-outages mine.toml"
     if mesh.regions:
         yield "# What happens if a service stops here, and the nearest region is lost?"
         yield "#   gossamer simulate region-loss --mesh mine.toml"
@@ -222,27 +150,51 @@ def _heading(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
     yield ""
     if parts := left_out(mesh):
         yield "# Each run with this file says this in its verdict."
-        yield f"left_out = {_text('; '.join(parts))}"
+        yield f"left_out = {toml_value('; '.join(parts))}"
         yield ""
 
 
-def _peers(mesh: Mesh, names: Mapping[str, str], region: str) -> Iterator[str]:
+def _members(
+    mesh: Mesh,
+    names: Mapping[str, str],
+    hosts: Mapping[str, str],
+    zones: Mapping[str, str],
+    regions: Mapping[str, str],
+) -> Iterator[str]:
+    own, *others = regions.values() or [""]
     yield f"peers = {len(mesh.peers) + sum(map(_size, mesh.regions[1:]))}"
     if mesh.profile != "lan":
-        yield f"profile = {_text(mesh.profile)}"
-    first = 0
+        yield f"profile = {toml_value(mesh.profile)}"
+    disks = [names[peer.name] for peer in mesh.peers if peer.disk]
+    if len(disks) == len(mesh.peers):
+        yield 'disks = "all"'
+    elif disks or others:
+        yield f"disks = {toml_value(disks + others)}"
+    yield "member = ["
+    for peer in mesh.peers:
+        name, zone = names[peer.name], zones.get(peer.zone, own)
+        member = _given(name=name, host=hosts.get(peer.host), zone=zone, bridge=peer.bridge)
+        yield f"  {toml_value(member)},{_renamed(peer.name, name)}"
+    yield "]"
+
+
+def _zones(mesh: Mesh, names: Mapping[str, str], region: str) -> Iterator[str]:
     for zone, name in names.items():
-        inside = [peer.name for peer in mesh.peers if peer.zone == zone]
-        last = first + len(inside) - 1
         yield ""
-        yield f"# p{first}{f' to p{last}' if inside[1:] else ''}: {_listed(inside)}"
         yield "[[zone]]"
         remark = "  # estimated" if zone and mesh.has_groups else _renamed(zone, name)
-        yield f"name = {_text(name)}{remark}"
-        yield f"share = {len(inside)}"
-        if region:
-            yield f"region = {_text(region)}"
-        first = last + 1
+        yield f"name = {toml_value(name)}{remark}"
+        size = sum(peer.zone == zone for peer in mesh.peers)
+        yield from toml_lines(_given(share=size, region=region))
+
+
+def _settings(mesh: Mesh) -> Iterator[str]:
+    for table, values in mesh.settings.items():
+        if values:
+            yield ""
+            yield f"# As at {harmless(mesh.asked[0])}; here they apply to every peer."
+            yield f"[{table}]"
+            yield from toml_lines(values)
 
 
 def _size(region: Region) -> int:
@@ -259,12 +211,12 @@ def _regions(mesh: Mesh, names: Mapping[str, str], zones: Mapping[str, str]) -> 
         else:
             yield "# Your peers see only its bridges and what it exports: its size is a guess."
         yield "[[region]]"
-        yield f"name = {_text(names[region.name])}{_renamed(region.name, names[region.name])}"
+        yield f"name = {toml_value(names[region.name])}{_renamed(region.name, names[region.name])}"
         if not (is_own and zones):
             yield f"share = {len(mesh.peers) if is_own else _size(region)}"
         count = min(bridges, len(mesh.peers)) if is_own else bridges
         yield f"bridges = {count}{'' if region.bridges else '  # a guess: none is reached now'}"
-        yield f"routed = {json.dumps(region.routed)}"
+        yield f"routed = {toml_value(region.routed)}"
     ways = {each.name: max(0.001, each.rtt * 500) for each in mesh.regions[1:] if each.rtt}
     if ways and mesh.regions[2:]:
         yield ""
@@ -275,11 +227,11 @@ def _regions(mesh: Mesh, names: Mapping[str, str], zones: Mapping[str, str]) -> 
         yield ""
         yield "# Half of the round trip between the bridges; they do not measure loss."
         yield "[[link]]"
-        yield f"regions = [{_text(names[mesh.regions[0].name])}, {_text(names[name])}]"
+        yield f"regions = [{toml_value(names[mesh.regions[0].name])}, {toml_value(names[name])}]"
         yield f'latency = {{ kind = "constant", low_ms = {way:.3g} }}'
 
 
-def _workload(kept: Sequence[Service], rest: Sequence[Service]) -> Iterator[str]:
+def _workload(mesh: Mesh, kept: Sequence[Service], rest: Sequence[Service]) -> Iterator[str]:
     yield ""
     if rest:
         yield "# These services are left out. Their instances only add load; nobody calls them."
@@ -291,8 +243,9 @@ def _workload(kept: Sequence[Service], rest: Sequence[Service]) -> Iterator[str]
     yield "[workload]"
     if rest:
         yield f"services = {len(rest)}"
-    yield f"instances = {sum(sum(each.instances.values()) for each in rest)}"
+    yield f"instances = {sum(service.size for service in rest)}"
     yield "lookups = 0"
+    yield from toml_lines(_given(stored_keys=min(mesh.keys, _KEYS)))
     if kept:
         yield ""
         yield "# Peers do not know the callers of a service. Here each peer looks it up. Name"
@@ -300,66 +253,47 @@ def _workload(kept: Sequence[Service], rest: Sequence[Service]) -> Iterator[str]
 
 
 def _service(
-    service: Service, name: str, mesh: Mesh, sizes: Mapping[str, int], names: Mapping[str, str]
+    service: Service, name: str, members: Mapping[str, str], regions: Mapping[str, str]
 ) -> Iterator[str]:
-    yield ""
-    yield "[[service]]"
-    yield f"name = {_text(name)}{_renamed(service.name, name)}"
-    yield _instances(service, sizes, names)
-    yield from _place(service, mesh, names)
+    tables = {
+        kind: {members[member]: counts[member] for member in sorted(counts, key=natural)}
+        for kind, counts in service.instances.items()
+    }
+    for region, count in service.elsewhere.items():
+        tables.setdefault(Kind(), {})[regions[region]] = count
+    rule = service.traffic.failover or ()
+    failover: object = [regions[region] for region in rule if region in regions]
+    if regions and rule == ("nearest",):
+        failover = "nearest"
+    for kind, counts in tables.items():
+        yield ""
+        yield "[[service]]"
+        yield f"name = {toml_value(name)}{_renamed(service.name, name)}"
+        yield from toml_lines(_given(instances=counts, **kind._asdict(), failover=failover))
+    if service.elsewhere and not failover:
+        yield "# It has no failover rule, so one instance stands for all in another region."
 
 
-# Instances would be spread, and then survive the crash of their one host.
-def _place(service: Service, mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
-    if len(service.owners) == 1 and (len(service.instances) == 1 or not names):
-        [owner] = service.owners
-        near = [peer.name for peer in mesh.peers if not names or peer.zone in service.instances]
-        if owner in near:
-            yield f"place = {near.index(owner)}  # only at {harmless(owner)}"
-
-
-def _service_of_regions(
-    service: Service, name: str, mesh: Mesh, zones: Mapping[str, str], regions: Mapping[str, str]
+def _caller(
+    service: Service, name: str, names: Mapping[str, str], rate: float, region: str
 ) -> Iterator[str]:
-    own = next(iter(regions.values()))
-    counts = Counter[str]()
-    for zone, count in service.instances.items():
-        counts[zones.get(zone, own)] += count
-    counts.update({regions[region]: count for region, count in service.elsewhere.items()})
-    yield ""
-    yield "[[service]]"
-    yield f"name = {_text(name)}{_renamed(service.name, name)}"
-    yield f"instances = {{ {', '.join(f'{_key(at)} = {n}' for at, n in counts.items())} }}"
-    if service.elsewhere and not service.failover:
-        yield "# It has no rule failover, so one instance stands for all in another region."
-    if not (service.elsewhere and service.failover):
-        yield from _place(service, mesh, zones)
-    if service.failover == ("nearest",):
-        yield 'failover = "nearest"'
-    elif known := [_text(regions[each]) for each in service.failover if each in regions]:
-        yield f"failover = [{', '.join(known)}]"
-
-
-def _caller(name: str, names: Mapping[str, str], rate: float, region: str) -> Iterator[str]:
     yield ""
     yield "[[caller]]"
-    yield f"service = {_text(name)}"
+    yield f"service = {toml_value(name)}"
     if region:
-        yield f"peers = {_text(region)}"
+        yield f"peers = {toml_value(region)}"
     elif 1 < len(names) <= _ZONES_LISTED:
-        yield f"peers = [{', '.join(map(_text, names.values()))}]"
+        yield f"peers = [{', '.join(map(toml_value, names.values()))}]"
     if rate < 1:
         yield f"lookups = {rate}"
+    traffic = service.traffic
+    if traffic.retries is not None:
+        yield f"retries = {traffic.retries}"
+    yield from toml_lines(_given(deadline=traffic.timeout, canary=str(traffic.canary or "")))
 
 
-def _instances(service: Service, sizes: Mapping[str, int], names: Mapping[str, str]) -> str:
-    found = service.instances
-    if found == sizes and sum(sizes.values()) > 1 and len(service.owners) != 1:
-        return "# An instance at each peer."
-    if not names:
-        return f"instances = {sum(found.values())}"
-    counts = (f"{_key(names[zone])} = {found[zone]}" for zone in names if zone in found)
-    return f"instances = {{ {', '.join(counts)} }}"
+def _given(**values: object) -> dict[str, object]:
+    return {key: value for key, value in values.items() if value}
 
 
 # The network
@@ -424,7 +358,7 @@ def _network(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
     if names and others:
         yield "path = ["
         for (one, two), latency in others.items():
-            pair = f"{_text(names[one])}, {_text(names[two])}"
+            pair = f"{toml_value(names[one])}, {toml_value(names[two])}"
             remark = "  # estimated" if (one, two) in estimated else ""
             yield f"  {{ zones = [{pair}], latency = {latency} }},{remark}"
         yield "]"
@@ -433,18 +367,20 @@ def _network(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
 # Names
 
 
-def _named(names: Iterable[str], prefix: str, fits: Callable[[str], bool]) -> dict[str, str]:
+def _named(
+    names: Sequence[str], prefix: str, fits: Callable[[str], bool], reserved: Collection[str] = ()
+) -> dict[str, str]:
     """Return a name for each that a scenario can have: the same one, if possible."""
-    found = {name: name for name in names if fits(name)}
+    found = {name: name for name in names if fits(name) and name not in reserved}
     for name in names:
         if name not in found:
             new = name.replace("/", ".")
-            if not fits(new) or len(new.encode()) > _LONGEST_NAME:
+            if not fits(new) or new in reserved or len(new.encode()) > _LONGEST_NAME:
                 new = f"{prefix}{new}".encode()[:_LONGEST_NAME].decode("utf-8", "ignore").strip()
             new = new if name else _NO_ZONE
             # Hundreds of long names can have the same beginning.
             tries = chain((new, f"{new}-"), (f"{new}-{count}" for count in range(2, 10**6)))
-            taken = set(found.values())
+            taken = {*found.values(), *reserved}
             found[name] = next(each for each in tries if each not in taken)
     return {name: found[name] for name in names}
 
@@ -460,12 +396,3 @@ def _listed(names: Sequence[str]) -> str:
     if len(shown) <= _NAMES:
         return ", ".join(shown)
     return f"{', '.join(shown[: _NAMES - 1])}, …, {shown[-1]}"
-
-
-def _text(value: str) -> str:
-    # JSON's escapes are also TOML's, but JSON leaves the character DEL as it is.
-    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
-
-
-def _key(name: str) -> str:
-    return name if _BARE_KEY.fullmatch(name) else _text(name)

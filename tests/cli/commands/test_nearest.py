@@ -1,6 +1,7 @@
 """`gossamer rtt`, `lookup --nearest`, and `from-mesh` with estimated round trips."""
 
 import tomllib
+from collections import defaultdict
 
 import pytest
 from real.command_line import gossamer
@@ -43,7 +44,7 @@ def from_mesh(monkeypatch, places, zones=None, earlier=()):
     """Return the text that `from-mesh` writes at the member `a`; `earlier` have no coordinates."""
     zones = zones or dict.fromkeys(places)
     members = [
-        {"name": x, "zone": zones[x], "status": "alive", "rtt": at or None}
+        {"name": x, "zone": zones[x], "status": "alive", "rtt": at or None, "address": "[::1]:7"}
         for x, at in places.items()
     ]
     answers = {
@@ -51,6 +52,7 @@ def from_mesh(monkeypatch, places, zones=None, earlier=()):
         "/v1/members": {"members": members},
         "/v1/regions": {"regions": []},
         "/v1/services": {"services": []},
+        "/v1/settings": {"protocol": {}, "registry": {}},
     }
     for origin, here in places.items():
         row = [{"name": x, "rtt": abs(at - here)} for x, at in places.items()]
@@ -58,7 +60,7 @@ def from_mesh(monkeypatch, places, zones=None, earlier=()):
             if (pair := {origin, each["name"]}) & {*earlier} and "a" not in pair:
                 each["rtt"] = None
         answers[f"/v1/distances?from={origin}"] = {"members": row}
-    canned_peer(monkeypatch, answers)
+    canned_peer(monkeypatch, defaultdict(dict, answers))
     return gossamer("simulate", "from-mesh").out
 
 

@@ -1,26 +1,22 @@
 """`gossamer simulate from-mesh`: a running mesh as a scenario, and other scenarios on it."""
 
-from collections import Counter
+from collections import defaultdict
 from contextlib import ExitStack
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from real.command_line import gossamer
+from virtual.canned_peer import canned_peer
 
 from gossamer import PeerConfig, run_in_thread
-from gossamer.cli.simulate._from_mesh import _Abroad
-from gossamer.cli.simulate._scenario_writer import (
-    Mesh,
-    Peer,
-    Region,
-    RoundTrip,
-    Service,
-    left_out,
-    mesh_file,
-)
-from gossamer.simulations.scenario import SERVICE_LIMIT, Scenario, load_scenario, peer_zones
+from gossamer.cli.common.failures import UserError
+from gossamer.cli.simulate._mesh_facts import Kind, Mesh, Peer, Region, RoundTrip, Service
+from gossamer.cli.simulate._scenario_writer import mesh_file
+from gossamer.peers.inputs import routes
+from gossamer.peers.model import Traffic
+from gossamer.simulations.scenario import Layout, Scenario, load_scenario, peer_zones
+from gossamer.testing import make_instance
 
 MINUTE = ("--set", "duration=12", "--set", "lost_at=2", "--set", "lost_for=2")
 
@@ -32,32 +28,52 @@ def test_a_running_mesh_becomes_a_scenario(tmp_path: Path) -> None:
         seeds: list[str] = []
         for name, zone in (("a", "south"), ("b", "south"), ("c", "west.1")):
             config = PeerConfig(
-                name=name, zone=zone, bind="127.0.0.1:0", http="127.0.0.1:0", join=seeds
+                name=name,
+                zone=zone,
+                bind="127.0.0.1:0",
+                http="127.0.0.1:0",
+                join=seeds,
+                protocol={"suspicion_multiplier": 12},
+                data_dir=tmp_path / name if name == "b" else None,
             )
             peer = stack.enter_context(run_in_thread(config))
             seeds = seeds or [f"127.0.0.1:{peer.address[1]}"]
             peer.register('"größe".x', id=name, port=1, metadata={"note": 'a\nb"'})
-        peer.register("orders", port=2, namespace="staging")
+        peer.register("orders", port=2, namespace="staging", ttl=600)
+        peer.register("orders", port=4, namespace="staging", permanent=True, tags=["v2"])
+        peer.kv.put("gossamer/traffic/staging/orders", 'timeout = 2\nretries = 0\ncanary = "v2 5%"')
         peer.register("sick", port=3, status="DOWN")
         assert peer.wait_for('"größe".x', count=3, timeout=30)
         written = gossamer("simulate", "from-mesh", http="{}:{}".format(*peer.http_address))
-    assert (written.code, written.err) == (0, "Left out: 1 service with no instance UP (sick).\n")
+    assert written.code == 0
+    assert "Left out: services with no instance UP (sick).\n" in written.err
+    assert "share a loopback address" in written.err
     file = tmp_path / "mine.toml"
     file.write_text(written.out)
 
     scenario = load_scenario(file)
     assert peer_zones(scenario.peers, scenario.zones) == ["south", "south", "west.1"]
     assert {each.name for each in scenario.services} == {'"größe".x', "staging.orders"}
+    assert Layout(scenario).hosts == ["a", "b", "c"]
+    assert (scenario.disks, scenario.workload.stored_keys) == (("b",), 1)
+    assert scenario.settings == {"suspicion_multiplier": 12}
+    orders = {(s.peers, s.lease, s.permanent, s.version) for s in scenario.services[:2]}
+    assert orders == {(("c",), 600, False, ""), (("c",), None, True, "v2")}
+    caller = scenario.callers[0]
+    assert (caller.deadline, caller.retries, str(caller.canary)) == (2, 0, "v2 5%")
     lost = gossamer("simulate", "zone-loss", "--mesh", str(file), *MINUTE, "--json").json()
     assert lost["peers"] == 3
     assert lost["parameters"]["zone"] == "south"
+
+
+def at(**counts):
+    return {Kind(): counts}
 
 
 def scenario_of(directory: Path, **values: Any) -> Scenario:
     """Write a mesh as a file, and read that."""
     defaults: dict[str, Any] = {
         "profile": "lan",
-        "dead": [],
         "services": [],
         "asked": ["a"],
         "round_trips": [],
@@ -72,15 +88,15 @@ def test_other_regions_are_written_as_the_own_one_sees_them(
     tmp_path: Path, zones: tuple[str, str]
 ) -> None:
     """Names that a scenario cannot have are changed everywhere, and the guesses are named."""
-    here = Counter(zones[:1])
+    here = at(a=1)
     scenario = scenario_of(
         tmp_path,
         peers=[Peer("a", zones[0]), Peer("b", zones[1])],
         regions=[Region("eu", 1), Region("us", 2, 0.08, 4, routed=False), Region("all", 0)],
         services=[
-            Service("orders", here, frozenset("a"), 1, ("gone", "all"), {"us": 4, "all": 1}),
-            Service("remote", {}, failover=("nearest",), elsewhere={"us": 1}),
-            Service("db", here, frozenset("a")),
+            Service("orders", here, Traffic(failover=("gone", "all")), {"us": 4, "all": 1}),
+            Service("remote", {}, Traffic(failover=("nearest",)), elsewhere={"us": 1}),
+            Service("db", here),
         ],
     )
     regions = [(each.name, each.bridges, each.routed) for each in scenario.regions]
@@ -93,22 +109,75 @@ def test_other_regions_are_written_as_the_own_one_sees_them(
     assert load_scenario("region-loss", mesh=tmp_path / "mine.toml").parameters["region"] == "us"
 
 
-def test_a_service_without_a_rule_has_one_instance_in_each_other_region() -> None:
-    """Without any, a run would say that the rule `failover` does not help."""
-    instances = [
-        {"region": region, "owner": f"p{number}", "routed": number == 1}
-        for number, region in enumerate(("eu", "us", "us"))
-    ]
-    client = SimpleNamespace(ask=lambda _: {"instances": instances})
-    regions = [{"name": name, "bridges": [], "rtt": None} for name in ("eu", "us", "ap")]
-    abroad = _Abroad(client, regions)
-    assert abroad.instances("orders") == {"us": 1}
-    assert abroad.describe(regions[1]).routed
+@pytest.fixture
+def described(monkeypatch, tmp_path):
+    """Return a function that runs `from-mesh` on a and b, which share a host, and c."""
+
+    def describe(instances, responses=()):
+        members = [
+            {"name": name, "address": f"10.0.0.{host}:7", "zone": "z", "status": "alive", "rtt": 0}
+            for name, host in (("a", 1), ("b", 1), ("c", 2))
+        ]
+        base = {**make_instance().to_json(), "owner": "a", "address": "10.0.0.1"}
+        defaults = {
+            "/v1/info": {"name": "a", "profile": "lan"},
+            "/v1/members": {"members": members},
+            "/v1/distances": {"members": []},
+            "/v1/regions": {"regions": []},
+            "/v1/settings": UserError("The token lacks a scope."),
+            "/v1/services": {"services": [{"name": "db"}]},
+            "/v1/services/db": {"instances": [base | instance for instance in instances]},
+        }
+        canned_peer(monkeypatch, defaultdict(dict, defaults | dict(responses)))
+        (tmp_path / "mine.toml").write_text(gossamer("simulate", "from-mesh").out)
+        return load_scenario(tmp_path / "mine.toml")
+
+    return describe
+
+
+@pytest.mark.parametrize(
+    ("instance", "member", "external"),
+    [
+        ({}, "a", False),
+        ({"address": "10.0.0.2"}, "a", False),
+        ({"address": "10.0.0.2", "permanent": True}, "c", False),
+        ({"address": "10.9.9.9", "ttl": 30}, "a", True),
+    ],
+)
+def test_an_instance_is_placed_where_a_fault_would_end_it(described, instance, member, external):
+    scenario = described([instance])
+    assert [(item.peers, item.external) for item in scenario.services] == [((member,), external)]
+    assert ("(db)" in scenario.left_out) == bool(instance)
+
+
+def test_hosts_are_kept_and_unknowns_are_named(described):
+    scenario = described([{}, {"status": "DOWN"}])
+    assert Layout(scenario).on_host == {"10.0.0.1": [0, 1], "10.0.0.2": [2]}
+    for gap in ("disks of members", "settings, which need", "not UP (db)"):
+        assert gap in scenario.left_out
+
+
+@pytest.mark.parametrize("has_default_rule", [True, False])
+def test_remote_instances(described, has_default_rule):
+    """A default rule covers remote-only services; without a rule one instance stands for all."""
+    regions = [{"name": name, "bridges": ["a"], "rtt": 0.1, "own": True} for name in ("eu", "us")]
+    responses = {"/v1/regions": {"regions": regions}}
+    if has_default_rule:
+        rule = {"key": "gossamer/failover/*", "value": 'failover = "nearest"'}
+        responses |= {
+            routes.kv_items("gossamer/failover/").path: {"items": [rule]},
+            routes.services("*").target: {"services": []},
+            routes.lookup("db", all=True).target: {"instances": []},
+        }
+    scenario = described([{"region": "us"}] * 2, responses)
+    remote = scenario.services[-1]
+    assert (remote.peers, remote.instances) == (("us",), 2 if has_default_rule else 1)
+    assert Layout(scenario).groups["eu.bridges"] == [0]
 
 
 def test_a_single_peer_is_a_mesh(tmp_path: Path) -> None:
     """Without zones and round trips, the file has neither."""
-    service = Service("orders", {"": 2})
+    service = Service("orders", at(a=2))
     scenario = scenario_of(tmp_path, peers=[Peer("a", "")], services=[service])
     assert (scenario.peers, scenario.zones) == (1, ())
     assert [each.instances for each in scenario.services] == [2]
@@ -116,8 +185,8 @@ def test_a_single_peer_is_a_mesh(tmp_path: Path) -> None:
 
 def test_names_with_a_meaning_in_scenarios_get_another_one(tmp_path: Path) -> None:
     """The original name stands beside it as a comment, and the zones stay apart."""
-    peers = [Peer(f"a{zone}", zone) for zone in ("1", "all", "zone-1", "$x", "")]
-    services = [Service(name, {"1": 1}) for name in ("service-3", "$y", "x" * 61, "x" * 62)]
+    peers = [Peer(zone or "a", zone, zone) for zone in ("1", "all", "zone-1", "$x", "")]
+    services = [Service(name, at(all=1)) for name in ("service-3", "$y", "x" * 61, "x" * 62)]
     scenario = scenario_of(tmp_path, peers=peers, services=services)
     names = [each.name for each in scenario.zones]
     assert names == ["zone-1-", "zone-$x", "zone-all", "zone-1", "no-zone"]
@@ -130,7 +199,7 @@ def test_names_with_a_meaning_in_scenarios_get_another_one(tmp_path: Path) -> No
 def test_more_zones_than_a_scenario_can_have_are_left_out(tmp_path: Path) -> None:
     """The services keep all their instances."""
     peers = [Peer(f"p{number}", f"rack-{number}") for number in range(101)]
-    scenario = scenario_of(tmp_path, peers=peers, services=[Service("web", {"rack-1": 2})])
+    scenario = scenario_of(tmp_path, peers=peers, services=[Service("web", at(p1=2))])
     assert (scenario.peers, scenario.zones) == (101, ())
     assert scenario.services[0].instances == 2
     assert "all 101 zones" in scenario.left_out
@@ -142,60 +211,46 @@ def test_services_that_one_fault_ends_are_kept_first(
     """They are kept however many instances the others have, and the rest is named."""
     monkeypatch.setattr("gossamer.cli.simulate._scenario_writer.SERVICE_LIMIT", 2)
     services = [
-        Service("web", {"x": 1, "y": 1}, frozenset("ac"), 2),
-        Service("one-zone", {"x": 9}, frozenset("ab"), 2),
-        Service("one-host", {"x": 4, "y": 4}, frozenset("a")),
+        Service("web", at(a=1, c=1)),
+        Service("one-zone", at(a=4, b=5)),
+        Service("one-host", at(a=8)),
     ]
     peers = [Peer("a", "x"), Peer("b", "x"), Peer("c", "y")]
     scenario = scenario_of(tmp_path, peers=peers, services=services)
     assert {each.name for each in scenario.services} == {"one-zone", "one-host"}
-    assert scenario.left_out == "1 service beyond the limit of 2, each in several zones (web)"
-
-
-def test_a_fragile_service_without_room_is_named_as_such() -> None:
-    """The warning says that a fault could have ended it."""
-    services = [Service(f"db-{number}", {"": 1}) for number in range(SERVICE_LIMIT + 1)]
-    mesh = Mesh(
-        profile="lan", peers=[Peer("a", "")], dead=[], services=services, asked=[], round_trips=[]
-    )
-    [said] = left_out(mesh)
-    assert "one fault could end" in said
-    assert said.endswith("(db-1000)")
+    assert scenario.left_out == "services beyond the limit of 2 (web)"
 
 
 def test_a_run_on_the_mesh_says_what_was_left_out(tmp_path: Path) -> None:
     """The warning stands in the verdict, before all figures."""
-    scenario_of(tmp_path, peers=[Peer("a", "x"), Peer("b", "y")], down=["db"])
+    scenario_of(tmp_path, peers=[Peer("a", "x"), Peer("b", "y")], gaps={"weights": ["db"]})
     ran = gossamer("simulate", "zone-loss", "--mesh", str(tmp_path / "mine.toml"), *MINUTE)
-    assert ran.out.count("\nLeft out, and so not tested: 1 service with no instance UP (db)\n")
+    assert ran.out.count("\nLeft out, and so not tested: weights (db)\n")
 
 
 def test_the_instances_of_one_host_stay_on_it(tmp_path: Path) -> None:
     """Spread over their zone, they would survive the crash of that host."""
     peers = [Peer("a", "x"), Peer("b", "y"), Peer("c", "y")]
-    scenario_of(tmp_path, peers=peers, services=[Service("db", {"y": 2}, frozenset("c"))])
+    scenario_of(tmp_path, peers=peers, services=[Service("db", at(c=2))])
     crash = tmp_path / "crash.toml"
-    crash.write_text("duration = 8\nevent = [{ at = 1, crash = 'p2' }]")
+    crash.write_text("duration = 8\nevent = [{ at = 1, crash = 'c' }]")
     mesh = ("--mesh", str(tmp_path / "mine.toml"), "--no-advise")
     assert gossamer("simulate", str(crash), *mesh).out.count("db: unreachable for") == 1
 
 
 def test_a_large_mesh_is_a_short_file(tmp_path: Path) -> None:
-    """Zones stand for their peers; a path has a line only if its latency is another one."""
+    """A member has one line; a path has a line only if its latency is another one."""
     zones = ("a", "b", "c")
     peers = [Peer(f"{zone}-{number}", zone) for zone in zones for number in range(100)]
     far = {"a": 0.0005, "b": 0.02, "c": 0.08}
     scenario = scenario_of(
         tmp_path,
         peers=peers,
-        dead=["d-1"],
-        services=[Service("agent", Counter(peer.zone for peer in peers))],
+        services=[Service("agent", at(**{peer.name: 1 for peer in peers}))],
         round_trips=[RoundTrip("a", peer.zone, far[peer.zone]) for peer in peers],
     )
     text = (tmp_path / "mine.toml").read_text()
-    assert len(text.splitlines()) < 60
-    assert "d-1" in text
-    assert scenario.services[0].instances is None
+    assert len(text.splitlines()) < len(peers) + 60
     paths = {each.zones: each.latency.low_ms for each in scenario.network.paths}
     assert paths[("a", "a")] == paths[("c", "c")] == 0.25
     assert paths[("a", "c")] == 40

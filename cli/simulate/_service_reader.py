@@ -1,0 +1,164 @@
+"""Asks a running peer for its services: where each instance runs, and the traffic rules."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+from gossamer.cli.common.client import PeerClient
+from gossamer.cli.common.failures import NegativeAnswer, UserError
+from gossamer.cli.common.output import natural
+from gossamer.peers.inputs import Json, routes
+from gossamer.peers.model import FAILOVER_KEYS, TRAFFIC_KEYS, BadInput, Traffic, default_for
+
+from ._mesh_facts import Gaps, Kind, Region, Service
+
+
+def is_local(host: str) -> bool:
+    """Return whether an address means "this machine"."""
+    return host in ("localhost", "::1") or host.startswith("127.")
+
+
+class ServiceReader:
+    """Reads the services of all namespaces, and adds what it simplifies to `gaps`."""
+
+    def __init__(
+        self,
+        client: PeerClient,
+        members: Mapping[str, Json],
+        ips: Mapping[str, str],
+        regions: Sequence[Json],
+        gaps: Gaps,
+    ) -> None:
+        """`members` and `ips` have the running members; the local region is the first."""
+        self._client = client
+        self._members = members
+        self._ips = ips
+        self._member_at = {ip: name for name, ip in ips.items()}
+        self._gaps = gaps
+        self._remote: dict[str, list[Json]] = {region["name"]: [] for region in regions[1:]}
+        self._traffic = self._read_rules(TRAFFIC_KEYS)
+        self._failover = self._read_rules(FAILOVER_KEYS) if regions else {}
+
+    def services(self) -> list[Service]:
+        """Return the services that local callers can reach."""
+        try:
+            names = self._names(routes.services("*"))
+        except UserError:  # a release without namespaces
+            names = self._names(routes.services())
+        if self._failover:
+            remote = self._names(routes.services("*", region="*"))
+            names.update(name for name in remote if self._rules(name).failover)
+        services = []
+        for name in sorted(names, key=natural):
+            rules = self._rules(name)
+            service = Service(name, self._local(name, rules), rules, self._elsewhere(name, rules))
+            if service.instances or (service.elsewhere and rules.failover):
+                services.append(service)
+            else:
+                self._gaps["services with no instance UP"].append(name)
+        return services
+
+    def describe(self, region: Json) -> Region:
+        """Return a region of `/v1/regions`; call this after `services`."""
+        instances = self._remote.get(region["name"], [])
+        routed = not instances or any(map(_is_routed, instances))
+        owners = len({instance["owner"] for instance in instances})
+        return Region(region["name"], len(region["bridges"]), region["rtt"], owners, routed)
+
+    def read_keys(self, request: routes.RequestLine, field: str) -> list[Any]:
+        """Return a list from the key-value store; empty, with a gap, if access is refused."""
+        try:
+            return list(self._client.ask(request).get(field, ()))
+        except NegativeAnswer:
+            return []
+        except UserError:
+            self._gaps["keys or traffic rules that the token may not read"].append(request.path)
+            return []
+
+    def _names(self, request: routes.RequestLine) -> set[str]:
+        return {service["name"] for service in self._client.ask(request)["services"]}
+
+    def _local(self, name: str, rules: Traffic) -> Mapping[Kind, Mapping[str, int]]:
+        instances = self._instances(name, all=True)
+        up = [instance for instance in instances if instance["status"] == "UP"]
+        if 0 < len(up) < len(instances):
+            self._gaps["instances that are not UP"].append(name)
+        if len({instance["weight"] for instance in up}) > 1:
+            self._gaps["weights"].append(name)
+        canary = rules.canary.version if rules.canary else ""
+        counts = defaultdict[Kind, Counter[str]](Counter)
+        for instance in up:
+            member, external = self._place(name, instance)
+            if member not in self._members:
+                self._gaps["instances of members that are gone"].append(name)
+                continue
+            if instance["zone"] not in (None, self._members[member]["zone"]):
+                self._gaps["zones of instances that differ from their member's"].append(name)
+            if instance.get("permanent") and instance.get("checks"):
+                self._gaps["health checks of permanent instances"].append(name)
+            is_canary = canary in (*instance["tags"], instance["metadata"].get("version"))
+            kind = Kind(
+                lease=instance["ttl"],
+                permanent=instance.get("permanent", False),
+                external=external,
+                version=canary if is_canary else "",
+            )
+            counts[kind][member] += 1
+        return counts
+
+    def _place(self, name: str, instance: Json) -> tuple[str, bool]:
+        """Return the member of an instance, and whether it runs on no member's host."""
+        owner, ip = instance["owner"], instance.get("ip") or instance["address"]
+        neighbor = self._member_at.get(ip)
+        if ip == self._ips.get(owner) or (neighbor is None and is_local(ip)):
+            return owner, False
+        outlives_owner = bool(instance["ttl"] or instance.get("permanent"))
+        if outlives_owner and neighbor is not None:
+            self._gaps["the owners of instances on another member's host"].append(name)
+            return neighbor, False
+        self._gaps["the hosts of instances that are not at their owner's address"].append(name)
+        return owner, outlives_owner
+
+    def _elsewhere(self, name: str, rules: Traffic) -> Mapping[str, int]:
+        if not self._remote:
+            return {}
+        everywhere = self._instances(name, region="*")
+        remote = [instance for instance in everywhere if instance.get("region") in self._remote]
+        if not rules.failover:
+            # One in each region is enough to try whether a rule would help.
+            by_region = {
+                instance["region"]: instance for instance in sorted(remote, key=_is_routed)
+            }
+            remote = list(by_region.values())
+        for instance in remote:
+            self._remote[instance["region"]].append(instance)
+        return Counter(instance["region"] for instance in remote)
+
+    def _instances(self, name: str, *, all: bool = False, region: str | None = None) -> list[Json]:
+        namespace, _, short = name.rpartition("/")
+        request = routes.lookup(short, namespace=namespace or None, all=all, region=region)
+        try:
+            return list(self._client.ask(request)["instances"])
+        except NegativeAnswer:
+            return []
+
+    def _rules(self, name: str) -> Traffic:
+        default = self._failover.get(default_for(name), Traffic())
+        failover = self._failover.get(name, default).failover
+        return replace(self._traffic.get(name, Traffic()), failover=failover)
+
+    def _read_rules(self, prefix: str) -> dict[str, Traffic]:
+        rules = {}
+        for item in self.read_keys(routes.kv_items(prefix), "items"):
+            with suppress(BadInput):  # programs may keep other values there
+                value = str(item.get("value") or "").encode()
+                rules[item["key"].removeprefix(prefix)] = Traffic.read(value, key=item["key"])
+        return rules
+
+
+def _is_routed(instance: Json) -> bool:
+    return bool(instance.get("routed", True))

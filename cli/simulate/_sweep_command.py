@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -51,6 +53,50 @@ def _scheduler(_ctx: click.Context, _param: click.Parameter, text: str | None) -
     return text
 
 
+_workers_option = click.option(
+    "--workers",
+    type=click.IntRange(1, 1024),
+    metavar="N",
+    help="Use N processes.  [default: one for each core]",
+)
+_scheduler_option = click.option(
+    "--scheduler",
+    metavar="tcp://HOST:PORT",
+    callback=_scheduler,
+    help="Run on the Dask cluster of this scheduler.",
+)
+
+
+def backend_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the options for the arguments of `choose_backend`."""
+    return _workers_option(_scheduler_option(command))
+
+
+def choose_backend(workers: int | None, scheduler: str | None) -> Backend:
+    """Return local processes, or a Dask cluster."""
+    from gossamer.simulations.sweep import cluster, processes
+
+    if workers is not None and scheduler is not None:
+        raise UserError(
+            "--workers is for local processes, and --scheduler for a cluster; give only one."
+        )
+    return processes(workers) if scheduler is None else cluster(scheduler)
+
+
+@contextmanager
+def sweep_errors() -> Iterator[None]:
+    """Turn the errors of a sweep into messages and exit codes."""
+    from gossamer.simulations import MissingExtra, ScenarioError
+    from gossamer.simulations.sweep import SchedulerUnreachable, SweepError
+
+    try:
+        yield
+    except (SweepError, ScenarioError, MissingExtra) as error:
+        raise UserError(_ended(str(error))) from None
+    except SchedulerUnreachable as error:
+        raise NoPeer(f"{error}; the finished runs are kept.") from None
+
+
 @click.command(cls=Command, short_help="Compare runs with many values and seeds in one table.")
 @click.argument("scenario", shell_complete=suggest_scenarios)
 @click.option(
@@ -71,18 +117,7 @@ def _scheduler(_ctx: click.Context, _param: click.Parameter, text: str | None) -
 @changing_the_scenario
 @model_option
 @cost_option
-@click.option(
-    "--workers",
-    type=click.IntRange(1, 1024),
-    metavar="N",
-    help="Use N processes.  [default: one for each core]",
-)
-@click.option(
-    "--scheduler",
-    metavar="tcp://HOST:PORT",
-    callback=_scheduler,
-    help="Run on the Dask cluster of this scheduler.",
-)
+@backend_options
 @click.option(
     "--out",
     type=click.Path(path_type=Path, file_okay=False),
@@ -119,32 +154,15 @@ def sweep(
 
     The exit code is 1 if a run failed, and 3 if the scheduler cannot be reached.
     """
-    if workers is not None and scheduler is not None:
-        raise UserError(
-            "--workers is for local processes, and --scheduler for a cluster; give only one."
-        )
-    from gossamer.simulations import MissingExtra
-    from gossamer.simulations.scenario import ScenarioError
-    from gossamer.simulations.sweep import (
-        SchedulerUnreachable,
-        SweepError,
-        cluster,
-        default_directory,
-        make_plan,
-        processes,
-    )
+    from gossamer.simulations.sweep import default_directory, make_plan
 
-    try:
+    backend = choose_backend(workers, scheduler)
+    with sweep_errors():
         plan = make_plan(
             scenario, vary, seeds=seeds, changes=changes, model=model, costs=costs, mesh=mesh
         )
-        backend = processes(workers) if scheduler is None else cluster(scheduler)
         directory = out or default_directory(plan)
         table = _run(plan, directory, backend, quiet=as_json)
-    except (SweepError, ScenarioError, MissingExtra) as error:
-        raise UserError(_ended(str(error))) from None
-    except SchedulerUnreachable as error:
-        raise NoPeer(f"{error}; the finished runs are kept.") from None
     if as_json:
         print_json({**table.as_json(), "directory": str(directory)})
     else:

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 # Any other word after `simulate` is a scenario.
 _PLACES = {
+    "find-outages": "gossamer.cli.simulate._find_outages:find_outages",
     "from-mesh": "gossamer.cli.simulate._from_mesh:from_mesh",
     "list": "gossamer.cli.simulate.command:list_scenarios",
     "sweep": "gossamer.cli.simulate._sweep_command:sweep",

@@ -2,12 +2,14 @@
 
 from ._cluster import SchedulerUnreachable as SchedulerUnreachable
 from ._plan import (
+    RUN_LIMIT as RUN_LIMIT,
     Run as Run,
     SweepError as SweepError,
     SweepPlan as SweepPlan,
     as_text as as_text,
     edition as edition,
     make_plan as make_plan,
+    plan_of as plan_of,
 )
 from ._plot import write_plots as write_plots
 from ._run import Failed as Failed, Finished as Finished, Outcome as Outcome
@@ -15,9 +17,11 @@ from ._store import RunStore as RunStore
 from ._sweep import (
     Backend as Backend,
     SweepProgress as SweepProgress,
+    Watcher as Watcher,
     cluster as cluster,
     default_directory as default_directory,
     processes as processes,
+    run_missing as run_missing,
     run_sweep as run_sweep,
 )
 from ._table import (

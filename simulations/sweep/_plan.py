@@ -151,6 +151,19 @@ def make_plan(
     )
 
 
+def plan_of(name: str, scenarios: Sequence[tuple[Mapping[str, Value], Scenario]]) -> SweepPlan:
+    """Return a plan that runs each scenario once; the values beside it label its result.
+
+    All such plans can share a file of results.
+    """
+    labels = tuple(values for values, _ in scenarios)
+    runs = tuple(
+        Run(index, scenario, "faithful", _fingerprint(scenario, "faithful"))
+        for index, (_, scenario) in enumerate(scenarios)
+    )
+    return SweepPlan(name, (), labels, {}, 1, "faithful", runs, _digest(edition()))
+
+
 def as_value(text: str) -> Value:
     """Convert a string to a number or boolean, if it is one."""
     if text in ("true", "false"):

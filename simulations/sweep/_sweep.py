@@ -9,6 +9,7 @@ from collections.abc import Callable, Generator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
+from math import inf
 from pathlib import Path
 from typing import Protocol
 
@@ -54,14 +55,14 @@ def cluster(scheduler: str) -> Backend:
     return partial(on_cluster, address=scheduler)
 
 
-def default_directory(plan: SweepPlan) -> Path:
+def default_directory(plan: SweepPlan, prefix: str = "sweep") -> Path:
     """Return the default directory for a sweep, below the current one.
 
     Its name has the scenario and the beginning of the plan's identity. So different sweeps do not
     share it, and the same command continues in the same directory.
     """
     name = re.sub(r"[^A-Za-z0-9_-]+", "-", Path(plan.scenario).stem).strip("-")[:40]
-    return Path(f"sweep-{name or 'scenario'}-{plan.identity[:8]}")
+    return Path(f"{prefix}-{name or 'scenario'}-{plan.identity[:8]}")
 
 
 def run_sweep(
@@ -74,22 +75,39 @@ def run_sweep(
     A failed run is listed in the table, and does not stop the others.
     Raises `SweepError`, and the errors of the backend.
     """
-    failures: list[Failed] = []
     with RunStore.open(directory, plan) as store:
-        missing = [run for run in plan.runs if run.fingerprint not in store.results]
-        # Longest runs first, so that all cores finish at about the same time.
-        missing.sort(key=lambda run: -run.weight)
-        pace = _ProgressCounter(plan, missing, watcher)
-        if missing:
-            with closing((backend or processes())(missing)) as outcomes:
-                for outcome in outcomes:
-                    store.add(outcome, plan.combinations[outcome.run.combination])
-                    if isinstance(outcome, Failed):
-                        failures.append(outcome)
-                    pace.count(outcome)
+        failures = run_missing(plan, store, backend, watcher)
         table = tabulate(plan, store.results, failures)
         _write_table(table, directory / "table.json")
     return table
+
+
+def run_missing(
+    plan: SweepPlan,
+    store: RunStore,
+    backend: Backend | None,
+    watcher: Watcher | None,
+    deadline: float = inf,
+) -> list[Failed]:
+    """Add the results that `store` lacks, and return the runs that failed.
+
+    It stops at the first outcome after `deadline`, a time on the monotonic clock.
+    """
+    failures = []
+    missing = [run for run in plan.runs if run.fingerprint not in store.results]
+    # Longest runs first, so that all cores finish at about the same time.
+    missing.sort(key=lambda run: -run.weight)
+    pace = _ProgressCounter(plan, missing, watcher)
+    if missing:
+        with closing((backend or processes())(missing)) as outcomes:
+            for outcome in outcomes:
+                store.add(outcome, plan.combinations[outcome.run.combination])
+                if isinstance(outcome, Failed):
+                    failures.append(outcome)
+                pace.count(outcome)
+                if time.monotonic() > deadline:
+                    break
+    return failures
 
 
 class _ProgressCounter:

@@ -1,0 +1,163 @@
+"""Merges the verdicts of a search into findings, and ranks these by harm.
+
+A service is in at most one finding, under the simplest fault that harms most of its callers. Other
+faults that harm it are listed there, and services that share all this share a finding.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from gossamer.simulations.report import listed
+from gossamer.simulations.scenario import toml_lines
+
+from ._verdict import Outage, Verdict
+
+FILE_HEADER = "# Written by gossamer simulate find-outages."
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One weakness of a mesh: an outage of `services`, or lost writes if there are none."""
+
+    verdict: Verdict
+    services: tuple[str, ...]
+    also: tuple[str, ...]
+    """Other faults that harm the same services, or lose writes too."""
+
+    @property
+    def outages(self) -> list[Outage]:
+        """The outage of each service."""
+        return [self.verdict.outages[service] for service in self.services]
+
+    @property
+    def summary(self) -> str:
+        """One sentence without a full stop."""
+        trial = self.verdict.trial
+        cause = f"if {trial.text}" if trial.faults else "even without a fault"
+        if not self.services:
+            return f"{listed([f'{kind}s' for kind in self.verdict.lost])} are lost {cause}"
+        outage = self.outages[0]
+        callers = "all callers" if outage.everywhere else f"callers in {listed(outage.zones)}"
+        verb = "are" if self.services[1:] else "is"
+        return f"{listed(self.services)} {verb} down for {callers} {cause}"
+
+    def scenario_text(self, max_outage: float) -> str:
+        """Return a scenario that repeats the run, with an expectation that it misses."""
+        expect: dict[str, object] = {"measure": "lost_safe_writes", "at_most": 0}
+        if self.services:
+            expect = {"measure": "outage", "service": self.services[0], "at_most": max_outage}
+        document = {"expect": [expect], **self.verdict.trial.document}
+        return "\n".join([FILE_HEADER, f"# {self.summary}.", *toml_lines(document), ""])
+
+    def as_json(self) -> dict[str, Any]:
+        """Return an item of `findings`."""
+        return {
+            "kind": "outage" if self.services else "lost writes",
+            "summary": self.summary,
+            "fault": self.verdict.trial.text,
+            "also": list(self.also),
+            "services": {name: self.verdict.outages[name]._asdict() for name in self.services},
+            "lost": {} if self.services else self.verdict.lost,
+        }
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OutageReport:
+    """The result of a search."""
+
+    max_outage: float
+    findings: dict[str, Finding]
+    """By the path of their scenario, the worst first."""
+    verdicts: list[Verdict]
+    undecided: list[str]
+    not_tried: list[str]
+    left_out: str
+
+    @property
+    def passed(self) -> bool:
+        """Whether every run has a verdict, and none showed harm."""
+        return not (self.findings or self.undecided)
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the document for `--json` and `outages.json`."""
+        by_fault: dict[object, list[Verdict]] = {}
+        for verdict in self.verdicts:
+            by_fault.setdefault(verdict.trial.faults, []).append(verdict)
+        return {
+            "passed": self.passed,
+            "max_outage": self.max_outage,
+            "findings": [
+                {**finding.as_json(), "scenario": path} for path, finding in self.findings.items()
+            ],
+            "undecided": self.undecided,
+            "not_tried": self.not_tried,
+            "left_out": self.left_out,
+            "tried": [_fault_json(verdicts) for verdicts in by_fault.values()],
+        }
+
+
+# A fault has a second verdict if its trial was extended.
+def _fault_json(verdicts: Sequence[Verdict]) -> dict[str, Any]:
+    first = verdicts[0]
+    down = [service for verdict in verdicts for service in verdict.outages]
+    return {"fault": first.trial.text, "status": first.status, "down": down, "lost": first.lost}
+
+
+def rank_findings(verdicts: Sequence[Verdict]) -> list[Finding]:
+    """Return single faults before pairs; then lost writes, and outages by the callers they hit."""
+
+    def rank(finding: Finding) -> tuple[int, bool, int]:
+        callers = sum(outage.callers for outage in finding.outages)
+        return len(finding.verdict.trial.faults), bool(finding.services), -callers
+
+    ordered = sorted(verdicts, key=_simplicity)
+    findings = list(_outage_findings(ordered))
+    if losses := _minimal([verdict for verdict in ordered if verdict.lost]):
+        findings.append(Finding(losses[0], (), tuple(loss.trial.text for loss in losses[1:])))
+    return sorted(findings, key=rank)
+
+
+def _outage_findings(verdicts: Sequence[Verdict]) -> Iterator[Finding]:
+    groups: dict[object, list[str]] = {}
+    causes: dict[str, list[Verdict]] = {}
+    for service in dict.fromkeys(name for verdict in verdicts for name in verdict.outages):
+        causes[service] = harmful = _causes(service, verdicts)
+        lead, outage = harmful[0], harmful[0].outages[service]
+        # Whether a gray fault passes the limit is partly chance, which must not split a finding.
+        certain = frozenset(verdict.trial.faults for verdict in harmful if not _gray(verdict))
+        key = id(lead), outage.everywhere or outage.zones, certain
+        groups.setdefault(key, []).append(service)
+    for services in groups.values():
+        lead, *others = causes[services[0]]
+        shared = [other.trial.text for other in others if other.outages.keys() >= set(services)]
+        yield Finding(lead, tuple(services), tuple(shared))
+
+
+def _causes(service: str, verdicts: Sequence[Verdict]) -> list[Verdict]:
+    harmful = _minimal([verdict for verdict in verdicts if service in verdict.outages])
+    return sorted(
+        harmful,
+        key=lambda verdict: (len(verdict.trial.faults), not verdict.outages[service].everywhere),
+    )
+
+
+def _minimal(verdicts: Sequence[Verdict]) -> list[Verdict]:
+    """Drop each verdict whose faults include those of an earlier one."""
+    kept: dict[frozenset[object], Verdict] = {}
+    for verdict in verdicts:
+        faults = frozenset(verdict.trial.faults)
+        if not any(earlier <= faults for earlier in kept):
+            kept[faults] = verdict
+    return list(kept.values())
+
+
+def _simplicity(verdict: Verdict) -> tuple[int, int, int]:
+    faults = verdict.trial.faults
+    return len(faults), _gray(verdict), sum(len(fault.peers) for fault in faults)
+
+
+def _gray(verdict: Verdict) -> int:
+    return sum(fault.gray for fault in verdict.trial.faults)

@@ -1,0 +1,186 @@
+"""Runs the trials of a search as sweeps that share one file of results."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from itertools import combinations, islice
+from math import comb, inf
+from pathlib import Path
+from time import monotonic
+from typing import Final
+
+from gossamer.simulations.report import listed
+from gossamer.simulations.sweep import (
+    RUN_LIMIT,
+    Backend,
+    RunStore,
+    SweepError,
+    Watcher,
+    default_directory,
+    plan_of,
+    run_missing,
+)
+
+from ._faults import guessed_regions, single_faults
+from ._findings import FILE_HEADER, OutageReport, rank_findings
+from ._trials import Faults, Trial, TrialPlanner
+from ._verdict import Verdict, judge
+
+# Planning takes time too, so pairs are planned in batches that double, from this size.
+_FIRST_BATCH: Final = 64
+# The most pairs that are ranked; 200 hosts have nearly as many.
+_RANKED_PAIRS: Final = 100_000
+
+
+class OutageSearch:
+    """One search on the mesh of a scenario file."""
+
+    def __init__(
+        self,
+        file: str,
+        max_outage: float,
+        directory: Path | None = None,
+        backend: Backend | None = None,
+        watcher: Watcher | None = None,
+    ) -> None:
+        """Raises `ScenarioError`, and `SweepError` for a mesh that cannot be searched."""
+        self._planner = planner = TrialPlanner(file, max_outage)
+        if not (planner.called or planner.has_writes):
+            raise SweepError(
+                f"{file} has no calls or writes that a fault could harm:"
+                " add a [[service]] with a [[caller]], or use 'gossamer simulate from-mesh'"
+            )
+        self._faults = single_faults(planner.mesh, planner.layout)
+        if len(self._faults) > RUN_LIMIT:
+            raise SweepError(
+                f"{file} has {len(self._faults):,} single faults, and the limit is {RUN_LIMIT:,}:"
+                " describe fewer zones"
+            )
+        self._file = file
+        self._max_outage = max_outage
+        self._backend = backend
+        self._watcher = watcher
+        self.directory = directory or default_directory(plan_of(file, ()), "outages")
+        self._verdicts: list[Verdict] = []
+        self._not_tried: list[str] = []
+
+    def run(self, pair_budget: float | None = None) -> OutageReport:
+        """Try all single faults, then pairs for `pair_budget` seconds; write the findings.
+
+        Results in the directory are reused. Raises `SweepError`, and the errors of the backend.
+        """
+        with RunStore.open(self.directory, plan_of(self._file, ())) as store:
+            singles = [self._planner.plan((fault,)) for fault in self._faults]
+            self._decide(store, [self._planner.plan(()), *singles])
+            if pair_budget is None:
+                self._not_tried.append("pairs of faults (use --depth 2)")
+            else:
+                self._try_pairs(store, monotonic() + pair_budget)
+            findings = rank_findings(self._verdicts)
+            report = OutageReport(
+                max_outage=self._max_outage,
+                findings={
+                    str(self.directory / f"finding-{rank}.toml"): finding
+                    for rank, finding in enumerate(findings, 1)
+                },
+                verdicts=self._verdicts,
+                undecided=list(self._undecided(singles)),
+                not_tried=[*self._not_tried, *self._blind_spots(singles)],
+                left_out=self._planner.mesh.left_out,
+            )
+            _write(report, self.directory)
+        return report
+
+    def _decide(self, store: RunStore, trials: Sequence[Trial], deadline: float = inf) -> int:
+        """Run the trials, and extend undecided ones; return how many the deadline left out."""
+        trials = [trial for trial in trials if trial.callers or self._planner.has_writes]
+        verdicts = self._run(store, trials, deadline)
+        undecided = [verdict for verdict in verdicts if verdict.undecided]
+        longer = [self._planner.extend(verdict.trial, verdict.undecided) for verdict in undecided]
+        for verdict in undecided:
+            verdict.undecided = {}
+        superseded = {id(verdict) for verdict in undecided if verdict.status != "harmful"}
+        self._verdicts += [verdict for verdict in verdicts if id(verdict) not in superseded]
+        self._verdicts += self._run(store, longer, inf)
+        return len(trials) - len(verdicts)
+
+    def _run(self, store: RunStore, trials: Sequence[Trial], deadline: float) -> list[Verdict]:
+        if not trials:
+            return []
+        plan = plan_of(self._file, [({"fault": trial.text}, trial.scenario()) for trial in trials])
+        failures = run_missing(plan, store, self._backend, self._watcher, deadline)
+        errors = {failed.run.fingerprint: failed.why for failed in failures}
+        verdicts = []
+        for trial, run in zip(trials, plan.runs, strict=True):
+            if run.fingerprint in errors:
+                verdicts.append(Verdict(trial, error=errors[run.fingerprint]))
+            elif run.fingerprint in store.results:
+                verdicts.append(judge(trial, store.results[run.fingerprint], self._max_outage))
+        return verdicts
+
+    def _try_pairs(self, store: RunStore, deadline: float) -> None:
+        pairs = self._ranked_pairs()
+        total = len(pairs) + max(0, comb(len(self._faults), 2) - _RANKED_PAIRS)
+        waiting, tried = iter(pairs[:RUN_LIMIT]), 0
+        while monotonic() < deadline and (batch := list(islice(waiting, _FIRST_BATCH + tried))):
+            trials = [self._planner.plan(pair) for pair in batch]
+            tried += len(trials) - self._decide(store, trials, deadline)
+        if tried < total:
+            remedy = "run again to continue, or raise --budget"
+            why = remedy if tried < RUN_LIMIT else f"the limit is {RUN_LIMIT:,}"
+            self._not_tried.append(f"{total - tried:,} of {total:,} pairs of faults ({why})")
+
+    def _ranked_pairs(self) -> list[Faults]:
+        """Return the pairs; first those that hit every instance of a service, gray ones last."""
+        placements = self._planner.redundant_placements(self._faults)
+
+        def rank(pair: Faults) -> tuple[int, bool, int]:
+            victims = pair[0].victims | pair[1].victims
+            is_fatal = any(owners <= victims for owners in placements)
+            return sum(fault.gray for fault in pair), not is_fatal, len(victims)
+
+        candidates = islice(combinations(self._faults, 2), _RANKED_PAIRS)
+        return sorted(((a, b) for a, b in candidates if not (a.hides(b) or b.hides(a))), key=rank)
+
+    def _undecided(self, singles: Sequence[Trial]) -> Iterator[str]:
+        if self._planner.called and not any(trial.callers for trial in singles):
+            yield "every fault hits all callers, because the mesh has only one host"
+        for verdict in self._verdicts:
+            if verdict.error:
+                yield f"if {verdict.trial.text}: the run failed: {verdict.error}"
+            for service, reason in verdict.undecided.items():
+                yield f"{service} if {verdict.trial.text}: {reason}"
+
+    def _blind_spots(self, singles: Sequence[Trial]) -> Iterator[str]:
+        planner, mesh = self._planner, self._planner.mesh
+        external = dict.fromkeys(service.name for service in mesh.services if service.external)
+        unjudged = [trial.text for trial in singles if not trial.callers]
+        for text, names in (
+            ("calls if {}: no caller is outside the fault", unjudged),
+            ("calls of {}: no [[caller]]", planner.uncalled),
+            ("faults of the hosts that run external instances of {}", list(external)),
+            ("single hosts in {}: no [[member]] there", guessed_regions(mesh, planner.layout)),
+            ("the file's own {}", planner.ignored),
+        ):
+            if names:
+                yield text.format(listed(names))
+        if not planner.has_writes:
+            yield "lost writes: the mesh has no keys or permanent instances"
+        if any(0 < len(trial.callers) < len(planner.called) for trial in singles):
+            yield "in each run, most services that have no instance at the fault"
+        yield "more than one caller in each zone; slow hosts, lost disks, one-way links"
+
+
+def _write(report: OutageReport, directory: Path) -> None:
+    try:
+        for stale in directory.glob("finding-*.toml"):
+            if stale.read_bytes().startswith(FILE_HEADER.encode()):
+                stale.unlink()
+        for path, finding in report.findings.items():
+            Path(path).write_text(finding.scenario_text(report.max_outage), "utf-8")
+        (directory / "outages.json").write_text(json.dumps(report.as_json(), indent=2) + "\n")
+    except OSError as error:
+        raise SweepError(
+            f"{error.filename or directory} cannot be written: {error.strerror}"
+        ) from None

@@ -1,0 +1,72 @@
+"""Reads the result of a trial. Whatever it did not measure is undecided, never harmless."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Literal, NamedTuple
+
+from ._trials import Trial
+
+
+class Outage(NamedTuple):
+    """A service that callers could not reach for longer than the limit."""
+
+    zones: tuple[str, ...]
+    callers: int
+    """The calling peers in these zones, outside the faulty hosts."""
+    everywhere: bool
+    seconds: float
+    ongoing: bool
+
+
+@dataclass(slots=True)
+class Verdict:
+    """What one trial showed."""
+
+    trial: Trial
+    outages: dict[str, Outage] = field(default_factory=dict)
+    lost: dict[str, int] = field(default_factory=dict)
+    """By kind, such as `key`: the lost writes that had reached a second peer or a disk."""
+    undecided: dict[str, str] = field(default_factory=dict)
+    """The services without a verdict, with the reason."""
+    error: str = ""
+    """Why the run has no result."""
+
+    @property
+    def status(self) -> Literal["harmful", "undecided", "harmless"]:
+        """The verdict in one word."""
+        if self.outages or self.lost:
+            return "harmful"
+        return "undecided" if self.undecided or self.error else "harmless"
+
+
+def judge(trial: Trial, result: Mapping[str, Any], max_outage: float) -> Verdict:
+    """Return the verdict for the JSON report of a trial."""
+    verdict = Verdict(trial)
+    reach = {(row["service"], row["zone"]): row for row in result["reach"]}
+    for service, callers in trial.callers.items():
+        rows = [reach[service, zone] for zone in callers if (service, zone) in reach]
+        if hit := [row for row in rows if row["outage"] > max_outage]:
+            verdict.outages[service] = Outage(
+                zones=tuple(row["zone"] for row in hit),
+                callers=sum(callers[row["zone"]] for row in hit),
+                everywhere=len(hit) == len(callers),
+                seconds=max(row["outage"] for row in hit),
+                ongoing=any(map(_is_ongoing, hit)),
+            )
+        elif len(rows) < len(callers):
+            verdict.undecided[service] = "no call was measured"
+        elif any(map(_is_ongoing, rows)):
+            verdict.undecided[service] = "calls were still failing when the run ended"
+    if writes := result["writes"]:
+        safe = [loss for loss in writes["losses"] if loss["replicated"] or loss["on_disk"]]
+        verdict.lost = dict(Counter(loss["kind"] for loss in safe))
+        if unlisted := writes["lost_safe"] - len(safe):
+            verdict.lost["other write"] = unlisted
+    return verdict
+
+
+def _is_ongoing(row: Mapping[str, Any]) -> bool:
+    return any(outage["ongoing"] for outage in row["outages"])

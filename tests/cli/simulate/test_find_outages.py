@@ -1,0 +1,142 @@
+"""`gossamer simulate find-outages`."""
+
+import json
+from pathlib import Path
+
+import pytest
+from real.command_line import gossamer
+
+from gossamer.simulations.outages import OutageSearch
+from gossamer.simulations.sweep import Failed, Finished
+from gossamer.simulations.sweep._run import attempt, outcome
+
+WEAK = """
+workload = { instances = 0, stored_keys = 2 }
+zone = [{ name = "a" }, { name = "b" }]
+member = [
+  { name = "db-1", zone = "a" },
+  { name = "web-1", zone = "a" },
+  { name = "web-2", zone = "b" },
+]
+service = [
+  { name = "search", peers = "a" },
+  { name = "payments", peers = "db-1" },
+  { name = "ledger", peers = "db-1" },
+  { name = "web" },
+  { name = "batch", peers = "db-1" },
+]
+caller = [
+  { service = "search" }, { service = "payments" }, { service = "ledger" }, { service = "web" },
+]
+"""
+REDUNDANT = """
+peers = 3
+workload = { instances = 0 }
+service = [{ name = "db", peers = "p0..p1" }]
+caller = [{ service = "db" }]
+"""
+
+
+@pytest.fixture(autouse=True)
+def _scratch(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def in_process(runs):
+    for run in runs:
+        yield outcome(run, attempt(run.scenario, run.model))
+
+
+def failing(runs):
+    for run in runs:
+        yield Failed(run, "out of memory")
+
+
+def search(text, backend=in_process, pair_budget=None):
+    Path("mine.toml").write_text(text)
+    return OutageSearch("mine.toml", 15, Path("out"), backend).run(pair_budget)
+
+
+def summaries(report):
+    return [finding.summary for finding in report.findings.values()]
+
+
+@pytest.mark.processes
+def test_findings_are_ranked_merged_repeatable_and_gone_after_a_fix():
+    Path("mine.toml").write_text(WEAK)
+    command = ("simulate", "find-outages", "mine.toml", "--out", "out", "--workers", "1")
+    result = gossamer(*command)
+    assert result.code == 1
+    assert [line for line in result.out.splitlines() if line[:1].isdigit()] == [
+        "1. keys are lost if everything restarts",
+        "2. payments and ledger are down for all callers if db-1 dies",
+        "3. search is down for all callers if zone a dies",
+    ]
+    assert "the link between a and b fails" in result.out
+    assert "calls of batch: no [[caller]]" in result.out
+    for rank, finding in enumerate(search(WEAK, failing).findings.values(), 1):
+        repeated = gossamer("simulate", f"out/finding-{rank}.toml", "--json", "--no-advise")
+        [limit] = json.loads(repeated.out)["expectations"]
+        measured = finding.outages[0].seconds if finding.services else 2
+        assert (repeated.code, limit["status"], limit["measured"]) == (1, "missed", measured)
+    assert rank == 3
+
+    fixed = WEAK.replace(', peers = "a"', "").replace(', peers = "db-1"', "")
+    Path("mine.toml").write_text('disks = "db-1"' + fixed)
+    assert gossamer(*command, "--json").json()["passed"]
+    assert not list(Path("out").glob("finding-*"))
+
+
+@pytest.mark.long
+def test_pairs_respect_the_budget():
+    report = search(REDUNDANT, pair_budget=0)
+    assert report.passed
+    assert report.not_tried[0].startswith("12 of 12 pairs")
+    report = search(REDUNDANT, pair_budget=600)
+    assert summaries(report) == ["db is down for all callers if p0 dies and p1 dies"]
+    assert "pairs" not in report.not_tried[0]
+
+
+@pytest.mark.long
+def test_a_fault_is_not_blamed_for_an_outage_of_the_healthy_mesh():
+    report = search(REDUNDANT.replace('name = "db"', 'name = "db", status = "DOWN"'))
+    assert summaries(report) == ["db is down for all callers even without a fault"]
+
+
+def test_a_failed_run_is_no_pass():
+    report = search(REDUNDANT, failing)
+    assert not report.passed
+    assert "if p0 dies: the run failed: out of memory" in report.undecided
+
+
+def with_outage(seconds_by_duration):
+    def backend(runs):
+        for run in runs:
+            seconds = seconds_by_duration(run.scenario.duration)
+            row = {"service": "db", "zone": "", "outage": seconds, "outages": [{"ongoing": True}]}
+            yield Finished(run, {"reach": [row] if seconds else [], "writes": None})
+
+    return backend
+
+
+@pytest.mark.parametrize(("seconds", "reason"), [(0, "no call"), (3, "still failing")])
+def test_an_unmeasured_or_unfinished_outage_is_no_pass(seconds, reason):
+    report = search(REDUNDANT, with_outage(lambda _: seconds))
+    assert not report.passed
+    assert not report.findings
+    assert reason in report.undecided[0]
+
+
+def test_a_late_outage_gets_a_longer_run():
+    report = search(REDUNDANT, with_outage(lambda duration: duration - 18))
+    assert (len(report.findings), report.undecided) == (1, [])
+
+
+def test_a_mesh_on_one_host_is_no_pass():
+    assert "only one host" in search("hosts = 1" + REDUNDANT).undecided[0]
+
+
+def test_a_file_with_nothing_to_measure_is_refused():
+    Path("mine.toml").write_text("peers = 3")
+    result = gossamer("simulate", "find-outages", "mine.toml")
+    assert (result.code, "no calls or writes" in result.err) == (2, True)

@@ -48,6 +48,7 @@ nav:
           - Event history: guides/run/history.md
           - Monitoring: guides/run/metrics.md
           - Rehearse faults: guides/run/simulate.md
+          - Replay and raw events: guides/run/replay.md
       - Embed:
           - Embed a peer in Python: guides/embed/python.md
           - Web servers: guides/embed/servers.md

@@ -1,7 +1,8 @@
-"""Take the pictures of the dashboard that the README and the manual show.
+"""Take the pictures of the dashboard and the replay that the README and the manual show.
 
     python -m benchmarks pictures                 # writes them into docs/ (two minutes)
     python -m benchmarks pictures --all FOLDER    # every view, into FOLDER (ten minutes)
+    python -m benchmarks pictures --replay        # only those of the simulator's replay
 
 It starts `gossamer demo --web`, and looks at it in a real browser. It needs the
 package `playwright`, and `chromium` on the PATH (or `playwright install chromium`).
@@ -21,6 +22,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from itertools import product
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Literal
 from urllib.request import Request, urlopen
 
@@ -32,6 +34,7 @@ from benchmarks.support.options import argument_parser
 Theme = Literal["light", "dark"]
 
 DOCS = ROOT / "docs"
+GOSSAMER = str(Path(sys.executable).with_name("gossamer"))
 THEMES: tuple[Theme, ...] = ("light", "dark")
 SCREENS: dict[str, ViewportSize] = {
     "desktop": {"width": 1366, "height": 768},
@@ -68,6 +71,7 @@ def main() -> None:
     """Take the pictures that the command line asks for."""
     parser = argument_parser(__doc__)
     parser.add_argument("--all", type=Path, metavar="FOLDER", help="take every view")
+    parser.add_argument("--replay", action="store_true", help="take only the replay")
     parser.add_argument("--scene", choices=SCENES, action="append", help="with --all: only this")
     parser.add_argument("--consul", metavar="PROGRAM", help="with --all: also Consul's UI")
     parser.add_argument(
@@ -77,7 +81,9 @@ def main() -> None:
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
         if options.all is None:
-            take_for_docs(browser, options.wait)
+            take_replay(browser)
+            if not options.replay:
+                take_for_docs(browser, options.wait)
             return
         options.all.mkdir(parents=True, exist_ok=True)
         for scene in options.scene or SCENES:
@@ -94,6 +100,30 @@ def take_for_docs(browser: Browser, wait: float) -> None:
         partition(url)
         take(browser, f"{url}#/", {DOCS / "partition.png": ""})
         take(browser, f"{url}#/", {DOCS / "dashboard-dark.png": "mesh"}, "dark")
+
+
+def take_replay(browser: Browser) -> None:
+    """Write the pictures of the replay of `partition`, as the first peer sees it."""
+    pictures: list[tuple[str, Theme, str]] = [
+        ("replay.png", "light", "20.3"),
+        ("replay-dark.png", "dark", "13.2"),
+    ]
+    with TemporaryDirectory() as folder:
+        command = [GOSSAMER, "simulate", "partition", "--no-advise", "--out", folder]
+        subprocess.run(command, check=True, capture_output=True)
+        for name, theme, second in pictures:
+            with browser.new_page(
+                viewport={"width": 1280, "height": 836},
+                color_scheme=theme,
+                device_scale_factor=1.5,
+                reduced_motion="reduce",
+            ) as page:
+                page.goto(Path(folder, "replay.html").as_uri())
+                page.get_by_role("slider", name="Time").fill(second)
+                page.get_by_label("View").select_option(label="p0")
+                page.locator("h1").click()  # removes the focus ring
+                page.screenshot(path=DOCS / name)
+                sys.stdout.write(f"{DOCS / name}\n")
 
 
 def take_scene(browser: Browser, scene: str, folder: Path, wait: float, consul: str | None) -> None:
@@ -162,7 +192,7 @@ def write_index(folder: Path) -> None:
 @contextmanager
 def demo(arguments: list[str]) -> Iterator[str]:
     """Run the demo, and yield the address of its first dashboard."""
-    command = [str(Path(sys.executable).with_name("gossamer")), "demo", "--web", *arguments]
+    command = [GOSSAMER, "demo", "--web", *arguments]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout is not None

@@ -94,7 +94,8 @@ if TYPE_CHECKING:
         AsyncView as AsyncView,
         Handle as Handle,
     )
-    from .state.registry import Registry as Registry, Subscription as Subscription
+    from .state.registry import Registry as Registry
+    from .state.subscribers import Subscription as Subscription
     from .system.process import (
         collect_rarely as collect_rarely,
         take_descriptors as take_descriptors,
@@ -126,7 +127,8 @@ else:
         "runtime.network": "Endpoint Network SocketNetwork",
         "runtime.peer": "BroadcastWatch EventWatch KeyValues KeyWatch Peer Watch open_peer",
         "system.process": "collect_rarely take_descriptors",
-        "state.registry": "Registry Subscription",
+        "state.registry": "Registry",
+        "state.subscribers": "Subscription",
         "balancing.policies": "Policy PolicyName RoundRobin WeightedRandom",
         "runtime.settings": "PeerConfig read_toml",
     }

@@ -7,4 +7,6 @@ history    the log of events
 disk       what a peer writes to its disk, and restores from it
 lazy       starts keys, regions and broadcasts when they are needed
 assembly   connects all of these to a core
+
+All of them report changes through `subscribers`.
 """

@@ -112,6 +112,7 @@ class PeerState:
             name_instances=self._name_instances,
             name=settings.region,
             index=self._first_index,
+            quarantine=hooks.quarantine,
         )
         self.broadcasts = LazyBroadcasts(self._make_broadcasts, hooks.new_lock())
         self.registry = Registry(
@@ -252,7 +253,6 @@ class PeerState:
             self.regions.start(),
             self.kv.started,
             self.regions.of_failover,
-            self._hooks.quarantine,
             self._hooks.region_changed,
         )
 

@@ -11,11 +11,12 @@ from contextlib import AbstractContextManager
 from math import inf
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
-from gossamer.gossip import Event, Follower, Gossip, PreviousLife, Reason
-from gossamer.peers.model import one_name
+from gossamer.gossip import Event, Follower, Gossip, PreviousLife, Quarantine, Reason
 from gossamer.peers.state.kv import KeyValueStore
 from gossamer.peers.state.records import BROADCASTS, KEY_VALUES, Family, family_of
 from gossamer.peers.state.registry import Registry
+
+from .subscribers import Subscribers, Subscription
 
 if TYPE_CHECKING:
     from gossamer.peers.state.broadcasts import Broadcasts  # noqa: F401 - in a quoted base class
@@ -152,18 +153,19 @@ class LazyDirectory(Lazy["Directory"]):
         name_instances: Callable[[str | None, float], object],
         name: str | None,
         index: int,
+        quarantine: Quarantine,
     ) -> None:
         """`make_failover` returns None until the store, which has the rules, has started."""
         super().__init__(lambda: self._apply_freeze(make()), lock)
         self._make_failover, self._name_instances = make_failover, name_instances
         self.failover: Failover | None = None
         """The answers for `region=FAILOVER`; while it is None, they are those of the registry."""
-        self.of_failover: dict[str | None, dict[FailoverSubscription, None]] = {}
+        self.of_failover: Subscribers[str | None] = Subscribers(quarantine)
         self._name = name
         self._frozen: Reason | None = None
         self.index = index
         """Grows when the list of regions has other names, states or reasons."""
-        self.subscriptions: dict[RegionsSubscription, None] = {}
+        self._subscribers: Subscribers[None] = Subscribers()
 
     @property
     def name(self) -> str | None:
@@ -177,15 +179,26 @@ class LazyDirectory(Lazy["Directory"]):
             if self.started is not None:
                 self.started.freeze(reason)
 
-    def subscribe(self, changed: Callable[[str], None]) -> RegionsSubscription:
+    def subscribe(self, changed: Callable[[str], None]) -> Subscription:
         """Call `changed` whenever `index` grows; this does not start the directory."""
-        return RegionsSubscription(self, changed)
+        return self._subscribers.add(None, changed, lambda: self.index)
+
+    def subscribe_failover(
+        self, registry: Registry, service: str | None, changed: Callable[[str], None]
+    ) -> Subscription:
+        """As `Registry.subscribe`, for `region=FAILOVER`; this does not start the directory."""
+        local = registry.subscribe(service, changed)
+
+        def index() -> int:
+            changes = 0 if self.failover is None else self.failover.changes_of(local.service)
+            return local.index + changes
+
+        return self.of_failover.add(local.service, changed, index, linked=local)
 
     def notify(self) -> None:
         """Tell the subscribers that the list of regions has changed."""
         self.index += 1
-        for subscription in list(self.subscriptions):
-            subscription.changed("")
+        self._subscribers.notify(None)
 
     def _apply_freeze(self, directory: Directory) -> Directory:
         if self._frozen is not None:
@@ -200,52 +213,6 @@ class LazyDirectory(Lazy["Directory"]):
         self.failover = self.failover or self._make_failover()
         if self.failover is not None:
             self.failover.tick(now)
-
-
-class RegionsSubscription:
-    """A subscription to the list of regions."""
-
-    def __init__(self, regions: LazyDirectory, changed: Callable[[str], None]) -> None:
-        self._regions, self.changed = regions, changed
-        regions.subscriptions[self] = None
-
-    @property
-    def index(self) -> int:
-        """The present index of the list."""
-        return self._regions.index
-
-    def close(self) -> None:
-        """Stop the notifications. Idempotent."""
-        self._regions.subscriptions.pop(self, None)
-
-
-class FailoverSubscription:
-    """As the registry's `Subscription`, for `region=FAILOVER`; it does not start the directory."""
-
-    def __init__(
-        self,
-        registry: Registry,
-        regions: LazyDirectory,
-        service: str | None,
-        changed: Callable[[str], None],
-    ) -> None:
-        self._regions, self._service, self.changed = regions, service and one_name(service), changed
-        self._own = registry.subscribe(service, changed)
-        regions.of_failover.setdefault(self._service, {})[self] = None
-
-    @property
-    def index(self) -> int:
-        """The present index of the service, or of all services."""
-        failover = self._regions.failover
-        return self._own.index + (0 if failover is None else failover.changes_of(self._service))
-
-    def close(self) -> None:
-        """Stop the notifications. Idempotent."""
-        self._own.close()
-        group = self._regions.of_failover.get(self._service, {})
-        group.pop(self, None)
-        if not group:
-            self._regions.of_failover.pop(self._service, None)
 
 
 def _returns_broadcasts(event: Event) -> bool:

@@ -62,5 +62,6 @@ from ._protocols import (
     NameWatch as NameWatch,
     Reading as Reading,
     RegionWatch as RegionWatch,
+    WatchOf as WatchOf,
     register_lasting as register_lasting,
 )

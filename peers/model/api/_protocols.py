@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Protocol, Self, Unpack
+from typing import TYPE_CHECKING, Protocol, Self, TypeVar, Unpack
 
 from gossamer.gossip import Coordinate, Metric, Reason, late_dataclass
 from gossamer.peers.model import (
@@ -71,18 +71,21 @@ class Condition:
         return bool(self.reasons)
 
 
-class LookupWatch(Protocol):
-    """An iterator of lookups: the present one, then one whenever it has changed.
+Item_co = TypeVar("Item_co", covariant=True)
+
+
+class WatchOf(Protocol[Item_co]):
+    """An iterator of the current items, and then of one for each change.
 
     It ends when it is closed or the peer stops.
     """
 
     def __aiter__(self) -> Self: ...
 
-    async def __anext__(self) -> Lookup: ...
+    async def __anext__(self) -> Item_co: ...
 
-    def take(self) -> Lookup | None:
-        """Return the next lookup if something has changed, without waiting."""
+    def take(self) -> Item_co | None:
+        """Return the next item if something has changed, without waiting."""
         ...
 
     def close(self) -> None:
@@ -90,40 +93,16 @@ class LookupWatch(Protocol):
         ...
 
 
-class NameWatch(Protocol):
-    """An iterator of names of services: all present ones, then each one that has changed."""
-
-    def __aiter__(self) -> Self: ...
-
-    async def __anext__(self) -> str: ...
-
-    def take(self) -> str | None:
-        """Return the next name if something has changed, without waiting."""
-        ...
-
-    def close(self) -> None:
-        """End the iterator."""
-        ...
+LookupWatch = WatchOf[Lookup]
+NameWatch = WatchOf[str]
 
 
-class RegionWatch(Protocol):
+class RegionWatch(WatchOf["list[RegionInfo]"], Protocol):
     """An iterator of the lists of regions: the present one, then one after each change."""
 
     @property
     def index(self) -> int:
         """A number that grows with each change."""
-        ...
-
-    def __aiter__(self) -> Self: ...
-
-    async def __anext__(self) -> "list[RegionInfo]": ...
-
-    def take(self) -> "list[RegionInfo] | None":
-        """Return the list if something has changed, without waiting."""
-        ...
-
-    def close(self) -> None:
-        """End the iterator."""
         ...
 
 
@@ -143,27 +122,12 @@ class InstanceOutline(Protocol):
         """As that of the instance."""
 
 
-class HistoryWatch(Protocol):
-    """An iterator of past events of a peer, and then of each new one.
-
-    It ends when it is closed or the peer stops.
-    """
+class HistoryWatch(WatchOf[HistoryEvent], Protocol):
+    """An iterator of past events of a peer, and then of each new one."""
 
     @property
     def place(self) -> str:
         """The id of the last event that was read: give it as `since` to continue there."""
-        ...
-
-    def __aiter__(self) -> Self: ...
-
-    async def __anext__(self) -> HistoryEvent: ...
-
-    def take(self) -> HistoryEvent | None:
-        """Return the next event if there is one, without waiting."""
-        ...
-
-    def close(self) -> None:
-        """End the iterator."""
         ...
 
 

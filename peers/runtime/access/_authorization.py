@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any, Generic, Protocol, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack
 
 from gossamer.peers.model import (
     ALL_NAMESPACES,
@@ -46,6 +46,7 @@ from gossamer.peers.model.api import (
     Operator,
     Runs,
     Scope,
+    WatchOf,
 )
 from gossamer.peers.system.http import (
     EVERYTHING,
@@ -318,21 +319,12 @@ def _without_names(region: "RegionInfo", scopes: Scopes) -> "RegionInfo":
 
 
 Item = TypeVar("Item")
-Item_co = TypeVar("Item_co", covariant=True)
-
-
-class _Watch(Protocol[Item_co]):
-    async def __anext__(self) -> Item_co: ...
-
-    def take(self) -> Item_co | None: ...
-
-    def close(self) -> None: ...
 
 
 class _Filtered(Generic[Item]):
     """A watch without the items that the caller may not read."""
 
-    def __init__(self, watch: _Watch[Item], is_shown: Callable[[Item], bool]) -> None:
+    def __init__(self, watch: WatchOf[Item], is_shown: Callable[[Item], bool]) -> None:
         self._watch = watch
         self._is_shown = is_shown
         self.close = watch.close

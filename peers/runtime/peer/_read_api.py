@@ -40,12 +40,14 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import InstanceOutline, NameWatch, Reading, RegionWatch
 from gossamer.peers.state.history import EventLog, Reader
-from gossamer.peers.state.lazy import FailoverSubscription, LazyDirectory
+from gossamer.peers.state.lazy import LazyDirectory
 from gossamer.peers.state.registry import (
     DegradedAnswers,
     PackedInstance,
     Registry,
     Shown,
+)
+from gossamer.peers.state.subscribers import (
     Subscription,
 )
 
@@ -58,7 +60,7 @@ from ._watches import EventWatch, Following, Watch, Watches
 if TYPE_CHECKING:
     from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName
     from gossamer.peers.model.regions import RegionInfo
-    from gossamer.peers.state.regions.directory import Answers, RegionSubscription
+    from gossamer.peers.state.regions.directory import Answers
 
 _STOPPED = Reason(
     "stopped", "this peer has stopped: its answers are as old as that; open another peer"
@@ -131,13 +133,13 @@ class Lookups(Reading):
 
     def _subscribe(
         self, service: str | None, region: str | None, changed: Callable[[str], None]
-    ) -> "Subscription | RegionSubscription | FailoverSubscription":
+    ) -> Subscription:
         """Subscribe to the changes of `_answers`; also for the streams of attached programs."""
         region = read_region(region)
         if region is None:
             return self._registry.subscribe(service, changed)
         if region == FAILOVER:
-            return FailoverSubscription(self._registry, self._regions, service, changed)
+            return self._regions.subscribe_failover(self._registry, service, changed)
         return self._regions.start().subscribe(region, service, changed)
 
     @property

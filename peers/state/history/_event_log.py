@@ -24,6 +24,10 @@ from gossamer.peers.model import (
     shorten,
     split_name,
 )
+from gossamer.peers.state.subscribers import (
+    Subscribers,
+    Subscription,
+)
 
 EVENTS = 10_000
 EVENT_BYTES = 8 * 1024 * 1024
@@ -96,7 +100,7 @@ class EventLog:
         self._spared: list[tuple[tuple[int, Kept], ...]] = [(), ()]
         self.lost = 0
         """The number of the latest important event that is gone."""
-        self._followers: dict[EventSubscription, None] = {}
+        self._subscribers: Subscribers[None] = Subscribers()
         self.size = 0
         """The memory of all events in bytes, estimated to within a quarter."""
         self.last = 0
@@ -149,8 +153,7 @@ class EventLog:
                 self._spare(first, self._kept[first])
             del self._kept[first]
             self.size -= self._sizes.popleft()
-        for each in list(self._followers):
-            each.changed("")
+        self._subscribers.notify(None)
 
     def _spare(self, number: int, event: Kept) -> None:
         spared = self._spared[event.kind == "instance"]
@@ -158,34 +161,9 @@ class EventLog:
             self.lost = max(self.lost, spared[0][0])
         self._spared[event.kind == "instance"] = (*spared[1 - SPARED :], (number, event))
 
-    def subscribe(self, changed: Callable[[str], object]) -> "EventSubscription":
+    def subscribe(self, changed: Callable[[str], object]) -> Subscription:
         """Call `changed` with an empty string after each new event."""
-        subscription = EventSubscription(self, changed)
-        self._followers[subscription] = None
-        return subscription
-
-    def unsubscribe(self, subscription: "EventSubscription") -> None:
-        """End a subscription, if it has not ended."""
-        self._followers.pop(subscription, None)
-
-
-class EventSubscription:
-    """Notifies a subscriber of new events."""
-
-    __slots__ = ("_log", "changed")
-
-    def __init__(self, log: EventLog, changed: Callable[[str], object]) -> None:
-        self._log = log
-        self.changed = changed
-
-    @property
-    def index(self) -> int:
-        """The number of the last event."""
-        return self._log.last
-
-    def close(self) -> None:
-        """Stop the notifications; a second call has no effect."""
-        self._log.unsubscribe(self)
+        return self._subscribers.add(None, changed, lambda: self.last)
 
 
 def _size(event: HistoryEvent) -> int:

@@ -17,15 +17,14 @@ from typing import Protocol
 
 from gossamer.peers.model import Instance, missing, one_name
 from gossamer.peers.state.records import Deadlines, InstanceKey, NoopDecisions
+from gossamer.peers.state.subscribers import (
+    Subscription,
+)
 
 from ._record_format import Write
 
 # In seconds. A peer that has just started has not read all parts yet.
 _LOOK_EVERY = 60.0
-
-
-class _Subscription(Protocol):
-    def close(self) -> None: ...
 
 
 class _Finder(Protocol):
@@ -52,7 +51,7 @@ class InstanceRegistry(Protocol):
 
     def find(self, service: str, id: str, /) -> Instance | None: ...
 
-    def subscribe(self, service: str, changed: Callable[[str], None], /) -> _Subscription: ...
+    def subscribe(self, service: str, changed: Callable[[str], None], /) -> Subscription: ...
 
 
 class EphemeralKeys:
@@ -62,7 +61,7 @@ class EphemeralKeys:
         self._registry: InstanceRegistry | None = None
         # By service: the keys whose latest write names an instance of it. Dicts serve as sets.
         self._keys: dict[str, dict[str, None]] = {}
-        self._subscriptions: dict[str, _Subscription] = {}
+        self._subscriptions: dict[str, Subscription] = {}
         self._changed: dict[str, None] = {}
         self._hidden: Deadlines[str] = Deadlines()
 

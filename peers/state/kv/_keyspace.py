@@ -10,11 +10,16 @@ the name as stored, and a spelling without a value of its own means the one that
 from bisect import bisect_left, insort
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
-from itertools import islice, product
+from itertools import islice
 
 from gossamer.gossip import STRICT, BoundedMap, Quarantine
 from gossamer.peers.model import KeyValue, one_name
 from gossamer.peers.state.records import Deadlines, family_of
+from gossamer.peers.state.subscribers import (
+    Changed,
+    Subscribers,
+    Subscription,
+)
 
 from ._chunks import CHUNKS, ChunkStore, chunk_key
 from ._ephemeral import EphemeralKeys
@@ -27,28 +32,6 @@ _CHANGES = 4096
 _MAX_EXPIRED = 20_000
 # How long a lost write is shown as a conflict after this peer has found it.
 CONFLICT_MS = 24 * 3600 * 1000
-
-Changed = Callable[[str], None]
-
-
-class KeySubscription:
-    """Notifies a subscriber of each key under a prefix whose value changed."""
-
-    __slots__ = ("_keyspace", "changed", "prefix")
-
-    def __init__(self, prefix: str, changed: Changed | None, keyspace: "Keyspace") -> None:
-        self.prefix = prefix
-        self.changed = changed
-        self._keyspace = keyspace
-
-    @property
-    def index(self) -> int:
-        """The index of the store, which grows with each change of a value."""
-        return self._keyspace.index
-
-    def close(self) -> None:
-        """Stop the notifications; a second call has no effect."""
-        self._keyspace.unsubscribe(self)
 
 
 class Keyspace:
@@ -80,8 +63,7 @@ class Keyspace:
         self._incomplete: dict[str, Write] = {}
         # By key: a write that had expired on arrival. It still ends older values that arrive later.
         self._expired = BoundedMap[str, Write](_MAX_EXPIRED)
-        # By prefix; dicts serve as ordered sets.
-        self._subscriptions: dict[str, dict[KeySubscription, None]] = {}
+        self._subscribers: Subscribers[str] = Subscribers(quarantine)
         self._changes = deque[str](maxlen=_CHANGES)
         self.index = first_index
         """It grows with each change of a value."""
@@ -436,29 +418,16 @@ class Keyspace:
             # Beside a new spelling, the others are no longer shown under the name in NFC.
             others = [each for each in spellings if each not in (key, name) and each in self._shown]
             changed = [key, *others] if former is None else [key]
-        for prefix, group in list(self._subscriptions.items()):
+        for prefix in self._subscribers.topics():
             if name.startswith(prefix):
-                for each, told in product(list(group), changed):
-                    if each.changed is not None:
-                        self._quarantine.attempt("watch", each.changed, told)
+                for spelling in changed:
+                    self._subscribers.notify(prefix, spelling)
 
     # Following
 
-    def subscribe(self, prefix: str, changed: Changed | None = None) -> KeySubscription:
+    def subscribe(self, prefix: str, changed: Changed | None = None) -> Subscription:
         """Call `changed` with each key under a prefix whose value changes."""
-        prefix = one_name(prefix)
-        subscription = KeySubscription(prefix, changed, self)
-        self._subscriptions.setdefault(prefix, {})[subscription] = None
-        return subscription
-
-    def unsubscribe(self, subscription: KeySubscription) -> None:
-        """End a subscription, if it has not ended."""
-        subscription.changed = None
-        group = self._subscriptions.get(subscription.prefix)
-        if group is not None:
-            group.pop(subscription, None)
-            if not group:
-                del self._subscriptions[subscription.prefix]
+        return self._subscribers.add(one_name(prefix), changed, lambda: self.index)
 
 
 def _size(key: str, writes: Writes) -> int:

@@ -42,12 +42,13 @@ from gossamer.peers.model import (
     holds_rules,
 )
 from gossamer.peers.state.records import KEY_NOTICE, KINDS, Deadlines, family_of
+from gossamer.peers.state.subscribers import Subscription
 
 from ._chunks import CHUNKS, check_chunk
 from ._disk_notices import DiskNotices
 from ._ephemeral import EphemeralKeys, InstanceRegistry
 from ._eviction import Core, QuotaWarnings
-from ._keyspace import Keyspace, KeySubscription
+from ._keyspace import Keyspace
 from ._last_writer_wins import shown
 from ._noop_deletions import NoopDeletions
 from ._packed_tombstones import PACKED
@@ -234,9 +235,7 @@ class KeyValueStore:
         """Whether a value under a prefix, or of exactly that key, may be newer than `index`."""
         return self._keyspace.changed_since(prefix, index, exact=exact)
 
-    def subscribe(
-        self, prefix: str, changed: Callable[[str], None] | None = None
-    ) -> KeySubscription:
+    def subscribe(self, prefix: str, changed: Callable[[str], None] | None = None) -> Subscription:
         """Return a subscription to changes of keys under a prefix."""
         return self._keyspace.subscribe(prefix, changed)
 

@@ -41,6 +41,9 @@ from gossamer.peers.model import (
 from gossamer.peers.model.regions import RegionInfo
 from gossamer.peers.state.records import MemberFromDisk, Replication, family_of, raising_unavailable
 from gossamer.peers.state.registry import Registry
+from gossamer.peers.state.subscribers import (
+    Subscription,
+)
 
 from ._answers import AllRegions, Answers, OtherRegion, OwnRegion, rows_in
 from ._format import (
@@ -71,9 +74,9 @@ from ._status import (
     decide,
     rate_link,
 )
-from ._subscribers import RegionSubscription, Subscribers
+from ._subscribers import RegionSubscribers
 
-__all__ = ["Answers", "Directory", "RegionSubscription", "Report"]
+__all__ = ["Answers", "Directory", "Report"]
 
 # The bytes of packs that are compared in one turn, which takes about 5 ms.
 _SLICE = 256 * 1024
@@ -199,7 +202,7 @@ class Directory:
         self._reminders: dict[str, bytes] = {}
         # The bridges whose records have changed since the last turn.
         self._writers: set[str] = set()
-        self._subscribers = Subscribers(self, registry, quarantine)
+        self._subscribers = RegionSubscribers(self, registry, quarantine)
         self._all = AllRegions(OwnRegion(registry, name), (), index, index)
         # The index of answers about unknown regions.
         self._unknown_index = index
@@ -281,9 +284,9 @@ class Directory:
 
     def subscribe(
         self, region: str, service: str | None, changed: Callable[[str], None]
-    ) -> RegionSubscription:
+    ) -> Subscription:
         """As `Registry.subscribe`, for a name or `ALL_REGIONS`; `KEYS` follows exported keys."""
-        return RegionSubscription(self._subscribers, region, service and one_name(service), changed)
+        return self._subscribers.open(region, service and one_name(service), changed)
 
     def give_up(self, name: str, now: float) -> int:
         """End a lost region at all peers; return the number of its instances.

@@ -16,14 +16,14 @@ what that turn will take. Nothing runs while nothing changes.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import field
 from itertools import islice
 from math import inf
-from typing import TYPE_CHECKING, Protocol, Unpack
+from typing import TYPE_CHECKING, Unpack
 
-from gossamer.gossip import BoundedMap, Quarantine, Reason, slotted
+from gossamer.gossip import BoundedMap, Reason, slotted
 from gossamer.peers.inputs.ranking import HEALTHY, first_best
 from gossamer.peers.model import (
     ALL_NAMESPACES,
@@ -46,6 +46,11 @@ from gossamer.peers.model import (
     split_name,
 )
 from gossamer.peers.state.records import Deadlines
+from gossamer.peers.state.subscribers import (
+    Subscribers,
+    Subscription,
+    topics_of,
+)
 
 from ._status import Link
 
@@ -54,7 +59,7 @@ if TYPE_CHECKING:
     from gossamer.peers.state.registry import Registry
 
     from ._answers import OtherRegion, Wanted
-    from .directory import Directory, RegionSubscription
+    from .directory import Directory
 
 # In seconds: the first hold, the longest, and the time without a loss after which it is the first.
 _HOLD, _HOLD_MOST, _CALM = 2.0, 60.0, 120.0
@@ -67,17 +72,13 @@ _SLICE = 64
 _OWN = ""
 
 
-class _Subscriber(Protocol):
-    changed: Callable[[str], None]
-
-
 @slotted
 class _Service:
     """What is known of a service that has the rule, or had it."""
 
     rule: tuple[str, ...] = ()
     is_rule_new: bool = True
-    subscription: RegionSubscription | None = None
+    subscription: Subscription | None = None
     region: str = _OWN
     seen: int = 0
     """The index of the service in that region, if it is another one."""
@@ -101,17 +102,16 @@ class Failover:
         registry: Registry,
         directory: Directory,
         store: KeyValueStore,
-        subscribers: Mapping[str | None, Iterable[_Subscriber]],
-        quarantine: Quarantine,
+        subscribers: Subscribers[str | None],
         report: Callable[[str, str, EventLevel, str, str], object],
     ) -> None:
         """`subscribers` are by what they follow; they have the registry's changes already."""
         self._registry, self._directory, self._store = registry, directory, store
-        self._subscribers, self._quarantine, self._report = subscribers, quarantine, report
+        self._subscribers, self._report = subscribers, report
         self._ruled: dict[str, _Service] = {}
         # By the name in the key; an empty rule exempts a service from the default.
         self._rules: dict[str, tuple[str, ...]] = {}
-        self._defaults: dict[str, RegionSubscription] = {}
+        self._defaults: dict[str, Subscription] = {}
         self._ended = BoundedMap[str, _Service](_ENDED_MOST)
         self._due: dict[str, None] = {}
         self._holds: Deadlines[str] = Deadlines()
@@ -296,10 +296,8 @@ class Failover:
             state.region, state.seen = region, seen
             state.changes += 1
             self._changes += 1
-            namespace = split_name(service)[0]
-            for key in service, f"{namespace}/" if namespace else None, f"{ALL_NAMESPACES}/":
-                for each in list(self._subscribers.get(key, ())):
-                    self._quarantine.attempt("watch", each.changed, service)
+            for topic in topics_of(service):
+                self._subscribers.notify(topic, service)
         if region != before:
             state.made = {}
             self._tell(service, state, before)

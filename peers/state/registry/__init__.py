@@ -43,7 +43,7 @@ When other things change:
     _statistics           lists the metrics
 """
 
-from ._change_notifier import InstanceChange as InstanceChange, Subscription as Subscription
+from ._change_notifier import InstanceChange as InstanceChange
 from ._find_instance import check_stamp as check_stamp
 from ._lookup_index import Spellings as Spellings, bare as bare
 from ._packed import PackedInstance as PackedInstance, Shown as Shown, unpacked as unpacked

@@ -10,14 +10,20 @@ end of the turn in which lookups lose the instance:
 
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from functools import cache
+from functools import cache, partial
 from operator import attrgetter
-from types import TracebackType
-from typing import NamedTuple, Self
+from typing import NamedTuple
 
 from gossamer.gossip import STRICT, Quarantine, Status
-from gossamer.peers.model import ALL_NAMESPACES, Instance, one_name, split_name
+from gossamer.peers.model import Instance, one_name
 from gossamer.peers.state.records import InstanceKey, Replication
+from gossamer.peers.state.subscribers import (
+    Changed,
+    Subscribers,
+    Subscription,
+    service_of,
+    topics_of,
+)
 
 from ._lookup_index import LookupIndex
 from ._lost_services import LostServices
@@ -250,103 +256,33 @@ class ChangeNotifier:
         return ("lease-over", None) if has_lapsed else ("deregistered", writer)
 
 
-class Subscription:
-    """Notifies a subscriber of changes of one service, or of any service.
-
-    The notification has only the service's name; look up the service for its present instances.
-    The registry calls `changed` while it handles the input that caused the change.
-    So `changed` must return soon and must not call the registry's actions; typically it sets an
-    event.
-    """
-
-    __slots__ = ("_close", "_services", "changed", "service")
-
-    def __init__(
-        self,
-        service: str | None,
-        changed: Callable[[str], None] | None,
-        services: LookupIndex,
-        close: Callable[["Subscription"], None],
-    ) -> None:
-        self.service = service
-        self.changed = changed
-        self._services = services
-        self._close = close
-
-    @property
-    def index(self) -> int:
-        """The present index of the service, or of the registry if this is for all services."""
-        if self.service is None or self.service.endswith("/"):
-            return self._services.index
-        return self._services.index_of(self.service)
-
-    def close(self) -> None:
-        """Stop the notifications; a second call has no effect."""
-        self._close(self)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        self.close()
-
-
-class Subscriptions:
-    """All open subscriptions, by service."""
+class ServiceSubscribers:
+    """The subscriptions to services of the local region."""
 
     def __init__(self, services: LookupIndex, quarantine: Quarantine = STRICT) -> None:
         self._services = services
-        self._quarantine = quarantine
-        # Dicts serve as ordered sets: subscribers are called in the order of their subscriptions.
-        self._by_service: dict[str | None, dict[Subscription, None]] = {}
+        self._subscribers: Subscribers[str | None] = Subscribers(quarantine)
 
-    def __len__(self) -> int:
-        return sum(len(each) for each in self._by_service.values())
+    def open(self, topic: str | None, changed: Changed | None = None) -> Subscription:
+        """As `Registry.subscribe`."""
+        topic = topic and one_name(topic)
+        return self._subscribers.add(topic, changed, partial(self._index, service_of(topic)))
 
-    def open(
-        self, service: str | None, changed: Callable[[str], None] | None = None
-    ) -> Subscription:
-        """Call `changed` on each later change of `service`; None means any service."""
-        service = one_name(service) if service is not None else None
-        subscription = Subscription(service, changed, self._services, self._close)
-        self._by_service.setdefault(service, {})[subscription] = None
-        return subscription
+    def _index(self, service: str | None) -> int:
+        return self._services.index if service is None else self._services.index_of(service)
 
     def notify(self, services: list[str]) -> None:
-        """Call the subscribers of these services, and the subscribers of all services."""
-        if not self._by_service:
-            return
-        for service in services:
-            self._notify(service, service)
-            namespace, _ = split_name(service)
-            self._notify(f"{namespace}/" if namespace else None, service)
-            self._notify(f"{ALL_NAMESPACES}/", service)
+        """Call the subscribers of these services and of their namespaces."""
+        if self._subscribers:
+            for service in services:
+                for topic in topics_of(service):
+                    self._subscribers.notify(topic, service)
 
     def notify_unknown(self) -> None:
         """Call the subscribers of all unknown services, since their answers have changed."""
-        for service in list(self._by_service):
-            if service is None or service.endswith("/"):
-                continue
-            if service not in self._services.snapshots:
-                self._notify(service, service)
-
-    def _notify(self, key: str | None, service: str) -> None:
-        for subscription in list(self._by_service.get(key, ())):
-            if subscription.changed is not None:
-                self._quarantine.attempt("watch", subscription.changed, service)
+        for service in map(service_of, self._subscribers.topics()):
+            if service is not None and service not in self._services.snapshots:
+                self._subscribers.notify(service, service)
 
     def counts(self) -> dict[str, int]:
-        return {"subscriptions": len(self)}
-
-    def _close(self, subscription: Subscription) -> None:
-        subscription.changed = None
-        group = self._by_service.get(subscription.service)
-        if group is not None:
-            group.pop(subscription, None)
-            if not group:
-                del self._by_service[subscription.service]
+        return {"subscriptions": len(self._subscribers)}

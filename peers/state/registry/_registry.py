@@ -37,8 +37,10 @@ from gossamer.peers.state.records import (
     Replication,
     raising_unavailable,
 )
+from gossamer.peers.state.subscribers import (
+    Subscription,
+)
 
-from ._change_notifier import Subscription
 from ._find_instance import check_stamp
 from ._packed import Shown
 from ._reconcile import Notify

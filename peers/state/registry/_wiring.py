@@ -52,7 +52,7 @@ from gossamer.peers.state.records import (
     report_key,
 )
 
-from ._change_notifier import ChangeNotifier, Subscriptions
+from ._change_notifier import ChangeNotifier, ServiceSubscribers
 from ._find_instance import InstanceFinder
 from ._leases import ForwardedHeartbeats
 from ._loss_reports import LossReports
@@ -160,7 +160,7 @@ class RegistryObjects:
             remote_ops=remote_ops, reports=reports, quarantine=quarantine, notify=notify,
         )  # fmt: skip
         self.home = DefaultAddress(default_address, self.own)
-        self.subscriptions = Subscriptions(view.services, quarantine)
+        self.subscriptions = ServiceSubscribers(view.services, quarantine)
         self.counted: Callable[[str, tuple[int, int, int], float], object] | None = None
         self.counting: tuple[HasCounters, ...] = (
             self.own, self.actions, self.reconciler, view, self.recovery, self.losses,

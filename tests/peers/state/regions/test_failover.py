@@ -6,7 +6,6 @@ import pytest
 from virtual.regions import Regions
 
 from gossamer.peers import Registration
-from gossamer.peers.state.lazy import FailoverSubscription
 
 
 class Shop(Regions):
@@ -153,8 +152,8 @@ def test_a_new_rule_holds_at_once():
 
 def test_subscribers_hear_each_change_with_a_higher_index():
     shop, heard = Shop("us"), []
-    subscription = FailoverSubscription(
-        shop[shop.eu], shop._of[shop.eu].regions, "orders", heard.append
+    subscription = shop._of[shop.eu].regions.subscribe_failover(
+        shop[shop.eu], "orders", heard.append
     )
     steps = [
         lambda: shop.down("eu"),

@@ -9,20 +9,21 @@ process stops in between, the second file tells the next start to finish.
 from __future__ import annotations
 
 import os
-import signal
 import stat
-import subprocess
+from collections import deque
 from contextlib import suppress
 from pathlib import Path
 
 import trio
 
 from gossamer.peers.system.files import remove_leftovers, write_whole
+from gossamer.peers.system.process.commands import describe_status, run_command
 
 # In seconds. A command that hangs must not block all later changes.
-_PATIENCE = 60.0
+_COMMAND_TIMEOUT = 60.0
 # Characters of a command's output in messages. The last ones name the mistake.
 _SHOWN = 500
+_MAX_OUTPUT_BYTES = 16 * 1024
 # The former text if there was no file. No configuration has this text.
 _NO_FILE = "\0"
 
@@ -127,25 +128,12 @@ class OutputFile:
 
 
 async def _run(command: str) -> None:
-    """Run a shell command; raises `CommandFailed`."""
-    with trio.move_on_after(_PATIENCE):
-        done = await trio.run_process(
-            ["sh", "-c", command],
-            capture_stdout=True,
-            stderr=subprocess.STDOUT,
-            check=False,
-            start_new_session=True,
-            deliver_cancel=_end,
-        )
-        if done.returncode:
-            said = " ".join(done.stdout.decode("utf-8", "replace").split())
-            reason = said[-_SHOWN:] or f"exit code {done.returncode}"
-            raise CommandFailed(f"'{command}' failed: {reason}")
+    """Run a shell command, which may start a daemon; raises `CommandFailed`."""
+    output = deque[int](maxlen=_MAX_OUTPUT_BYTES)
+    with trio.move_on_after(_COMMAND_TIMEOUT):
+        shell = ["sh", "-c", command]
+        if status := await run_command(shell, os.environ, output.extend, leaves_children=True):
+            text = " ".join(bytes(output).decode("utf-8", "replace").split())
+            raise CommandFailed(f"'{command}' failed: {text[-_SHOWN:] or describe_status(status)}")
         return
-    raise CommandFailed(f"'{command}' did not end within {_PATIENCE:g} s")
-
-
-async def _end(process: trio.Process) -> None:
-    """Kill a command with all its child processes."""
-    with suppress(ProcessLookupError):
-        os.killpg(process.pid, signal.SIGKILL)
+    raise CommandFailed(f"'{command}' did not end within {_COMMAND_TIMEOUT:g} s")

@@ -1,4 +1,4 @@
-"""Runs the commands of health checks and handlers, whatever these do with their pipes.
+"""Runs the commands of health checks, handlers and gateways, whatever these do with their pipes.
 
 A command has a process group of its own, which is ended if the caller is cancelled.
 Its output is always read, since a full pipe would stop it, and the caller keeps what it needs.
@@ -14,7 +14,7 @@ from subprocess import DEVNULL, PIPE, STDOUT
 import trio
 
 # In seconds: after the end of the command, its children may keep the output open for this long.
-_DREGS = 0.1
+_DRAIN_TIMEOUT = 0.1
 # In bytes: the most that a pipe holds, and the least that counts as a flood.
 _PIPE, _FLOOD = 1 << 20, 4096
 # In seconds: the pause in reading a flood, and between looks at a group that is ending.
@@ -61,7 +61,7 @@ async def run_command(
                     if isinstance(stream, trio.lowlevel.FdStream) and reader is not None:
                         nursery.start_soon(_read, stream, reader)
                 status = await process.wait()
-                nursery.cancel_scope.deadline = trio.current_time() + _DREGS
+                nursery.cancel_scope.deadline = trio.current_time() + _DRAIN_TIMEOUT
         finally:
             if status is None or not leaves_children:
                 with trio.CancelScope(shield=True):

@@ -503,3 +503,14 @@ def test_a_file_is_written_once(peers: Peers, template: Path, tmp_path: Path) ->
     done = gossamer("render", str(template), str(out), "--once", http=peer.http)
     assert done.code == 2
     assert "orders.j2, line 1" in done.err
+
+
+@pytest.mark.processes
+async def test_a_reload_may_leave_a_daemon_that_keeps_its_output_open(tmp_path):
+    gate, done = tmp_path / "gate", trio.Path(tmp_path / "done")
+    daemon = f"for i in $(seq 600); do test -e {gate} && break; sleep 0.05; done; touch {done}"
+    with trio.fail_after(20):
+        assert await OutputFile(tmp_path / "out", reload=f"({daemon}) &").bring("new")
+        gate.touch()
+        while not await done.exists():  # noqa: ASYNC110 - another process writes it
+            await trio.sleep(0.02)

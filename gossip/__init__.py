@@ -88,6 +88,7 @@ from .util import (
     STAMP_LIMIT as STAMP_LIMIT,
     STRICT as STRICT,
     ZONE_LIMIT as ZONE_LIMIT,
+    Backoff as Backoff,
     BoundedMap as BoundedMap,
     Distribution as Distribution,
     FairSlots as FairSlots,

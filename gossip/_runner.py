@@ -21,7 +21,7 @@ from typing import Protocol
 from ._core import Gossip
 from .context import Exchange
 from .state import Address, Event, PartChanged
-from .util import STRICT, Quarantine
+from .util import STRICT, Backoff, Quarantine
 
 # In seconds.
 _FIRST_REST = 0.1
@@ -100,8 +100,8 @@ class _FollowerGuard:
         self._gossip = gossip
         self._clock = clock
         self._quarantine = quarantine
-        # By the follower's id: the end and the length of its pause.
-        self._rests: dict[int, tuple[float, float]] = {}
+        # By the follower's id: the end of its pause, and its backoff.
+        self._rests: dict[int, tuple[float, Backoff]] = {}
 
     def hand(self, follower: Follower, batch: _EventBatch, now: float) -> None:
         """Hand events to a follower, skipping those on which it fails."""
@@ -139,9 +139,8 @@ class _FollowerGuard:
             self._quarantine.set_aside(error, _name(follower))
             has_failed = True
         if has_failed:
-            _, last = self._rests.get(id(follower), (0.0, _FIRST_REST / 2))
-            rest = min(2 * last, _LONGEST_REST)
-            self._rests[id(follower)] = now + rest, rest
+            _, backoff = self._rests.get(id(follower), (0.0, Backoff(_FIRST_REST, _LONGEST_REST)))
+            self._rests[id(follower)] = now + backoff.next_delay(), backoff
         else:
             self._rests.pop(id(follower), None)
 

@@ -23,7 +23,7 @@ from math import inf
 from gossamer.gossip.context import Context
 from gossamer.gossip.messages import QueryReply, QueryRequest, ReplyKind
 from gossamer.gossip.state import Member
-from gossamer.gossip.util import BoundedMap
+from gossamer.gossip.util import Backoff, BoundedMap
 
 Finish = Callable[[ReplyKind, bytes], None]
 Starter = Callable[[QueryRequest, str, Finish], ReplyKind]
@@ -72,8 +72,8 @@ class QueryCall:
         self.deadline = now + request.budget / 1000
         self.unsent = deque(awaited)
         self.repeat_at = now
-        self.longest_pause = min(max(request.budget / 1000 / _TRIES, 0.01), _LONGEST_PAUSE)
-        self.pause = min(_FIRST_PAUSE, self.longest_pause)
+        longest_pause = min(max(request.budget / 1000 / _TRIES, 0.01), _LONGEST_PAUSE)
+        self.backoff = Backoff(_FIRST_PAUSE, longest_pause)
 
 
 class Queries:
@@ -117,15 +117,14 @@ class Queries:
                         return min(self._to_all.ends, call.deadline)
                     self._send_request(call, name, request, now)
                 call.unsent.popleft()
-            call.repeat_at = now + call.pause
-            call.pause = min(2 * call.pause, call.longest_pause)
+            call.repeat_at = now + call.backoff.next_delay()
         return min(call.repeat_at, call.deadline) if call.awaited else None
 
     def close(self, call: QueryCall, now: float) -> None:
         """End a query. A member that was at work, but has not said so lately, has no reply."""
         del self.open[call.request.sequence]
         for name in call.awaited:
-            if now - call.heard.get(name, now) > max(_TRIES // 2 * call.longest_pause, 0.5):
+            if now - call.heard.get(name, now) > max(_TRIES // 2 * call.backoff.longest, 0.5):
                 del call.replies[name]
 
     def receive(self, message: QueryRequest | QueryReply, row: Member, now: float) -> None:

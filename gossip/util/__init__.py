@@ -1,5 +1,6 @@
 """Utilities of all other packages: settings, timers, bounded maps, strict CBOR."""
 
+from ._backoff import Backoff as Backoff
 from ._bounded_maps import BoundedMap as BoundedMap, FairSlots as FairSlots
 from ._cbor import (
     Malformed as Malformed,

@@ -23,6 +23,7 @@ import trio
 
 from gossamer.gossip import (
     BRIDGE_CLUSTER,
+    Backoff,
     Event,
     Follower,
     Gossip,
@@ -307,15 +308,14 @@ class BridgePort:
 
     async def _report_seeds(self) -> None:
         """Log the seeds that lead to no bridge, also if others do: a region may be behind them."""
-        wait = _FIRST_LOOK
+        backoff = Backoff(_FIRST_LOOK, _RAREST_LOOK)
         while True:
-            await trio.sleep(wait)
+            await trio.sleep(backoff.next_delay())
             self.gossip.try_unmet_seeds(trio.current_time())
             self.driver.drain()
             await trio.sleep(_ANSWER)
             if found := self.gossip.unmet_seeds:
                 self._log.warning("%s", "; ".join(found), extra={"event": "SeedsUnmet"})
-            wait = min(2 * wait, _RAREST_LOOK)
 
     async def _report_problems(self) -> None:
         """Log the problems that last; while a mesh forms, its bridges can seem to be of two."""

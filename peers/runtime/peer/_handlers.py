@@ -26,7 +26,7 @@ from pathlib import Path
 
 import trio
 
-from gossamer.gossip import slotted
+from gossamer.gossip import Backoff, slotted
 from gossamer.peers.inputs import at_home
 from gossamer.peers.model import (
     FAILOVER,
@@ -244,15 +244,16 @@ class Handlers:
             return None if last == earlier else last
 
         render = _instances_as_json if self._peer.config.on_json else _instances_as_lines
-        retry_delay = 0.0
+        backoff = Backoff(_PAUSE, _MAX_RETRY_DELAY)
         with self._peer.watch(handler.name, region=FAILOVER) as watch:
             while self._peer.is_running:
-                with trio.move_on_after(retry_delay or inf):
+                with trio.move_on_after(backoff.last or inf):
                     await watch.wait()
                 if await self._run_debounced(handler, read):
-                    retry_delay = 0.0
+                    backoff.reset()
                 else:
-                    last, retry_delay = None, min(2 * retry_delay or _PAUSE, _MAX_RETRY_DELAY)
+                    last = None
+                    backoff.next_delay()
 
     async def _run_debounced(self, handler: Handler, read: Callable[[], bytes | None]) -> bool:
         """Run a handler between two pauses; return False if it failed."""

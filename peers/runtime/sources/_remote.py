@@ -13,6 +13,7 @@ from urllib.parse import urlencode
 import h11
 import trio
 
+from gossamer.gossip import Backoff
 from gossamer.peers.model import FailingComponent, format_address
 from gossamer.peers.model.api import Catalog, Metric
 from gossamer.peers.system.http_client import HttpExchange
@@ -249,7 +250,7 @@ class RemoteSource(ABC):
         self._peer = peer
         self._reconciler: Reconciler | None = None
         self._trouble: str | None = None
-        self._pause = _AGAIN_FIRST
+        self._backoff = Backoff(_AGAIN_FIRST, _AGAIN_MOST)
         self._rested = 0.0
         self._hurry = trio.CancelScope()
 
@@ -295,10 +296,9 @@ class RemoteSource(ABC):
         One answer is not enough: an API may list all, and then refuse to report changes.
         """
         if trio.current_time() - self._rested > _AGAIN_MOST:
-            self._pause = _AGAIN_FIRST
-        with trio.move_on_after(max(self._pause, least)) as self._hurry:
+            self._backoff.reset()
+        with trio.move_on_after(max(self._backoff.next_delay(), least)) as self._hurry:
             await trio.sleep_forever()
-        self._pause = min(2 * self._pause, _AGAIN_MOST)
         self._rested = trio.current_time()
 
     def _answered(self) -> None:

@@ -17,6 +17,7 @@ from functools import partial
 import trio
 
 from gossamer.gossip import (
+    Backoff,
     Gossip,
     Reason,
 )
@@ -170,7 +171,7 @@ class DiskWriter:
             renew_offers(self._directory, self._gossip.name, self._file.read)
 
     async def _keep_own(self) -> None:
-        pause = _RETRY_FIRST
+        backoff = Backoff(_RETRY_FIRST, _RETRY_LAST)
         while True:
             await self._wanted.wait()
             self._wanted = trio.Event()
@@ -181,10 +182,9 @@ class DiskWriter:
                 await self._finish_join()
             await self._write_own()
             if self.reason is None:
-                pause = _RETRY_FIRST
+                backoff.reset()
             else:
-                await trio.sleep(pause)
-                pause = min(2 * pause, _RETRY_LAST)
+                await trio.sleep(backoff.next_delay())
                 self._wanted.set()
 
     async def _finish_join(self) -> None:

@@ -12,7 +12,7 @@ from weakref import WeakSet
 
 import httpx
 
-from gossamer.gossip import set_module
+from gossamer.gossip import Backoff, set_module
 from gossamer.peers.api_client import ApiRequest, Failure, Reply
 from gossamer.peers.inputs import Credentials, Json, Server, clean_token, routes
 from gossamer.peers.model import (
@@ -231,10 +231,9 @@ class _Methods:
 
 
 def _poll_pauses(service: str, count: int, timeout: float) -> Iterator[float]:
-    deadline, pause = time.monotonic() + timeout, 0.01
+    deadline, backoff = time.monotonic() + timeout, Backoff(0.01, 0.5)
     while (left := deadline - time.monotonic()) > 0:
-        yield min(pause, left)
-        pause = min(2 * pause, 0.5)
+        yield min(backoff.next_delay(), left)
     raise WaitTimeout(f"{too_few(service, count)} after {timeout:g} s: wait longer")
 
 

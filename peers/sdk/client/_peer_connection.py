@@ -23,6 +23,7 @@ from random import random
 from time import monotonic
 from typing import Any, Generic
 
+from gossamer.gossip import Backoff
 from gossamer.peers.api_client import ApiRequest, ConnectionSettings, Reply, may_fail_over
 from gossamer.peers.api_client.blocking import Connection, why
 from gossamer.peers.inputs import Json, Server, routes
@@ -218,7 +219,7 @@ class PeerConnection:
     # The thread
 
     def _run(self) -> None:
-        pause = _PAUSE_LEAST
+        backoff = Backoff(_PAUSE_LEAST, _PAUSE_MOST)
         try:
             while not self._is_closed:
                 began = monotonic()
@@ -228,10 +229,9 @@ class PeerConnection:
                 if errors is not None:
                     self._give_up(errors)
                 if monotonic() - began > _PAUSE_MOST and errors is None:
-                    pause = _PAUSE_LEAST
+                    backoff.reset()
                 else:
-                    self._rest(pause * (1 + random()) / 2)
-                    pause = min(2 * pause, _PAUSE_MOST)
+                    self._rest(backoff.next_delay() * (1 + random()) / 2)
         finally:
             self._close_sockets()
             self._fail_all(Unavailable("this program is no longer attached: attach again"))

@@ -19,6 +19,7 @@ from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from gossamer.gossip import Backoff
 from gossamer.peers.model import Check, GossamerError, Instance, Unavailable, format_address
 from gossamer.peers.sdk.checks import ProgramCheck
 from gossamer.peers.system.log import logger
@@ -117,7 +118,7 @@ class KeeperLink:
         self._release: Callable[[], None] | None = None
         self._deadline = inf
         self._is_closed = False
-        self._retry_after = 0.0
+        self._backoff = Backoff(_TICK, _MAX_RETRY)
         self._maintenance: tuple[str | None, str] | None = None
 
     def open(self, limit: float) -> None:
@@ -179,8 +180,7 @@ class KeeperLink:
                 elif self.is_ending or time.monotonic() < retry_at:
                     time.sleep(_LOADING_TICK)
                 else:
-                    self._retry_after = min(2 * self._retry_after or _TICK, _MAX_RETRY)
-                    retry_at = time.monotonic() + self._retry_after
+                    retry_at = time.monotonic() + self._backoff.next_delay()
                     self._warn("its keeper has exited")
                     self._connect()
             except (NoKeeper, GossamerError, TypeError) as error:
@@ -202,7 +202,7 @@ class KeeperLink:
         link.settimeout(_TICK if self._hello.is_loaded else _LOADING_TICK)
         kind, value = receive(link)
         if kind == "welcome":
-            self._retry_after = 0.0
+            self._backoff.reset()
             # The keeper may have no other way into the mesh, or this peer none to the keeper.
             # A peer that is loading the registry must not take the keeper's copy for complete.
             with suppress(GossamerError):

@@ -17,6 +17,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from gossamer.gossip import Backoff
 from gossamer.peers.model import (
     AccessDenied,
     BadInput,
@@ -84,7 +85,7 @@ class Reconciler:
         self._is_reloaded = False
         self._is_ready = False
         self._waiting_since: float | None = None
-        self._retry_after = 0.0
+        self._backoff = Backoff(_FIRST_RETRY, _MAX_RETRY)
         self._logged = ""
 
     # The loop
@@ -118,10 +119,9 @@ class Reconciler:
                 self._reconcile()
             except Exception as error:  # noqa: BLE001 - nothing else would register the server
                 self._log(f"cannot update its registration, and keeps trying: {error}")
-                self._retry_after = min(2 * self._retry_after or _FIRST_RETRY, _MAX_RETRY)
-                return self._retry_after
-            if self._retry_after:
-                self._retry_after = 0.0
+                return self._backoff.next_delay()
+            if self._backoff.last:
+                self._backoff.reset()
                 self._log("has updated its registration")
             return self._poll_interval(now)
 

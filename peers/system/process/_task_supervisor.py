@@ -20,7 +20,7 @@ from typing import Protocol, TypeVar
 
 import trio
 
-from gossamer.gossip import Metric, counter, describe_error, gauge
+from gossamer.gossip import Backoff, Metric, counter, describe_error, gauge
 from gossamer.peers.model import FailingComponent
 
 _log = logging.getLogger("gossamer")
@@ -127,7 +127,7 @@ class Supervisor:
         """
         component = self._components.setdefault(name, _Component(self._wall))
         start = _Start(task_status, component)
-        pause = _FIRST_PAUSE
+        backoff = Backoff(_FIRST_PAUSE, _LONGEST_PAUSE)
         while True:
             began = trio.current_time()
             try:
@@ -137,7 +137,8 @@ class Supervisor:
                 if fault is None or not start.is_reported:
                     raise
             if trio.current_time() - began >= _WELL_AFTER:
-                pause = _FIRST_PAUSE
+                backoff.reset()
+            pause = backoff.next_delay()
             component.fail(describe_fault(fault), start)
             _log.error(
                 "%s has failed and starts again in %g s: %s",
@@ -146,7 +147,6 @@ class Supervisor:
             )
             _log.debug("why %s has failed", name, exc_info=fault, extra=self._extra)
             await trio.sleep(pause)
-            pause = min(2 * pause, _LONGEST_PAUSE)
 
 
 class _Component:

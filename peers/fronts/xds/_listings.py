@@ -17,10 +17,10 @@ import trio
 
 from gossamer.peers.model import FAILOVER, RULE_KEYS, Traffic, one_name, ruled_service, split_name
 from gossamer.peers.model.api import BoundedMap, Catalog, KeyValueAccess
+from gossamer.peers.system.http import Pacer
 
 from ._conflicts import can_be_cluster, rank, report, why_no_host
 from ._encoding import Resource
-from ._pacing import TimeBudget
 from ._ports import NUMBERS_MOST, Ports, numbers_in
 from ._requests import CANARY, service_of
 from ._routes import NO_RULES, Host, host_name
@@ -122,7 +122,7 @@ class Listings:
         catalog: Catalog,
         keys: KeyValueAccess,
         counts: Counter[str],
-        pace: TimeBudget,
+        pace: Pacer,
         relisted: Callable[[str], None] | None,
     ) -> None:
         """`relisted` is called with each namespace that gets another listing.

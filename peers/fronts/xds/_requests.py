@@ -17,9 +17,7 @@ from gossamer.peers.model import (
     check_subject,
     one_name,
 )
-from gossamer.peers.system.http import Caller, HttpError
-
-from ._pacing import TimeBudget
+from gossamer.peers.system.http import Caller, HttpError, Pacer
 
 CANARY: Final = "//canary"
 """The end of the name of a canary's cluster. No service can have such a name."""
@@ -133,7 +131,7 @@ def is_small(message: bytes) -> bool:
     return len(message) <= _OTHER_BYTES
 
 
-async def check_size(message: bytes, pace: TimeBudget) -> None:
+async def check_size(message: bytes, pace: Pacer) -> None:
     """Raise 400 for a message that the library would read for too long; it cannot pause."""
     if is_small(message):
         return

@@ -25,6 +25,7 @@ from google.protobuf.json_format import MessageToDict
 
 from gossamer.peers.model import FAILOVER, Instance, Lookup, Traffic, split_name
 from gossamer.peers.model.api import BoundedMap, Catalog, KeyValueAccess
+from gossamer.peers.system.http import Pacer
 
 from ._clusters import PLAIN_TCP, cluster_fields, cluster_name
 from ._conflicts import one_per_address, report
@@ -41,7 +42,6 @@ from ._endpoints import assign
 from ._grpc_servers import listener_for_server
 from ._listings import Listing, Listings
 from ._mutual_tls import MutualTls, secure
-from ._pacing import TimeBudget
 from ._ports import at_port, name_of, share_connections
 from ._requests import (
     PORT,
@@ -111,7 +111,7 @@ class Resources:
 
         `relisted` is as for `Listings`.
         """
-        self.pace = TimeBudget()
+        self.pace = Pacer()
         self.listings = Listings(catalog, keys, counts, self.pace, relisted)
         self.listing, self.widen = self.listings.get, self.listings.widen
         self._catalog = catalog

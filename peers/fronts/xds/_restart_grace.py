@@ -22,8 +22,8 @@ import trio
 
 from gossamer.peers.model import FAILOVER, RESTART_GRACE, may_lack, split_name
 from gossamer.peers.model.api import BoundedMap, Catalog
+from gossamer.peers.system.http import Pacer
 
-from ._pacing import TimeBudget
 from ._requests import service_of
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ class RestartGrace:
         """Whether a client with this version has nothing that this peer never had."""
         return not version or version in self._own
 
-    async def mark(self, listing: "Listing", pace: TimeBudget) -> str:
+    async def mark(self, listing: "Listing", pace: Pacer) -> str:
         """Return the end of the versions of the tables that are made from a listing."""
         if listing not in self._marks:
             mark = 0

@@ -49,6 +49,7 @@ from ._mounts import (
 )
 from ._namespaces import NamespaceNames as NamespaceNames
 from ._openapi import describe as describe
+from ._pacing import Pacer as Pacer, take_turn as take_turn
 from ._parsing import (
     expect_nothing as expect_nothing,
     parse_query as parse_query,

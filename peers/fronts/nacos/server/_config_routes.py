@@ -15,6 +15,7 @@ from gossamer.peers.fronts.nacos.codec import check_length, setting_key
 from gossamer.peers.model import BadInput, NotFound, show_moment
 from gossamer.peers.system.http import (
     HttpError,
+    Pacer,
     Pending,
     Request,
     Response,
@@ -22,7 +23,6 @@ from gossamer.peers.system.http import (
 )
 
 from ._config_store import CAS_FAILED, ConfigRevision, ConfigStore, NacosConfig
-from ._pacing import Pacer
 from ._requests import Fields, agreed_namespace, need, page_of, read_namespace, read_number
 
 # In seconds: the shortest and the longest time for which a request is held, and by how much the

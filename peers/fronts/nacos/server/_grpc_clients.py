@@ -19,11 +19,11 @@ import trio
 
 from gossamer.peers.model import BadInput, GossamerError
 from gossamer.peers.system.grpc import GrpcCall, GrpcStream
-from gossamer.peers.system.http import EVERYTHING, HttpError, Scopes, encode_json
+from gossamer.peers.system.http import EVERYTHING, HttpError, Pacer, Scopes, encode_json, take_turn
 
 from ._grpc_payload import SMALL_BYTES, Malformed, Oversized, Payload, read_payload, write_payload
+from ._long_json import encode_in_steps
 from ._naming import Naming
-from ._pacing import Pacer, take_turn
 
 # In seconds.
 _SETUP_TIME = 1.0
@@ -183,7 +183,7 @@ class Client:
         except (GossamerError, HttpError):
             return
         if isinstance(fields, Mapping):
-            fields = await pacer.encode(fields)
+            fields = await encode_in_steps(fields, pacer)
             if one.shared is not None:
                 made[one.shared] = fields
         self._unanswered.pop(one.number, None)

@@ -8,14 +8,14 @@ from gossamer.peers.fronts.nacos.codec import DEFAULT_GROUP, refused, setting_ke
 from gossamer.peers.model import BadInput, GossamerError, TooLarge
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.grpc import GrpcCall
-from gossamer.peers.system.http import HttpError, current_caller, shorten
+from gossamer.peers.system.http import HttpError, Pacer, current_caller, shorten, take_turn
 
 from ._config_routes import check_kept
 from ._config_store import CAS_FAILED, ConfigStore
 from ._grpc_clients import Client, Clients, Followed, RequiredScope, Unregistered, connection_id
 from ._grpc_payload import SMALL_BYTES, Malformed, Oversized, read_envelope, write_payload
+from ._long_json import encode_in_steps
 from ._naming import Naming, Service
-from ._pacing import Pacer, take_turn
 from ._requests import agreed_namespace, read_clusters, read_service, reading
 
 Fields = Mapping[str, Any]
@@ -99,7 +99,7 @@ class Requests:
             kind, act = self._table[payload.type]
             client.identify(token := payload.token())
             answer = _success(await act(_Request(client, payload.fields, token)))
-            return write_payload(kind, await Pacer().encode(answer))
+            return write_payload(kind, await encode_in_steps(answer, Pacer()))
         except Oversized as error:
             return write_payload(kind, _error(400, str(error)))
         except Malformed:

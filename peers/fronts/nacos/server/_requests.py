@@ -27,6 +27,7 @@ from gossamer.peers.system.http import (
     Handler,
     HttpError,
     NamespaceNames,
+    Pacer,
     Pending,
     Request,
     Response,
@@ -36,9 +37,9 @@ from gossamer.peers.system.http import (
     translating,
 )
 
+from ._long_json import encode_in_steps, is_long
 from ._multipart import boundary_of, read_parts
 from ._naming import Service
-from ._pacing import Pacer, is_long
 
 _PARAMETERS_MOST = 64
 _NAME_BYTES = 1024
@@ -253,7 +254,7 @@ def _respond(document: object) -> Answer:
         return json_response(document)
 
     async def encode() -> Response:
-        return Response(200, await Pacer().encode(document))
+        return Response(200, await encode_in_steps(document, Pacer()))
 
     return Pending(encode, abandoned=False)
 

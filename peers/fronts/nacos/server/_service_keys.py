@@ -17,8 +17,7 @@ import trio
 
 from gossamer.peers.model import GossamerError
 from gossamer.peers.model.api import Catalog, KeyValueAccess
-
-from ._pacing import Pacer
+from gossamer.peers.system.http import Pacer
 
 PREFIX = "gossamer/nacos/"
 

@@ -17,11 +17,17 @@ from typing import NamedTuple
 import trio
 
 from gossamer.peers.fronts.nacos.codec import full_name
-from gossamer.peers.system.http import Caller, HttpError, begin_request, current_caller, encode_json
+from gossamer.peers.system.http import (
+    Caller,
+    HttpError,
+    Pacer,
+    begin_request,
+    current_caller,
+    encode_json,
+)
 
 from ._login import NacosAccess
 from ._naming import Naming, Service
-from ._pacing import Pacer
 from ._requests import reading
 
 # In seconds; clients that still listen ask again within 10.

@@ -13,9 +13,10 @@ from vendors.nacos_grpc import GrpcClient, encode, hosts, serving
 from virtual.whole_peers import until
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.fronts.nacos.server import _pacing
+from gossamer.peers.fronts.nacos.server import _long_json
 from gossamer.peers.fronts.nacos.server._grpc_payload import Oversized, read_payload
 from gossamer.peers.model import KV_VALUE_BYTES
+from gossamer.peers.system.http import _pacing
 
 
 @pytest.fixture
@@ -123,7 +124,8 @@ async def test_a_batch_lets_others_run_and_ends_with_its_connection(
             await trio.lowlevel.checkpoint()
         connected.close()
 
-    monkeypatch.setattr(_pacing, "_SLICE", -1)
+    monkeypatch.setattr(_pacing, "_HEAD_START", -1)
+    monkeypatch.setattr(_pacing, "_BUDGET", -1)
     instances = [{"ip": "10.0.0.1", "port": port} for port in range(1, 50)]
     async with trio.open_nursery() as nursery:
         nursery.start_soon(close_midway)
@@ -138,7 +140,7 @@ async def test_a_list_that_is_encoded_in_slices_is_whole(
     autojump_clock: MockClock,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(_pacing, "_ITEMS", 2)
+    monkeypatch.setattr(_long_json, "_ITEMS", 2)
     addresses = [f"10.0.0.{number}" for number in range(1, 6)]
     for each in addresses:
         await client.register("web", each)

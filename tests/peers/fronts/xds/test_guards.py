@@ -26,8 +26,9 @@ from virtual.http_wire import serve_lab
 from virtual.whole_peers import open_town
 
 from gossamer.peers import Peer
-from gossamer.peers.fronts.xds import _pacing, _requests
+from gossamer.peers.fronts.xds import _requests
 from gossamer.peers.runtime.peer._fronts_and_sources import http_front
+from gossamer.peers.system.http import _pacing
 
 pytestmark = pytest.mark.extras
 
@@ -301,7 +302,7 @@ async def test_a_large_answer_takes_many_passes(
     autojump_clock: MockClock, connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Here each step takes a millisecond; a small request is answered meanwhile."""
-    monkeypatch.setattr(_pacing, "perf_counter", count(step=0.001).__next__)
+    monkeypatch.setattr(_pacing, "perf_counter", count(_pacing.perf_counter(), 0.001).__next__)
     large, small = connect(), connect()
     await large.say(CLUSTER, *map(str, range(500)))
     await small.ask(CLUSTER, "orders")

@@ -616,7 +616,8 @@ def read_toml(path: str | os.PathLike[str]) -> dict[str, Any]:
     Besides the settings of a peer, the file may define services as `service`.
     Raises `ConfigError` that names the file and the key.
     """
-    return read_table(path, [*(each.name for each in fields(PeerConfig)), "service"])
+    types = {setting.name: setting.type for setting in fields(PeerConfig)}
+    return read_table(path, {**types, "service": list})
 
 
 def read_settings_file(

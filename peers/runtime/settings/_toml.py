@@ -3,7 +3,7 @@
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args, get_origin
 
 from gossamer.gossip import show_value
 from gossamer.peers.inputs import suggest
@@ -21,8 +21,8 @@ class EmptyList(tuple[()]):
     __slots__ = ()
 
 
-def read_table(path: str | os.PathLike[str], known: Sequence[str]) -> dict[str, Any]:
-    """Return the settings in a file, with their names and types checked.
+def read_table(path: str | os.PathLike[str], known: Mapping[str, object]) -> dict[str, Any]:
+    """Return the settings in a file, with their names and types checked against `known`.
 
     A dash in a key means the same as an underscore.
     Raises `ConfigError` that names the file and the key.
@@ -55,70 +55,61 @@ def place_of(path: str | os.PathLike[str], field: str | None) -> str:
 
 
 def _check(
-    table: Mapping[str, Any], known: Sequence[str], path: str | os.PathLike[str]
+    table: Mapping[str, Any], known: Mapping[str, object], path: str | os.PathLike[str]
 ) -> dict[str, Any]:
     given: dict[str, Any] = {}
     for written, value in table.items():
         key = written.replace("-", "_")
         if key not in known:
-            raise unknown_key(written, known, f" in {path}")
+            raise unknown_key(written, list(known), f" in {path}")
         if key in given:
             raise ConfigError(key, f"{path}: {key} is given twice, with a dash and without")
-        given[key] = _typed(key, value, path)
+        given[key] = _typed(key, known[key], value, path)
     return given
 
 
-def _typed(key: str, value: object, path: str | os.PathLike[str]) -> object:
+def _typed(key: str, hint: Any, value: Any, path: str | os.PathLike[str]) -> object:
+    """Check a value against the annotation of its setting, and convert it."""
+    is_valid, expected = _matches(hint, value)
+    if not is_valid:
+        raise ConfigError(key, f"{path}: {key} must be {expected}, not {show_value(value)}")
     match key, value:
         case "export", []:
             return EmptyList()
-        case ("join" | "bridge_join" | "export" | "export_keys" | "on", list()) if all(
-            type(each) is str for each in value
-        ):
-            return tuple(value)
-        case ("http" | "dns" | "consul" | "nacos" | "xds" | "dns_recursor", list()) if all(
-            type(each) is str for each in value
-        ):
-            return tuple(value)
-        case "serve", dict() if all(_is_served(each) for each in value.values()):
-            return {name: tuple(at) if type(at) is list else at for name, at in value.items()}
-        case "protocol" | "registry" | "dns_answers", dict():
-            return {str(name).replace("-", "_"): each for name, each in value.items()}
-        case "service", list() if all(type(each) is dict for each in value):
+        case "service", _:
             return value  # the source of the services checks it
-        case "kubernetes" | "routed" | "on_parallel" | "on_json", bool():
-            return value
-        case ("service", _):
-            wanted = "tables with two brackets, [[service]]"
-        case ("kubernetes" | "routed" | "on_parallel" | "on_json", _):
-            wanted = "true or false"
-        case "bootstrap_wait" | "on_timeout" | "restart_grace", int() | float() | str() if (
-            type(value) is not bool
-        ):
-            return value
-        case "allow_scripts", bool():
-            return value
-        case ("allow_scripts", _):
-            wanted = "true or false"
-        case ("join" | "bridge_join" | "export" | "export_keys" | "on", _):
-            wanted = "a list of texts"
-        case ("protocol" | "registry" | "dns_answers", _):
-            wanted = "a table"
-        case ("serve", _):
-            wanted = "a table of addresses"
-        case ("http" | "dns" | "consul" | "nacos" | "xds" | "dns_recursor", list()):
-            wanted = "text in quotes, or a list of such"
-        case ("bootstrap_wait" | "on_timeout" | "restart_grace", _):
-            wanted = "a number of seconds, or a time such as 5m"
-        case _ if type(value) is str:
-            return value
-        case _:
-            wanted = "text in quotes"
-    raise ConfigError(key, f"{path}: {key} must be {wanted}, not {show_value(value)}")
+        case "serve", _:
+            return {name: tuple(at) if type(at) is list else at for name, at in value.items()}
+        case _, dict():
+            return {name.replace("-", "_"): item for name, item in value.items()}
+    return tuple(value) if type(value) is list else value
+
+
+def _matches(hint: Any, value: object) -> tuple[bool, str]:
+    """Return whether a value has a type, and the name of that type for messages."""
+    if hint is bool:
+        return type(value) is bool, "true or false"
+    if hint is float:
+        return type(value) in (int, float, str), "a number of seconds, or a time such as 5m"
+    if hint == Sequence[str]:
+        return _is_list_of(str, value), "a list of texts"
+    if hint is list:
+        return _is_list_of(dict, value), "tables with two brackets, [[service]]"
+    if hint == Mapping[str, str | Sequence[str]]:
+        return type(value) is dict and all(map(_is_served, value.values())), "a table of addresses"
+    if get_origin(hint) is Mapping:
+        return type(value) is dict, "a table"
+    if Sequence[str] in get_args(hint) and type(value) is list:
+        return _is_list_of(str, value), "text in quotes, or a list of such"
+    return type(value) is str, "text in quotes"
+
+
+def _is_list_of(item_type: type, value: object) -> bool:
+    return type(value) is list and all(type(item) is item_type for item in value)
 
 
 def _is_served(value: object) -> bool:
-    return type(value) is str or (type(value) is list and all(type(each) is str for each in value))
+    return type(value) is str or _is_list_of(str, value)
 
 
 class UnknownSetting(ConfigError, TypeError):

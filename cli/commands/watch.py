@@ -25,28 +25,13 @@ from gossamer.cli.common.failures import NegativeAnswer, UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import STYLES, natural, note, print_json
 from gossamer.cli.common.regions import find_regions, region_option
-from gossamer.peers.inputs import Json, routes
+from gossamer.peers.inputs import REGISTERED_FIELDS, Json, routes
 
 from .lookup import address, portless_hint, remark
 
 # Fields that matter to callers. `updated_at` does not: it changes when an instance repeats its
 # registration.
-_IMPORTANT = (
-    "address",
-    "port",
-    "status",
-    "tags",
-    "metadata",
-    "weight",
-    "zone",
-    "ttl",
-    "owner",
-    "verified",
-    "suspect",
-    "override",
-    "region_address",
-    "routed",
-)
+_IMPORTANT = (*REGISTERED_FIELDS, "status", "owner", "verified", "suspect", "override", "routed")
 # Fields that each line shows anyway, or that its remark explains.
 _SHOWN = {"status", "override", "verified", "suspect", "routed"}
 _SIGNS = {"added": ("+", "green"), "removed": ("-", "red"), "changed": ("~", "yellow")}

@@ -7,6 +7,7 @@ from types import MappingProxyType
 from typing import Any, NamedTuple, Self, Unpack
 
 from gossamer.gossip import Reason, format_address, late_dataclass
+from gossamer.peers.inputs import REGISTERED_FIELDS
 
 from ._address import numeric
 from ._documents import CheckJson, DoubtJson, InstanceJson, OverrideJson, ReasonJson, SummaryJson
@@ -167,20 +168,8 @@ class Instance(Copyable):
 
         The peer refuses it if the instance has changed meanwhile, unless you give `stamp=None`.
         """
-        same: dict[str, Any] = {
-            "port": self.port or NO_PORT,
-            "address": self.address,
-            "tags": self.tags,
-            "metadata": self.metadata,
-            "weight": self.weight,
-            "zone": self.zone,
-            "ttl": self.ttl,
-            "status": self.own_status,
-            "ports": self.ports,
-            "scheme": self.scheme,
-            "region_address": self.region_address,
-            "stamp": self.stamp,
-        }
+        same = {name: getattr(self, name) for name in REGISTERED_FIELDS}
+        same.update(port=self.port or NO_PORT, status=self.own_status, stamp=self.stamp)
         return Registration(
             service=self.service,
             id=self.id,

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import trio
 
+from gossamer.peers.inputs import REGISTERED_FIELDS
 from gossamer.peers.model import (
     FailingComponent,
     GossamerError,
@@ -319,14 +320,4 @@ class Reconciler:
 
 def _said(instance: Instance) -> tuple[object, ...]:
     """Return the registered fields of an instance, without its status."""
-    return (
-        instance.address,
-        instance.port,
-        instance.tags,
-        instance.metadata,
-        instance.weight,
-        instance.zone,
-        instance.ports,
-        instance.scheme,
-        instance.region_address,
-    )
+    return tuple(getattr(instance, name) for name in REGISTERED_FIELDS)

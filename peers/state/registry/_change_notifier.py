@@ -15,6 +15,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from gossamer.gossip import STRICT, Quarantine, Status
+from gossamer.peers.inputs import REGISTERED_FIELDS
 from gossamer.peers.model import Instance, one_name
 from gossamer.peers.state.records import InstanceKey, Replication
 from gossamer.peers.state.subscribers import (
@@ -38,10 +39,8 @@ TOLD_APART = 16
 _ENDED_FOR = 180.0
 _ENDED_MOST = 20_000
 
-FIELDS = (
-    "status", "own_status", "override", "output", "address", "ip", "port", "ports", "scheme",
-    "tags", "metadata", "weight", "zone", "ttl", "owner", "verified", "region_address",
-)  # fmt: skip
+_STATUS_FIELDS = ("status", "own_status", "override", "output")
+FIELDS = (*_STATUS_FIELDS, "ip", *REGISTERED_FIELDS, "permanent", "owner", "verified")
 """The fields whose changes are reported."""
 _values = attrgetter(*FIELDS)
 _OF_REPORTS = {"status", "own_status", "output"}
@@ -51,11 +50,25 @@ def _packed_values(instance: PackedInstance) -> tuple[object, ...]:
     """Return what stands for the `FIELDS` in a comparison; much faster than unpacking."""
     record, status, owner = instance.record, instance.status, instance.owner
     return (
-        status, status, None, record.output, record.address, record.ip_at(owner), record.port,
-        dict(record.ports), record.scheme, [*map(one_name, record.tags)], dict(record.metadata),
-        record.weight, one_name(record.zone), record.ttl_ms, owner, instance.verified,
+        status,
+        status,
+        None,
+        record.output,
+        record.ip_at(owner),
+        record.address,
+        record.port,
+        dict(record.ports),
+        record.scheme,
+        [*map(one_name, record.tags)],
+        dict(record.metadata),
+        record.weight,
+        one_name(record.zone),
+        record.ttl_ms,
         record.region_address,
-    )  # fmt: skip
+        record.permanent,
+        owner,
+        instance.verified,
+    )
 
 
 class InstanceChange(NamedTuple):

@@ -11,9 +11,10 @@ from functools import partial
 import pytest
 from real.command_line import gossamer
 from real.namespaces import needs_namespaces
+from real.needed import outside_ci
 from real.processes import everywhere
 
-pytestmark = [*needs_namespaces(), pytest.mark.long, pytest.mark.outside_ci]
+pytestmark = [*needs_namespaces(), pytest.mark.long, outside_ci]
 
 ZONES = {"a": ["db-1", "web-1", "web-2"], "b": ["web-3", "idx-1", "idx-2"], "c": ["web-4", "web-5"]}
 SERVICES = {"payments": ["db-1"], "search": ["idx-1", "idx-2"], "web": ["web-1", "web-3", "web-4"]}
@@ -91,8 +92,11 @@ def test_three_planted_weaknesses_are_found_and_real(lab, tmp_path):
         assert outages_without(lab, peers, victims) == predicted
         settle(peers, 6)
 
-    peers["web-5"].stop()
-    peers["web-5"] = peers["web-5"].host.peer("web-5", "--zone", "c", *join, data=tmp_path / "data")
+    seed = peers["db-1"]
+    seed.stop()
+    flags = ("--zone", "a", "--join", peers["web-1"].host.seed)
+    peers["db-1"] = seed.host.peer("db-1", *flags, data=tmp_path / "data")
+    register(peers["db-1"], "payments")
     register(peers["web-4"], "payments")
     register(peers["web-4"], "search")
     settle(peers, 8)

@@ -95,11 +95,22 @@ def _ask(peers: Sequence[PeerAt]) -> Mesh:
     gaps["the disks of members whose release does not announce them"] += [
         name for name, member in running.items() if member.get("disk") is None
     ]
+    # A peer without seeds has founded the mesh, so the others join through it.
+    seeds = info.get("seeds") or [info.get("address")]
+    if not any(member["address"] in seeds for member in running.values()):
+        gaps["the seeds, since none is a running member"].append(info["name"])
     reader = ServiceReader(client, running, ips, regions, gaps)
     return Mesh(
         profile=info["profile"],
         peers=[
-            Peer(name, zones[name], hosts[name], bool(running[name].get("disk")), name in bridges)
+            Peer(
+                name,
+                zones[name],
+                hosts[name],
+                disk=bool(running[name].get("disk")),
+                bridge=name in bridges,
+                seed=running[name]["address"] in seeds,
+            )
             for name in sorted(zones, key=natural)
         ],
         services=reader.services(),

@@ -18,6 +18,7 @@ class Peer(NamedTuple):
     """Empty if it counts as a host of its own."""
     disk: bool = False
     bridge: bool = False
+    seed: bool = False
 
 
 class Kind(NamedTuple):

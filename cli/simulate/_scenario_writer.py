@@ -173,7 +173,9 @@ def _members(
     yield "member = ["
     for peer in mesh.peers:
         name, zone = names[peer.name], zones.get(peer.zone, own)
-        member = _given(name=name, host=hosts.get(peer.host), zone=zone, bridge=peer.bridge)
+        member = _given(
+            name=name, host=hosts.get(peer.host), zone=zone, bridge=peer.bridge, seed=peer.seed
+        )
         yield f"  {toml_value(member)},{_renamed(peer.name, name)}"
     yield "]"
 

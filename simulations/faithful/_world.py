@@ -172,6 +172,7 @@ class World:
             address_of=self._address,
             apart=self._regions,
             names=self.layout.names,
+            seeds=self.layout.seeds,
         )
         for number, peer in enumerate(self.peers):
             self.number[peer.name] = number
@@ -381,6 +382,9 @@ class World:
 
     def _some_seeds(self, number: int) -> list[Address]:
         members = self.mesh_of(number)
+        configured = [peer for peer in members if peer in self.layout.seeds]
+        if configured and number in members:  # a restart, and not a new peer
+            return [self.peers[peer].address for peer in configured]
         running = [peer for peer in members if self.present[peer]]
         drawn = self._rng.sample(running, min(_SEEDS, len(running)))
         chosen = dict.fromkeys([*members[:_SEEDS], *drawn])

@@ -5,7 +5,7 @@ start, stop, crash and lose contact.
 A seed determines the whole run; if two runs have equal digests (`digest`), they were the same.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from hashlib import blake2b
 from ipaddress import ip_address
@@ -181,6 +181,7 @@ class Mesh:
         address_of: Callable[[int], Address] | None = None,
         apart: Sequence[Sequence[int]] = (),
         names: Sequence[str] = (),
+        seeds: Collection[int] = (),
     ) -> list[SimulatedPeer]:
         """Add `count` peers to an empty mesh, in a state as if they had joined long ago.
 
@@ -188,6 +189,7 @@ class Mesh:
         `zone_of` returns the zone for the number of a peer, and `address_of` its address; by
         default, each peer has its own host.
         With `apart`, each of these groups of numbers is a mesh of its own.
+        A mesh without one of `seeds` has its first peers as seeds.
         """
         if self.peers:
             raise RuntimeError("only an empty mesh can be settled: use add_peers")
@@ -199,11 +201,12 @@ class Mesh:
             )
             for number in range(count)
         ]
-        for group in [[added[number] for number in each] for each in apart] or [added]:
-            members = [peer.gossip.own_update for peer in group]
-            seeds = [peer.address for peer in group[:SEEDS]]
-            for peer in group:
-                peer.acquaint(members, [seed for seed in seeds if seed != peer.address])
+        for group in apart or [range(count)]:
+            members = [added[number].gossip.own_update for number in group]
+            own_seeds = [number for number in group if number in seeds] or group[:SEEDS]
+            for number in group:
+                addresses = [added[seed].address for seed in own_seeds if seed != number]
+                added[number].acquaint(members, addresses)
         return added
 
     def charge(self, costs: Costs, cores: int) -> None:

@@ -167,6 +167,8 @@ class OutageSearch:
                 yield text.format(listed(names))
         if not planner.has_writes:
             yield "lost writes: the mesh has no keys or permanent instances"
+        elif planner.lacks_seed_with_disk():
+            yield "a restart in which the seeds return first; none of them has a disk"
         if any(0 < len(trial.callers) < len(planner.called) for trial in singles):
             yield "in each run, most services that have no instance at the fault"
         yield "more than one caller in each zone; slow hosts, lost disks, one-way links"

@@ -9,6 +9,8 @@ from typing import Any, Literal, NamedTuple
 
 from ._trials import Trial
 
+_WRITES = "stored writes"
+
 
 class Outage(NamedTuple):
     """A service that callers could not reach for longer than the limit."""
@@ -30,7 +32,7 @@ class Verdict:
     lost: dict[str, int] = field(default_factory=dict)
     """By kind, such as `key`: the lost writes that had reached a second peer or a disk."""
     undecided: dict[str, str] = field(default_factory=dict)
-    """The services without a verdict, with the reason."""
+    """The services or writes without a verdict, with the reason."""
     error: str = ""
     """Why the run has no result."""
 
@@ -61,6 +63,10 @@ def judge(trial: Trial, result: Mapping[str, Any], max_outage: float) -> Verdict
         elif any(map(_is_ongoing, rows)):
             verdict.undecided[service] = "calls were still failing when the run ended"
     if writes := result["writes"]:
+        has_restarted = any(fault.scope == "restart" for fault in trial.faults)
+        is_restored = result["converged"] and not writes["offline"]
+        if has_restarted and not (is_restored or writes["lost_safe"]):
+            verdict.undecided[_WRITES] = "not all peers had them again; give the seeds disks"
         safe = [loss for loss in writes["losses"] if loss["replicated"] or loss["on_disk"]]
         verdict.lost = dict(Counter(loss["kind"] for loss in safe))
         if unlisted := writes["lost_safe"] - len(safe):

@@ -28,6 +28,7 @@ class Layout:
                 self.shared_hosts[ids[member.number]] = member.host
         self.hosts = list(map(self.shared_hosts.get, ids, self.names))
         """A host without a name has that of its peer."""
+        self.seeds = {member.number for member in scenario.members if member.seed}
         self.on_host: dict[str, list[int]] = {}
         for number, host in enumerate(self.hosts):
             self.on_host.setdefault(host, []).append(number)

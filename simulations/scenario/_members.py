@@ -12,7 +12,7 @@ from ._model import NamedMember, Region, Zone
 from ._table import Table, shown, suggestion
 
 MEMBER_LIMIT: Final = 20_000
-MEMBER: Final = ("name", "host", "zone", "bridge")
+MEMBER: Final = ("name", "host", "zone", "bridge", "seed")
 
 
 def members_by_zone(top: Table, zones: Collection[str]) -> dict[str, list[Table]]:
@@ -54,12 +54,13 @@ def read_members(
                 ("peers",),
             )
         for number, table in zip(block, inside, strict=False):
-            if table.flag("bridge") and not regions:
+            bridge, seed = table.flag("bridge"), table.flag("seed")
+            if bridge and not regions:
                 raise table.error("bridge", "needs regions: add [[region]] tables")
             name = _read_name(table, meanings)
             host = _read_host(table, zone, meanings) if "host" in table else ""
             members.append(
-                NamedMember(name=name, number=number, host=host, bridge=table.flag("bridge"))
+                NamedMember(name=name, number=number, host=host, bridge=bridge, seed=seed)
             )
     return tuple(members)
 

@@ -48,6 +48,7 @@ class NamedMember:
     host: str = ""
     """Empty if it has a host to itself."""
     bridge: bool = False
+    seed: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -132,6 +132,15 @@ def test_a_late_outage_gets_a_longer_run():
     assert (len(report.findings), report.undecided) == (1, [])
 
 
+@pytest.mark.parametrize(("offline", "converged"), [(1, True), (0, False)])
+def test_writes_that_a_restart_did_not_restore_are_no_pass(offline, converged):
+    writes = {"offline": offline, "losses": [], "lost_safe": 0}
+    result = {"reach": [], "writes": writes, "converged": converged}
+    mesh = "peers = 2\nworkload = { stored_keys = 1 }"
+    [undecided] = search(mesh, lambda runs: (Finished(run, result) for run in runs)).undecided
+    assert undecided.startswith("stored writes if everything restarts")
+
+
 def test_a_mesh_on_one_host_is_no_pass():
     assert "only one host" in search("hosts = 1" + REDUNDANT).undecided[0]
 

@@ -55,6 +55,7 @@ def test_a_running_mesh_becomes_a_scenario(tmp_path: Path) -> None:
     assert peer_zones(scenario.peers, scenario.zones) == ["south", "south", "west.1"]
     assert {each.name for each in scenario.services} == {'"größe".x', "staging.orders"}
     assert Layout(scenario).hosts == ["a", "b", "c"]
+    assert Layout(scenario).seeds == {0}
     assert (scenario.disks, scenario.workload.stored_keys) == (("b",), 1)
     assert scenario.settings == {"suspicion_multiplier": 12}
     orders = {(s.peers, s.lease, s.permanent, s.version) for s in scenario.services[:2]}

@@ -35,6 +35,18 @@ def test_every_kind_of_event_takes_names(action):
     assert "db-2" in report.timeline[0].what
 
 
+def test_the_disk_of_a_seed_restores_the_mesh():
+    document = {
+        "duration": 20,
+        "member": [{"name": name, "seed": name == "e"} for name in "abcde"],
+        "disks": "e",
+        "workload": {"instances": 0, "stored_keys": 2},
+        "event": [{"at": 1, "for": 1, "crash": "all", "host": True}],
+    }
+    report = simulate(from_document(document, "test"))
+    assert (report.converged, report.writes.lost, report.writes.offline) == (True, 0, 0)
+
+
 def test_a_name_wins_over_a_number():
     scenario = read(
         'peers = 2\nmember = [{ name = "p1" }]\nservice = [{ name = "x", peers = "p1" }]'

@@ -75,6 +75,5 @@ async def test_a_change_reaches_watches_histories_and_the_disk(autojump_clock, t
             peer.abort()
             await peer.left()
 
-        await trio.sleep(1)
         restarted = await town.start(1, data_dir=tmp_path)
         assert getattr(restarted.find("orders", "1"), name) == value

@@ -23,6 +23,7 @@ import logging
 import os
 import shlex
 from collections.abc import Sequence
+from math import floor
 from pathlib import Path
 from typing import Self
 
@@ -304,7 +305,8 @@ def _is_writable(descriptor: int) -> bool:
 
 
 def _format_sign(wall: float) -> str:
-    return f"{wall:020.3f}\n"
+    # Round down: an immediate restart would distrust a timestamp in the future.
+    return f"{floor(wall * 1000) / 1000:020.3f}\n"
 
 
 def _read_sign(lock: int) -> float | None:

@@ -140,7 +140,7 @@ class Components:
         )
         self.handshake = Handshake(context, self.name_claims)
         self.mesh_ids = mesh_ids
-        self.seeds = Seeds(context, earlier_mesh)
+        self.seeds = Seeds(context, earlier_mesh, now)
         self.visits = MeshVisits(context, mesh_ids, self.seeds)
         self.admission = MeshAdmission(
             context, self.handshake, mesh_ids, self.seeds, self.visits, now

@@ -29,6 +29,7 @@ The words are those of `Facts` and its types. A test compares `decide` with this
     OPEN        RETURNING, SAME, seeds_first                                   WAIT_FOR_SEEDS
     OPEN        RETURNING, SAME                                                ADMIT
     OPEN        SEED/INVITING, NEW/FOUNDER/SAME                                ADMIT
+    OPEN        RETURNING, SEED, successor                                     WAIT
     OPEN        SEED/INVITING                                                  SEED_IN_OTHER_MESH
     OPEN        UNRESOLVED/UNANSWERED                                          WAIT_FOR_LOOKUP
     OPEN        UNVISITED                                                      VISIT_FOR_SEED
@@ -38,6 +39,8 @@ The words are those of `Facts` and its types. A test compares `decide` with this
 
     HELLO       MOVED, not NO_SEED, NO_MESH                                    SEED_WITHOUT_MESH
     HELLO       MOVED, not NO_SEED, OTHER/SPLIT, not fresh/not was_member      SEED_IN_OTHER_MESH
+    HELLO       RETURNING, SEED, OTHER, successor, meets_third                 WAIT
+    HELLO       RETURNING, SEED, OTHER, successor, not aside                   ADMIT
     HELLO       RETURNING, not NO_SEED, OTHER, not fresh/not was_member        SEED_IN_OTHER_MESH
     HELLO/ASK   NEW/FOUNDER/RETURNING/MOVED, meets_third                       WAIT
     HELLO/ASK   NO_MESH/SAME                                                   ADMIT
@@ -237,6 +240,8 @@ def _open_alone(facts: Facts) -> Admission:
         return Admission.WAIT if facts.standing is Standing.MOVED else Admission.ADMIT
     if is_old_mesh and facts.standing is Standing.RETURNING:
         return Admission.WAIT_FOR_SEEDS if facts.seeds_first else Admission.ADMIT
+    if _restarted_with_seeds(facts):
+        return Admission.WAIT  # the meshes merge when this peer opens the exchange
     if is_seed:
         # The seed may be waiting for this peer in the same way.
         return Admission.SEED_IN_OTHER_MESH if is_restarted and not is_old_mesh else Admission.ADMIT
@@ -247,6 +252,10 @@ def _open_alone(facts: Facts) -> Admission:
     if facts.visit is Visit.UNFIT:
         return Admission.REFUSE
     return Admission.WAIT if is_restarted else Admission.ADMIT
+
+
+def _restarted_with_seeds(facts: Facts) -> bool:
+    return facts.standing is Standing.RETURNING and facts.seed is SeedRole.SEED and facts.successor
 
 
 def _compare_memory(facts: Facts) -> Admission | None:
@@ -261,7 +270,10 @@ def _compare_memory(facts: Facts) -> Admission | None:
     # A member that lost its data and began again alone is still a member of the old mesh.
     if facts.theirs is TheirMesh.SAME or (facts.fresh and facts.was_member):
         return None
-    return Admission.SEED_IN_OTHER_MESH
+    seeds_restarted = _restarted_with_seeds(facts)
+    if seeds_restarted and facts.meets_third:
+        return Admission.WAIT
+    return Admission.ADMIT if seeds_restarted and not facts.aside else Admission.SEED_IN_OTHER_MESH
 
 
 def _exchange_state(facts: Facts) -> Admission:

@@ -216,7 +216,7 @@ class MeshAdmission(Component):
         theirs = () if greeting is None else greeting.mesh_ids
         said = Meeting(0) if greeting is None else greeting.meeting
         is_successor = False
-        if step is Step.HELLO and greeting and update and self._mesh_ids.strange(theirs):
+        if greeting and update and self._mesh_ids.strange(theirs):
             is_successor = seeds.history.is_successor(greeting, update.name, address, now)
         return Facts(
             step=step,

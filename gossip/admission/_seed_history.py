@@ -3,6 +3,7 @@
 - Seeds without disks that restart together found a new mesh, our *successor*. A mesh is one if it
   was founded after we last heard our seeds, by peers with their names and addresses or at the
   present addresses of a seed name, and no `gossamer part` had moved those seeds.
+  A peer that restarted with them has not heard them yet, and consults its disk instead.
 - A seed name that led to lost members, and now leads only to live ones, shows a replaced fleet.
 - A seed name that gets other addresses later is no request to merge with the mesh there.
 """
@@ -17,10 +18,14 @@ from gossamer.gossip.messages import Founder, Greeting
 from gossamer.gossip.state import Address, Member, Status
 from gossamer.gossip.util import BoundedMap
 
+from ._earlier_mesh import EarlierMesh
+
 _IP_ADDRESS = re.compile(r"\[.*|[\d.]+(:\d+)?|[\da-fA-F]*:[\da-fA-F]*:.*")
 _NAMES_LIMIT = 256
 # In seconds. Peers that start together may see different subsets of their name's addresses.
 _SET_STARTS_WITHIN = 300.0
+# In seconds. A peer that starts later than this after its seeds may have missed a `gossamer part`.
+_RESTARTED_TOGETHER = 3600.0
 
 
 class _Sighting(NamedTuple):
@@ -37,6 +42,7 @@ class _Seed:
     """One seed as the operator gave it."""
 
     def __init__(self, text: str) -> None:
+        self.text = text
         self.is_name = _IP_ADDRESS.fullmatch(text) is None
         self.addresses: frozenset[Address] = frozenset()
         self.first_led_at = inf
@@ -89,8 +95,10 @@ class _Seed:
 class SeedHistory(Component):
     """Follows the members at the addresses of the seeds."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, earlier: EarlierMesh, now: float) -> None:
         super().__init__(context)
+        self._earlier = earlier
+        self._started_at = now
         self._clock = context.clock
         self._seeds: dict[str, _Seed] = {}
         context.signals.revived.listen(self._revived)
@@ -128,8 +136,10 @@ class SeedHistory(Component):
         return any(seed.sightings for seed in self._seeds.values())
 
     def may_lead_to_successor(self, address: Address) -> bool:
-        """Whether an address belongs to a seed that has led to a member."""
-        return any(seed.sightings and address in seed.addresses for seed in self._seeds.values())
+        """Whether an address belongs to a seed that has led to a member, in this run or before."""
+        earlier = self._earlier.seeds or ()
+        seeds = (seed for seed in self._seeds.values() if address in seed.addresses)
+        return any(seed.sightings or seed.text in earlier for seed in seeds)
 
     def is_successor(self, greeting: Greeting, name: str, address: Address, now: float) -> bool:
         """Whether our seeds founded the mesh of the peer that greets us from a seed's address."""
@@ -137,12 +147,40 @@ class SeedHistory(Component):
         time_ms = self._clock.time(now)
         for founder in greeting.founders:
             reached_at = address if founder.name == name else founder.address
-            if any(seed.was_succeeded_by(founder, reached_at, now, time_ms) for seed in seeds):
+            if any(
+                seed.was_succeeded_by(founder, reached_at, now, time_ms)
+                or self._restarted_with_us(seed, founder, reached_at, now)
+                for seed in seeds
+            ):
                 ours.add(founder.mesh_id)
-            elif (row := self._table.get(founder.name)) is None or row.told != founder.address:
+            elif not self._was_member(founder):
                 return False  # our seed founded it together with a stranger
         # Any other id belongs to a mesh that has merged with the successor.
         return bool(ours) and ours.issuperset(greeting.mesh_ids)
+
+    def _restarted_with_us(
+        self, seed: _Seed, founder: Founder, reached_at: Address, now: float
+    ) -> bool:
+        """Whether a seed of our previous run founded its mesh after that run ended."""
+        earlier = self._earlier
+        if seed.sightings or reached_at not in seed.addresses or earlier.age == inf:
+            return False
+        founded_at = now - founder.age / 1000
+        if founded_at < self._started_at - min(earlier.age, _RESTARTED_TOGETHER):
+            return False
+        if seed.is_name and seed.text in (earlier.seeds or ()):
+            # Its hosts may have new addresses, as pods do.
+            return founder.name in (*earlier.members, *earlier.departed_names.values())
+        return earlier.had_member(founder.name, founder.address)
+
+    def _was_member(self, founder: Founder) -> bool:
+        if (row := self._table.get(founder.name)) is not None:
+            return row.told == founder.address
+        return self._earlier.had_member(founder.name, founder.address)
+
+    def forget_earlier_mesh(self) -> None:
+        """Ignore the disk from now on, because this peer has moved to another mesh."""
+        self._earlier = EarlierMesh()
 
     def is_starting_set(self, text: str, now: float) -> bool:
         """Whether new addresses of a seed may be peers of the set with which this one started."""

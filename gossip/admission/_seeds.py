@@ -14,22 +14,20 @@ seeds, if its operator still gives a seed of that mesh.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import field
 from enum import Enum
 from typing import NamedTuple
 
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.state import (
-    NEVER_PARTED,
     Address,
     MemberUpdate,
-    Parted,
     SeedIsSelf,
     format_address,
 )
-from gossamer.gossip.util import BoundedMap, Signal, frozen, slotted
+from gossamer.gossip.util import BoundedMap, Signal, slotted
 
 from ._decision import SeedRole
+from ._earlier_mesh import EarlierMesh
 from ._seed_history import SeedHistory
 
 # In seconds.
@@ -72,21 +70,6 @@ def as_given(seeds: Given | Iterable[Address]) -> Given:
     return {format_address(address): Resolved([address]) for address in seeds}
 
 
-@frozen
-class EarlierMesh:
-    """The data that a restarted peer has about its mesh."""
-
-    ids: Sequence[int] = ()
-    """Empty if they are unknown."""
-    members: Mapping[str, Address] = field(default_factory=dict)
-    """The addresses of the other living members, by name."""
-    seeds: Collection[str] | None = None
-    """The seeds as the operator gave them at that time; None if they are unknown."""
-    parted: Parted = NEVER_PARTED
-    departed: Collection[str] = ()
-    """The addresses of members that had died or left, as text."""
-
-
 class _Invitation(Enum):
     """Why the two meshes merge when this peer meets the one at a seed's address."""
 
@@ -119,12 +102,12 @@ class _SeedState:
 class Seeds(Component):
     """The seeds of one peer, and the results of its attempts."""
 
-    def __init__(self, context: Context, earlier: EarlierMesh | None) -> None:
+    def __init__(self, context: Context, earlier: EarlierMesh | None, now: float) -> None:
         super().__init__(context)
-        self.history = SeedHistory(context)
         self._given: Given = {}
         self._seeds: dict[Address, _SeedState] = {}
         self._earlier = earlier or EarlierMesh()
+        self.history = SeedHistory(context, self._earlier, now)
         # Seeds that merge meshes: new ones, and those that an operator gave for this purpose.
         self._inviting: set[str] = set()
         known = [at for at in self._earlier.members.values() if at != context.me.address]
@@ -282,6 +265,7 @@ class Seeds(Component):
     def forget_members(self) -> None:
         """Drop the earlier mesh's members, and let all seeds invite, as after a first start."""
         self._remembered, self._earlier = {}, EarlierMesh()
+        self.history.forget_earlier_mesh()
         self.contradicting.clear()
         self._inviting = {*self._given}
         for seed in self._seeds.values():

@@ -186,7 +186,7 @@ class Journal:
         if self._unplaced.part.records:
             self._unwritten.note_all([UNPLACED])
         self._own = gossip.name, CHECKS, MESH, UNPLACED, NOOPS
-        self._written_members: tuple[dict[str, Address], set[str], int] | None = None
+        self._written_members: tuple[dict[str, Address], dict[str, bytes], int] | None = None
         self._view_at, self._placed_at = now + _VIEW_INTERVAL, now + _PLACED_WITHIN
         self.periodic_at = now + self._members_interval()
         """When to call `periodic_batches` next."""
@@ -332,7 +332,7 @@ class Journal:
             self._written_members = current
             parts = [PartChange(UPTIME, uptime, 1, ())]
             if gone:
-                parts.append(PartChange(DEPARTED, 1, 1, [(at, b"") for at in sorted(gone)]))
+                parts.append(PartChange(DEPARTED, 1, 1, sorted(gone.items())))
             members = [(name, *address) for name, address in living.items()]
             yield WriteBatch(parts, dropped=(DEPARTED,), members=members)
 

@@ -4,7 +4,8 @@
               that only the code for checks reads, and ends with its instance
     mesh      the ids of the mesh whose records the file has; so the file leads back to its mesh
               even without the right `peer.json` beside it, as after a restore
-    departed  the addresses of members that have died or left; a seed there belongs to that mesh
+    departed  the addresses of members that have died or left; a seed there belongs to that mesh.
+              Each value is the name, or empty if `gossamer part` moved the member
     unplaced  records of keys that the file had at the start, and that no peer has published since;
               they must survive another restart. Its epoch is their age, see `unplaced_age`
     no-ops    this peer's decisions that changed nothing, which are in no part; see `NoopDecisions`
@@ -66,10 +67,13 @@ def mesh_of(kept: StoredState) -> tuple[int, ...]:
     return read_mesh_ids(list(kept.parts[MESH].records)) if MESH in kept.parts else ()
 
 
-def departed(members: Iterable[Member]) -> set[str]:
-    """Return the addresses of the members that have died or left most recently."""
-    gone = sorted((each for each in members if not each.status.living), key=lambda each: each.since)
-    return {format_address(each.address) for each in gone[-_DEPARTED_LIMIT:]}
+def departed(members: Iterable[Member]) -> dict[str, bytes]:
+    """Return the records of the members that have died or left most recently."""
+    gone = sorted((row for row in members if not row.status.living), key=lambda row: row.since)
+    return {
+        format_address(row.address): b"" if row.has_parted else row.name.encode()
+        for row in gone[-_DEPARTED_LIMIT:]
+    }
 
 
 def key_records(kept: StoredState, owners: Iterable[str]) -> dict[str, bytes]:

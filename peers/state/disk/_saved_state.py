@@ -70,8 +70,16 @@ class SavedState(NamedTuple):
         if not (identity.was_here or ids):
             return None
         part = self.kept.parts.get(DEPARTED)
-        departed = () if part is None else part.records.keys()
-        return EarlierMesh(ids, self.others(name), identity.seeds, identity.parted, departed)
+        departed = {} if part is None else part.records
+        return EarlierMesh(
+            ids=ids,
+            members=self.others(name),
+            seeds=identity.seeds,
+            parted=identity.parted,
+            departed=departed.keys(),
+            departed_names={at: raw.decode(errors="replace") for at, raw in departed.items()},
+            age=self.age,
+        )
 
     def others(self, name: str) -> dict[str, Address]:
         """Return the addresses of the other members, without the peer with this name."""

@@ -44,7 +44,7 @@ def test_a_restart_without_disks_loses_keys_and_permanent_instances(capsys):
     assert "10 lost" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize("disks", ["all", "p0"])
+@pytest.mark.parametrize("disks", ["all", "p0", "p3"])
 @pytest.mark.parametrize(
     "event", [RESTART, f"{RESTART}, graceful = true", 'at = 2, for = 1, crash = "all", host = true']
 )
@@ -54,6 +54,20 @@ def test_one_disk_restores_everything(event, disks):
     assert report.expectations[0].met
     assert report.converged
     assert not report.lookups.still_wrong
+
+
+@pytest.mark.parametrize("graceful", ["true", "false"])
+@pytest.mark.parametrize("disks", ["p3", "p2..p3"])
+def test_a_disk_that_starts_after_its_seeds_restores_everything(graceful, disks):
+    report = run(
+        f'at = 1, restart = "p0..p1", down = 4, graceful = {graceful}',
+        f'at = 4, restart = "p2..p3", down = 4, graceful = {graceful}',
+        disks=disks,
+        duration=25,
+    )
+
+    assert report.expectations[0].met
+    assert report.converged
 
 
 @pytest.mark.parametrize("event", [f"{RESTART}, graceful = true", 'at = 2, crash = "all"'])

@@ -1,0 +1,32 @@
+"""What a restarted peer's disk says about its mesh."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import field
+from math import inf
+
+from gossamer.gossip.state import NEVER_PARTED, Address, Parted, format_address
+from gossamer.gossip.util import frozen
+
+
+@frozen
+class EarlierMesh:
+    """The data that a restarted peer has about its mesh."""
+
+    ids: Sequence[int] = ()
+    """Empty if they are unknown."""
+    members: Mapping[str, Address] = field(default_factory=dict)
+    """The addresses of the other living members, by name."""
+    seeds: Collection[str] | None = None
+    """The seeds as the operator gave them at that time; None if they are unknown."""
+    parted: Parted = NEVER_PARTED
+    departed: Collection[str] = ()
+    """The addresses of members that had died or left, as text."""
+    departed_names: Mapping[str, str] = field(default_factory=dict)
+    """Their names by address, except those of members that `gossamer part` had moved."""
+    age: float = inf
+    """The seconds from the end of that run to the start of this one; infinite if unknown."""
+
+    def had_member(self, name: str, address: Address) -> bool:
+        """Whether a peer was a live or departed member, with this name and address."""
+        was_live = self.members.get(name) == address
+        return was_live or self.departed_names.get(format_address(address)) == name

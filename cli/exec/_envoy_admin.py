@@ -15,7 +15,7 @@ import h11
 import trio
 
 from gossamer.cli.envoy.parts import PEERS
-from gossamer.peers.system.http_client import HttpExchange
+from gossamer.peers.system.http_client import HttpExchange, encode_request
 
 # In seconds.
 _PATIENCE = 5.0
@@ -38,7 +38,7 @@ class EnvoyAdmin:
         with trio.move_on_after(_PATIENCE), suppress(*failures):
             async with await trio.open_unix_socket(self.socket) as stream:
                 exchange = HttpExchange(stream)
-                await exchange.send(request)
+                await exchange.send(encode_request(request))
                 pieces = []
                 while piece := await exchange.receive():
                     pieces.append(piece)

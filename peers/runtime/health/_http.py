@@ -57,11 +57,11 @@ class HttpCheck(CheckAddress):
         check_unicode("body", self.body)
         from ._http_request import make_request  # h11 takes 10 ms, which other peers can save
 
-        make_request(self.method, self.path, "localhost", self.headers, self.body)
+        make_request(self.method, self.path, self.headers, self.body)
 
     async def run(self, target: CheckTarget) -> str:
         """Send the request, and return the status and the beginning of the body."""
-        from ._http_request import make_request, send_request
+        from ._http_request import request_bytes, send_request
 
         address, port = self.of(target)
         host = authority(address, port, tls=self.tls)
@@ -72,9 +72,9 @@ class HttpCheck(CheckAddress):
             stream: trio.abc.Stream = plain
             if self.tls:
                 stream = encrypt(plain, self._server_name(address), verify=self.verify)
-            request = make_request(self.method, self.path, host, self.headers, self.body)
+            request = request_bytes(self.method, self.path, host, self.headers, self.body)
             try:
-                answer = await send_request(stream, request, self.body)
+                answer = await send_request(stream, request)
             except CheckFailed as error:
                 raise CheckFailed(f"{asked}: no valid answer: {error}") from None
         said = f"{asked}: {answer.status} {answer.reason}".rstrip()

@@ -2,13 +2,14 @@
 
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import lru_cache
 from typing import NamedTuple
 
 import h11
 import trio
 
 from gossamer.peers.model import BadInput
-from gossamer.peers.system.http_client import HttpExchange
+from gossamer.peers.system.http_client import HttpExchange, encode_request
 
 from ._base import CheckFailed
 
@@ -16,6 +17,7 @@ from ._base import CheckFailed
 _BODY_MOST = 4096
 _BODY_TIME = 0.5
 _REDIRECTS = (301, 302, 303, 307, 308)
+_ANY_HOST = "host.invalid"
 
 
 class CheckAnswer(NamedTuple):
@@ -29,12 +31,10 @@ class CheckAnswer(NamedTuple):
     """The target of a redirect; else empty."""
 
 
-def make_request(
-    method: str, path: str, host: str, headers: Mapping[str, str], body: str
-) -> h11.Request:
-    """Return the request; raises `BadInput` if it cannot be sent."""
+def make_request(method: str, path: str, headers: Mapping[str, str], body: str) -> h11.Request:
+    """Return the request for any host; raises `BadInput` if it cannot be sent."""
     given = {name.lower(): value.strip() for name, value in headers.items()}
-    usual = {"host": host, "user-agent": "gossamer", "accept": "*/*", "connection": "close"}
+    usual = {"host": _ANY_HOST, "user-agent": "gossamer", "accept": "*/*", "connection": "close"}
     if body:
         usual["content-length"] = str(len(body.encode()))
     try:
@@ -43,11 +43,25 @@ def make_request(
         raise BadInput("check", f"this HTTP request cannot be sent: {error}") from None
 
 
-async def send_request(stream: trio.abc.Stream, request: h11.Request, body: str) -> CheckAnswer:
+def request_bytes(
+    method: str, path: str, host: str, headers: Mapping[str, str], body: str
+) -> bytes:
+    """Return the encoded request for one host."""
+    template = _template(method, path, tuple(headers.items()), body)
+    return template.replace(f"host: {_ANY_HOST}".encode(), f"host: {host}".encode("ascii"), 1)
+
+
+# Cached without the host, since all instances of a service get the same request.
+@lru_cache(maxsize=1024)
+def _template(method: str, path: str, headers: tuple[tuple[str, str], ...], body: str) -> bytes:
+    return encode_request(make_request(method, path, dict(headers), body), body.encode())
+
+
+async def send_request(stream: trio.abc.Stream, request: bytes) -> CheckAnswer:
     """Return the answer; raises `CheckFailed` with the reason if there is no valid one."""
     exchange = HttpExchange(stream)
     try:
-        await exchange.send(request, body.encode())
+        await exchange.send(request)
         await exchange.receive_head()
     except (trio.BrokenResourceError, h11.RemoteProtocolError) as error:
         raise CheckFailed(str(error.__cause__ or error)) from None

@@ -4,11 +4,13 @@ A check without a decision yet runs immediately; if a peer begins many, a thousa
 Other checks first run at a random moment of the interval, and so does the new check after its
 decision: the checks of a thousand services that begin together must not run together.
 The next run comes an interval after the end of the last one, so runs never overlap.
+Checks that are due within the same 50 ms wake together, which saves passes of the event loop.
 """
 
 import random
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from math import ceil, inf
 from typing import NamedTuple, Protocol
 
 import trio
@@ -244,6 +246,9 @@ _LATE = 0.1
 _TRIES = 3
 # In seconds: the longest pause while a trial withholds a failure, which may be real.
 _WITHHELD_PAUSE = 5.0
+# In seconds: pauses end at a multiple of this, unless they are short.
+_TICK = 0.05
+_MIN_ALIGNED_PAUSE = 0.5
 
 
 class CheckResult(NamedTuple):
@@ -291,6 +296,7 @@ class CheckRunner:
         self._is_reported = trio.Event()
         self._last = CheckResult("starting", "")
         self._ended_at: float | None = None
+        self._overslept = 0.0
 
     @property
     def last(self) -> CheckRun:
@@ -337,17 +343,25 @@ class CheckRunner:
                 pause = max(pause, 1.0)  # a short TTL that has expired must not keep the peer busy
 
     async def _wait(self, pause: float) -> CheckResult | None:
-        limit = self.plan.deregister_after
-        if limit is not None and self._critical_since is not None:
-            pause = min(pause, max(self._critical_since + limit - trio.current_time(), 0.0))
+        limit, since = self.plan.deregister_after, self._critical_since
+        latest = inf if limit is None or since is None else since + limit
         if isinstance(self.plan.check, TtlCheck):
-            with trio.move_on_after(pause):
+            with trio.move_on_at(min(trio.current_time() + pause, latest)):
                 await self._is_reported.wait()
             self._is_reported = trio.Event()
         else:
-            await trio.sleep(pause)
+            await trio.sleep_until(min(self._end_of(pause), latest))
         report, self._report = self._report, None
         return report
+
+    def _end_of(self, pause: float) -> float:
+        """Return when a pause ends; the next one makes up for the rounding."""
+        if pause < _MIN_ALIGNED_PAUSE:
+            return trio.current_time() + pause
+        due = trio.current_time() + pause - self._overslept
+        tick = ceil(due / _TICK) * _TICK
+        self._overslept = tick - due
+        return tick
 
     async def _probe(self) -> CheckResult:
         async with self._turns:
@@ -381,7 +395,7 @@ class CheckRunner:
 
     def _is_over(self) -> bool:
         limit, since = self.plan.deregister_after, self._critical_since
-        return limit is not None and since is not None and trio.current_time() - since >= limit
+        return limit is not None and since is not None and trio.current_time() >= since + limit
 
 
 async def follow(

@@ -16,7 +16,7 @@ import trio
 from gossamer.gossip import Backoff
 from gossamer.peers.model import FailingComponent, format_address
 from gossamer.peers.model.api import Catalog, Metric
-from gossamer.peers.system.http_client import HttpExchange
+from gossamer.peers.system.http_client import HttpExchange, encode_request
 from gossamer.peers.system.log import logger
 
 from ._reconciler import Reconciler
@@ -119,7 +119,7 @@ class Api:
             target=path,
             headers=list({**usual, **self._headers(), **headers}.items()),
         )
-        await exchange.send(request, body)
+        await exchange.send(encode_request(request, body))
         return ApiStream(exchange, self._most)
 
     async def _connect(self) -> tuple[trio.SocketStream, str]:

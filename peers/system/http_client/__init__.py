@@ -1,3 +1,3 @@
 """Requests over HTTP to services and other registries."""
 
-from ._exchange import HttpExchange as HttpExchange
+from ._exchange import HttpExchange as HttpExchange, encode_request as encode_request

@@ -265,3 +265,19 @@ async def test_a_drained_instance_that_is_kept_has_no_checks(autojump_clock: Moc
         assert peer.report("orders", "orders-1", "UP").status == "UP"
         await trio.sleep(10)
         assert peer.lookup("orders")
+
+
+async def test_checks_wake_together_and_keep_their_mean_interval(autojump_clock):
+    runs = {port: [] for port in range(1, 41)}
+    async with open_town() as town:
+        peer = await town.start(1)
+        for port, times in runs.items():
+
+            async def check(times=times):
+                times.append(trio.current_time())
+
+            peer.register("orders", port=port, check=check, every=0.51)
+        await trio.sleep(12)
+    for times in runs.values():
+        assert (times[22] - times[2]) / 20 == pytest.approx(0.51, abs=0.003)
+    assert len({at for times in runs.values() for at in times if 5 < at <= 6}) <= 20

@@ -23,6 +23,7 @@ from gossamer import __version__
 
 from .common.click_classes import CommandGroup
 from .common.failures import INTERRUPTED, sentence, tidy
+from .common.garbage import skip_last_collection
 from .common.options import server
 from .common.standard_streams import finish_streams, prepare_streams
 
@@ -212,6 +213,7 @@ class Commands(CommandGroup):
         if not standalone_mode:
             return commands()
         prepare_streams()
+        skip_last_collection()
         try:
             code = commands()
             # A full disk or a closed pipe often fails only here. Left to the interpreter's exit,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -27,7 +26,7 @@ from gossamer.cli.common.options import (
     securing_options,
 )
 from gossamer.cli.common.output import note, print_json
-from gossamer.peers.inputs import Json, routes
+from gossamer.peers.inputs import Json, has_dns_name, routes
 
 from .instance_changes import given_fields, stamp_option
 
@@ -174,8 +173,6 @@ def register(
         print_json(found)
     else:
         click.echo(str(found.get("id")))
-    from gossamer.peers.model import has_dns_name
-
     if not has_dns_name(service):
         note("DNS cannot serve this name: it allows at most 63 bytes between two dots.")
 
@@ -204,6 +201,8 @@ def register_file(
     file: str, securing: Mapping[str, object], peer: PeerAt, *, as_json: bool, permanent: bool
 ) -> None:
     """Register the services of a file, and print their ids; with a mistake in it, register none."""
+    from dataclasses import asdict
+
     from gossamer.peers import ConfigError
     from gossamer.peers.runtime.sources.files import read_services
 

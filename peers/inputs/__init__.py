@@ -20,6 +20,7 @@ from ._text_files import (
 )
 from ._urls import (
     Server as Server,
+    has_dns_name as has_dns_name,
     has_name_form as has_name_form,
     query_of as query_of,
     read_server as read_server,

@@ -6,6 +6,7 @@ from typing import NamedTuple
 from urllib.parse import urlencode, urlsplit
 
 _PORTS = {"http": 80, "https": 443}
+_LABEL_BYTES = 63
 _BETWEEN = re.compile("[,\n]")
 _PIECE = re.compile(":?[0-9]*|.*[^:]:")
 
@@ -73,6 +74,12 @@ def has_name_form(host: str) -> bool:
         return bool(host.encode("idna"))
     except UnicodeError:
         return False
+
+
+def has_dns_name(service: str) -> bool:
+    """Whether a service can be found by DNS: each part of its name may have at most 63 bytes."""
+    labels = service.replace("/", ".").split(".")  # a namespace has its own label
+    return all(0 < len(label.encode()) <= _LABEL_BYTES for label in labels)
 
 
 def split_authority(text: str) -> tuple[str, int]:

@@ -33,7 +33,7 @@ from ._arguments import (
     spelled_out as spelled_out,
 )
 from ._certificate_names import TLS_MARK as TLS_MARK, certificate_name as certificate_name
-from ._dns import DnsConfig as DnsConfig, has_dns_name as has_dns_name
+from ._dns import DnsConfig as DnsConfig
 from ._documents import (
     DistancesJson as DistancesJson,
     DoubtJson as DoubtJson,

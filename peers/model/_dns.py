@@ -17,7 +17,6 @@ _TTL_MOST = 86_400
 _DOMAIN_LENGTH = 100
 _LABEL = re.compile(r"(?!-)[a-z0-9_-]{1,63}(?<!-)", re.ASCII)
 _RECURSORS = 8
-_LABEL_BYTES = 63
 
 
 @late_dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,9 +99,3 @@ def _check_count(name: str, value: object, most: int | None = None) -> None:
     if type(value) is not int or value < 0 or (most is not None and value > most):
         limit = ", 0 or more" if most is None else f" from 0 to {most}"
         raise ConfigError(name, f"{name} must be a whole number{limit}, not {show_value(value)}")
-
-
-def has_dns_name(service: str) -> bool:
-    """Whether a service can be found by DNS: each part of its name may have at most 63 bytes."""
-    labels = service.replace("/", ".").split(".")  # a namespace has its own label
-    return all(0 < len(label.encode()) <= _LABEL_BYTES for label in labels)

@@ -7,6 +7,7 @@ from typing import Any, Unpack, cast, overload
 import trio
 
 from gossamer.gossip import Gossip, Status
+from gossamer.peers.inputs import has_dns_name
 from gossamer.peers.model import (
     BadInput,
     CheckDefinition,
@@ -25,7 +26,6 @@ from gossamer.peers.model import (
     check_region,
     clean_output,
     full_name,
-    has_dns_name,
     missing_member,
     read_region,
     shorten,

@@ -273,6 +273,11 @@ class Driver:
         is_on = self._nursery is not None and not self._brake.is_on
         return is_on and self._gossip.has_output(trio.current_time())
 
+    @property
+    def has_stopped(self) -> bool:
+        """Whether it does not run, or is about to end with an error."""
+        return self._nursery is None or self._failure is not None
+
     def stop(self) -> None:
         """Send nothing more."""
         self.after_fork()

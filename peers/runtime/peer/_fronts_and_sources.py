@@ -81,7 +81,10 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
         DashboardMount(has_demo=demo is not None),
     ]
     return HttpFront(
-        mounts if demo is None else [*mounts, demo], access=access, supervisor=peer.supervisor
+        mounts if demo is None else [*mounts, demo],
+        access=access,
+        supervisor=peer.supervisor,
+        group_commit=peer._life.group_commit,
     )
 
 

@@ -162,7 +162,7 @@ class KeyValues(KeyValueAccess):
         if cas is not None:
             expected = _expected(cas, fields.pop("stamp", None))
             return self._put_if(key, value, expected, fields)
-        with self._life.acting() as now:
+        with self._life.acting(subject=_group_subject(key)) as now:
             return self._store.put(key, value, now=now, **fields)
 
     @spelled_out()
@@ -280,6 +280,11 @@ class KeyValues(KeyValueAccess):
 
     def _state(self, key: str) -> KeyValue:
         return self._doubt(self._store.state(key))
+
+
+def _group_subject(key: object) -> str | None:
+    """Return None for the peer's own keys: the request may go on to read their effects."""
+    return one_name(key) if isinstance(key, str) and not key.startswith("gossamer/") else None
 
 
 def _expected(cas: str | int, stamp: str | None) -> Expected:

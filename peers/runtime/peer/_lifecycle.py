@@ -30,7 +30,7 @@ from gossamer.gossip import (
 from gossamer.peers.model import Conflict, Unavailable, forked, format_address
 from gossamer.peers.runtime.network import Endpoint, SeedAddresses, endpoint_metrics
 from gossamer.peers.system.log import logger
-from gossamer.peers.system.process import Supervisor
+from gossamer.peers.system.process import GroupCommit, Supervisor
 
 from ._address_watch import AddressWatch
 from ._driver import Driver, PauseSwitch
@@ -102,6 +102,7 @@ class Lifecycle:
                 quarantine=quarantine,
                 brake=brake,
             )
+        self.group_commit = GroupCommit(self._commit_group)
         self._clock = trio.lowlevel.current_clock()
         self.began = trio.current_time()
         self._scope = trio.CancelScope()
@@ -250,22 +251,30 @@ class Lifecycle:
         self._driver.drain()
 
     @contextmanager
-    def acting(self, *, publishes: bool = True) -> Iterator[float]:
+    def acting(self, *, publishes: bool = True, subject: str | None = None) -> Iterator[float]:
         """Run an action in the block, with the present time; then send its changes to other peers.
 
+        With the `subject` that it writes, an action for an HTTP request joins a group commit.
         Raises `Unavailable` if the peer is leaving or has stopped, and `Conflict` if the action
         publishes and another process has the peer's name; the block does not run then.
         """
         self.check_running()
         if publishes:
             self.check_name()
+        is_deferred = self.group_commit.join(subject)
         try:
             yield self._driver.now()
         except Unavailable as error:
             self._refused_full += error.field is not None  # it names the limit
             raise
         finally:
-            self._driver.drain()
+            if not is_deferred:
+                self._driver.drain()
+
+    def _commit_group(self) -> None:
+        if self._driver.has_stopped:
+            raise self.stopped_error()  # neither the disk nor another peer has the writes
+        self._driver.drain()
 
     async def act_in_slices(
         self, action: Callable[[Sequence[T], float], object], items: Sequence[T]

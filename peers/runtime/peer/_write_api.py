@@ -155,7 +155,9 @@ class Actions(Changing, Operator):
         portable = ""
         if checks is not None and plans and wanted.permanent is True:
             portable = checks.make_portable(wanted, plans)
-        with self._life.acting() as now:
+        # Checks start only when the followers know their instance.
+        subject = None if plans else f"{wanted.service}\n{wanted.id or wanted.port}"
+        with self._life.acting(subject=subject) as now:
             instance, is_new = self._registry.register(wanted, now, portable)
         if is_new and not has_dns_name(instance.service):
             logger.warning(

@@ -28,7 +28,8 @@ from typing import Literal
 import h11
 import trio
 
-from gossamer.peers.system.process import at_once
+from gossamer.peers.model import Unavailable
+from gossamer.peers.system.process import GroupCommit, at_once
 
 from ._access_control import AccessControl, RemoteEnd
 from ._fast_path import PlainRequest, read_plain
@@ -63,7 +64,10 @@ class Connection:
         others: OpenConnections,
         client: RemoteEnd,
         access: AccessControl | None,
+        *,
+        group_commit: GroupCommit | None,
     ) -> None:
+        self._group_commit = group_commit
         self._stream = stream
         self._limits = limits
         self._counts = counts
@@ -144,7 +148,7 @@ class Connection:
         else:
             request.body = await self._receive_body(head)
             self._answering.since = trio.current_time()
-            answer = self._handle(handler, request)
+            answer = await self._handle(handler, request)
         if isinstance(answer, Pending):
             if answer.abandoned:
                 self._answering.since = None
@@ -274,15 +278,20 @@ class Connection:
 
     # Answering
 
-    def _handle(self, handler: Handler, request: Request) -> Answer:
+    async def _handle(self, handler: Handler, request: Request) -> Answer:
         try:
             unpack(request, self._refusals)
-            answer = handler(request)
+            if self._group_commit is None or request.method == "GET":
+                answer = handler(request)
+            else:
+                answer = await self._group_commit.handle(handler, request)
             if not isinstance(answer, Response):
                 self._others.check_capacity(waits=isinstance(answer, Streamed) or answer.abandoned)
             return answer
         except HttpError as error:
             return self._refusals.answer(error)
+        except Unavailable as error:  # the peer stopped before the commit
+            return self._refusals.answer(HttpError(503, str(error)))
         except Exception:  # noqa: BLE001 - an error in one route must not end the peer
             return self._failed(request.method)
 

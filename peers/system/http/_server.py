@@ -11,7 +11,13 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.peers.system.process import PatientListener, Supervisor, gives_back, open_listeners
+from gossamer.peers.system.process import (
+    GroupCommit,
+    PatientListener,
+    Supervisor,
+    gives_back,
+    open_listeners,
+)
 
 from ._access_control import HERE, AccessControl, RemoteEnd
 from ._connection import Connection
@@ -42,8 +48,10 @@ class HttpServer:
         counts: ServerCounters | None = None,
         access: AccessControl | None = None,
         supervisor: Supervisor | None = None,
+        group_commit: GroupCommit | None = None,
     ) -> None:
         self._site = site
+        self._group_commit = group_commit
         self._limits = limits
         self._counts = ServerCounters() if counts is None else counts
         self._access = access
@@ -122,7 +130,14 @@ class HttpServer:
 
     async def _admit(self, stream: trio.abc.HalfCloseableStream, client: RemoteEnd) -> None:
         connection = Connection(
-            stream, self._site, self._limits, self._counts, self._open, client, self._access
+            stream,
+            self._site,
+            self._limits,
+            self._counts,
+            self._open,
+            client,
+            self._access,
+            group_commit=self._group_commit,
         )
         if self._open.admit(connection):
             await self._accept(connection)
@@ -179,8 +194,10 @@ class HttpFront:
         limits: HttpLimits | None = None,
         access: AccessControl | None = None,
         supervisor: Supervisor | None = None,
+        group_commit: GroupCommit | None = None,
     ) -> None:
         self.name = name
+        self._group_commit = group_commit
         self._mounts = mounts
         self._renaming = [each for each in mounts if isinstance(each, Renaming)]
         self._access = access
@@ -214,7 +231,7 @@ class HttpFront:
                     mount.set_routes([route for each in mounted for route in each.routes])
             site = Site(mounted)
             self._server = HttpServer(
-                site, self._limits, self._counts, self._access, self._supervisor
+                site, self._limits, self._counts, self._access, self._supervisor, self._group_commit
             )
         return self._server
 

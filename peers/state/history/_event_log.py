@@ -6,7 +6,7 @@ earlier life, or of another peer, the log detects that events are missing in bet
 The latest important events are spared when the log drops them, so that a burst of registrations
 does not hide a fault. Only readers of important events get these.
 
-Most events are of services that nobody here uses. These stay `Postponed` until a reader wants them.
+Most events of instances are never read. They stay `Postponed` until a reader wants them.
 """
 
 import re

@@ -74,6 +74,10 @@ if TYPE_CHECKING:
 
 # The most changed fields in one event.
 _FIELDS_MOST = 8
+# The memory of an instance without its texts, and of an empty text.
+_INSTANCE_BYTES, _TEXT_BYTES = 500, 64
+# The event of a larger instance is described at once, or the history would become much shorter.
+_MAX_HELD_BYTES = 1200
 _ENDS = {
     "lease-over": "has ended: its service sent no heartbeat in time",
     "peer-died": "has ended with its peer {owner}, which was declared dead",
@@ -208,6 +212,17 @@ def _show(value: object) -> str:
             return shorten(f"{value.status} by {value.by}")
         case _:
             return shorten(str(value))
+
+
+def _memory(instance: Instance | PackedInstance | None) -> int:
+    """Return about how many bytes an instance keeps in memory."""
+    if not isinstance(instance, Instance):
+        return 0 if instance is None else instance.size
+    texts = [*instance.tags, *instance.metadata, *instance.metadata.values(), *instance.ports]
+    for check in instance.checks:
+        texts += check.name, check.status, check.output
+    content = "".join([instance.id, instance.output, instance.foreign, *texts])
+    return _INSTANCE_BYTES + _TEXT_BYTES * len(texts) + len(content.encode(errors="replace"))
 
 
 # Events of keys. The history does not have their values.
@@ -407,13 +422,15 @@ class HistoryRecorder:
             self._log.add(at=at, **fields)
 
     def _postpone(self, change: InstanceChange, at: float) -> bool:
-        """Write a change without unpacking its instances; return False if one is not packed."""
-        before, after, held = change.before, change.after, 0
-        for each in before, after:
-            if isinstance(each, PackedInstance):
-                held += each.size
-            elif each is not None:
+        """Write a change without describing it; return False if that would hold much memory."""
+        before, after = change.before, change.after
+        if isinstance(before, Instance) or isinstance(after, Instance):
+            # Each object counts once: it is `after` in one event, and `before` in the next.
+            held = max(_memory(before), _memory(after))
+            if held > _MAX_HELD_BYTES:
                 return False
+        else:
+            held = _memory(before) + _memory(after)
         shown = after or before
         assert shown is not None
         statuses = None

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from gossamer.gossip import frozen, late_dataclass
 from gossamer.peers.model import ALL_NAMESPACES, RULE_KEYS, means_rules, one_name, ruled_service
+from gossamer.peers.system.log import log_frequent
 
 from ._messages import Headers, HttpError
 
@@ -159,7 +160,7 @@ class Caller:
             "topic": "change",
         }
         where = f" at {self.address}" if self.address else ""
-        _log.info("%s%s %s", self.name or "a client", where, message, extra=extra)
+        log_frequent(_log, f"{self.name or 'a client'}{where} {message}", extra)
 
     def require(self, verb: str, name: str = "") -> None:
         """Raise 401 or 403, which names the missing scope, if this caller lacks a right."""

@@ -5,6 +5,7 @@ from ._rate_limits import (
     Line as Line,
     LineLimits as LineLimits,
     keep_log as keep_log,
+    log_frequent as log_frequent,
 )
 from ._sentences import (
     Log as Log,

@@ -24,9 +24,12 @@ A line can describe itself to the limits in its `extra`:
 
 import logging
 import re
+import time
 import traceback
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Mapping
+from functools import partial
 from math import inf
+from typing import Any
 
 import trio
 
@@ -49,7 +52,8 @@ _NUMBERS = re.compile(r"\d+")
 class Line:
     """One line offered to the log."""
 
-    record: logging.LogRecord
+    record: logging.LogRecord | Callable[[], logging.LogRecord]
+    """The record, or a function that builds it when the line is written."""
     kind: Hashable
     """Other hosts must not be able to invent kinds."""
     about: Hashable
@@ -171,27 +175,60 @@ def limit_lines(record: logging.LogRecord) -> bool:
     return True
 
 
+def log_frequent(logger: logging.Logger, sentence: str, extra: Mapping[str, Any]) -> None:
+    """As `logger.info`, for lines that the limits usually drop: it asks them first."""
+    if not logger.isEnabledFor(logging.INFO):
+        return
+    build = partial(_build_record, logger, sentence, extra, time.time())
+    line = _describe(build, sentence, logging.INFO, extra)
+    try:
+        left_out = _present().offer(line, trio.current_time())
+    except RuntimeError:  # outside of a run
+        left_out = 0
+    if left_out is not None:
+        _write(line, left_out)
+
+
+def _build_record(
+    logger: logging.Logger, sentence: str, extra: Mapping[str, Any], created: float
+) -> logging.LogRecord:
+    path, line, function, stack = logger.findCaller()
+    record = logger.makeRecord(
+        logger.name, logging.INFO, path, line, sentence, (), None, function, extra, stack
+    )
+    record.created, record.msecs = created, created % 1 * 1000
+    return record
+
+
 def _write(line: Line, left_out: int) -> None:
-    """Write a delayed line, which keeps the time of its event."""
+    """Write a line that has passed the limits; a delayed one keeps the time of its event."""
+    record = line.record() if callable(line.record) else line.record
     if line.is_outdated:
-        line.record.msg = f"earlier: {line.record.getMessage()}"
-    _mark(line.record, left_out)
-    logging.getLogger(line.record.name).handle(line.record)
+        record.msg = f"earlier: {record.getMessage()}"
+    _mark(record, left_out)
+    logging.getLogger(record.name).handle(record)
 
 
 def _line(record: logging.LogRecord) -> Line:
-    sentence, place = record.getMessage(), f"{record.pathname}:{record.lineno}"
-    event = getattr(record, "event", place)
-    about = getattr(record, "about", sentence)
+    extra = {"event": f"{record.pathname}:{record.lineno}", **vars(record)}
     if record.exc_info and record.exc_info[1]:
-        about = origin(record.exc_info[1])
+        extra["about"] = origin(record.exc_info[1])
+    return _describe(record, record.getMessage(), record.levelno, extra)
+
+
+def _describe(
+    record: logging.LogRecord | Callable[[], logging.LogRecord],
+    sentence: str,
+    level: int,
+    extra: Mapping[str, Any],
+) -> Line:
     # Peers of one process do not share limits.
-    peer = getattr(record, "peer", None)
+    peer, event = extra.get("peer"), extra["event"]
     return Line(
         record,
-        kind=(peer, getattr(record, "kind", event), record.levelno),
-        about=(peer, about),
-        topic=getattr(record, "topic", event),
+        kind=(peer, extra.get("kind", event), level),
+        about=(peer, extra.get("about", sentence)),
+        topic=extra.get("topic", event),
         text=_NUMBERS.sub("0", sentence),
     )
 

@@ -32,6 +32,7 @@ from gossamer.gossip import (
     NameTaken,
     NobodyMet,
     OwnKeyRefused,
+    PartChanged,
     PartingOrdered,
     PathChanged,
     ReachChanged,
@@ -96,6 +97,8 @@ def _marks(event: Event, member: str | None) -> dict[str, object]:
 
 def _sentence(peer: str, event: Event) -> tuple[int, str | None, str] | None:
     match event:
+        case PartChanged():  # nearly all events
+            return None
         case MemberJoined(member):
             where = format_address(member.address)
             return logging.INFO, member.name, f"{member.name} joined at {where}"

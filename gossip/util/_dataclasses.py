@@ -52,8 +52,7 @@ def _constructor(kind: type[Any], *, is_fixed: bool = False) -> Callable[..., No
     Types and defaults are not in its source, because compiling them takes most of the time.
     """
     every = fields(kind)
-    scope: dict[str, Any] = {"__name__": kind.__module__}
-    scope |= {"_set": object.__setattr__, "_FACTORY": _FACTORY}
+    scope: dict[str, Any] = {"__name__": kind.__module__, "_FACTORY": _FACTORY}
     defaults: dict[str, object] = {}
     lines = []
     for each in every:
@@ -64,7 +63,9 @@ def _constructor(kind: type[Any], *, is_fixed: bool = False) -> Callable[..., No
             value = f"_new_{name}() if {name} is _FACTORY else {name}"
         elif each.default is not MISSING:
             defaults[name] = each.default
-        lines.append(f"_set(self, {name!r}, {value})" if is_fixed else f"self.{name} = {value}")
+        if is_fixed:  # the slot's descriptor is faster than `object.__setattr__`
+            scope[f"_set_{name}"] = getattr(kind, name).__set__
+        lines.append(f"_set_{name}(self, {value})" if is_fixed else f"self.{name} = {value}")
     if hasattr(kind, "__post_init__"):
         lines.append("self.__post_init__()")
     placed = [each.name for each in every if not each.kw_only]

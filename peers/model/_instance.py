@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import field
 from datetime import UTC, datetime
+from functools import lru_cache
 from types import MappingProxyType
 from typing import Any, NamedTuple, Self, Unpack
 
@@ -343,8 +344,13 @@ def read_reasons(shown: DoubtJson) -> tuple[Reason, ...]:
 
 def show_moment(seconds: float) -> str:
     """Return Unix seconds as ISO 8601 in UTC, to the millisecond."""
-    moment = datetime.fromtimestamp(round(seconds * 1000) / 1000, UTC)
-    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    minutes, ms = divmod(round(seconds * 1000), 60_000)
+    return f"{_show_minute(minutes)}:{ms // 1000:02}.{ms % 1000:03}Z"
+
+
+@lru_cache(maxsize=1024)
+def _show_minute(minutes: int) -> str:
+    return datetime.fromtimestamp(60 * minutes, UTC).isoformat().removesuffix(":00+00:00")
 
 
 def read_moment(shown: str) -> float:

@@ -136,6 +136,7 @@ _READING = (
         " Not beside history, conflicts, wait or a stream.",
     ),
 )
+_NO_FLAGS = {parameter.name: False for parameter in _READING if parameter.kind is bool}
 _ENDS = (
     Parameter("ttl", "After how many seconds the key ends; you can also write 5m.", float),
     Parameter("instance", "The instance with which a key ends, as SERVICE/ID."),
@@ -247,9 +248,11 @@ class KeyValueMount:
         The present ones come first, and then an `id` without data.
         """
         query, path = request.arguments, request.parameters.get("key", "")
-        flags = {each.name: read_flag(query, each.name) for each in _READING if each.kind is bool}
-        wait, index = _read_wait(query.get("wait", "0")), _read_index(query.get("index"))
         is_stream = b"text/event-stream" in (request.header(b"accept") or b"")
+        if not query and not is_stream:
+            return self._answer(catalog, path, _NO_FLAGS)
+        flags = {name: read_flag(query, name) for name in _NO_FLAGS}
+        wait, index = _read_wait(query.get("wait", "0")), _read_index(query.get("index"))
         if "region" in query and (region := read_region(query["region"])) not in {
             None,
             catalog.region,
@@ -269,7 +272,7 @@ class KeyValueMount:
             doubt = _doubt(catalog.condition().reasons)
             return Streamed(b"text/event-stream; charset=utf-8", write, (*headers, *doubt))
         exact = bool(path) and not any(flags[each] for each in flags.keys() - {"details"})
-        if index is None and exact and self._kv.get(path) is None:
+        if wait and index is None and exact and self._kv.get(path) is None:
             index = self._kv.index  # it waits until there is a value
         answer = partial(self._answer, catalog, path, flags)
         if not wait or index is None:

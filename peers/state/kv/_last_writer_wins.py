@@ -21,6 +21,7 @@ So a peer that was away for less than two days cannot revive a deleted key.
 """
 
 from collections.abc import Iterable
+from itertools import pairwise
 
 from gossamer.gossip import RETAINED_FOR
 
@@ -113,7 +114,9 @@ def next_change(writes: Writes, time_ms: int) -> int | None:
 
 def conflicts(writes: Writes) -> Writes:
     """Return the writes that lost to later ones although no later writer had seen them."""
-    return tuple(write for write in writes[1:] if not _is_replaced(write, writes))
+    # Nearly every write is replaced by the next one.
+    candidates = [write for later, write in pairwise(writes) if not later.replaces(write)]
+    return tuple(write for write in candidates if not _is_replaced(write, writes))
 
 
 def _is_replaced(write: Write, writes: Iterable[Write]) -> bool:

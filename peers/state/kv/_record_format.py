@@ -187,6 +187,11 @@ class Write:
     """The instance that the key ends with, as SERVICE/ID."""
     request: bytes = field(compare=False, default=b"", repr=False)
     """The id of the compare-and-set that made it; empty for a plain write."""
+    by: str = field(compare=False, default="")
+    content_type: str = field(compare=False, default="")
+    value_start: int = field(compare=False, default=0)
+    value_end: int = field(compare=False, default=0)
+    """Where `data` has the bytes of a small value, so that a read decodes nothing."""
 
     @property
     def written_ms(self) -> int:
@@ -212,13 +217,13 @@ class Write:
 
     def show(self, key: str) -> KeyValue:
         """Return the write as users see it, under the name `key`."""
-        items = _items(self.data)
+        inline = self.data[self.value_start : self.value_end]
         ends = None if self.ends_ms is None else self.ends_ms / 1000
         return KeyValue(
             key=key,
-            value=items.value if type(items.value) is bytes else _join(self.content),
-            content_type=items.content_type,
-            by=items.by,
+            value=_join(self.content) if self.chunks else inline,
+            content_type=self.content_type,
+            by=self.by,
             written_at=ends if self.is_deletion and ends else self.written_ms / 1000,
             expires_at=None if self.is_deletion else ends,
             stamp=self.id,
@@ -283,6 +288,10 @@ def split_record_key(record: str) -> tuple[str, str]:
     return key, write_id
 
 
+# Returns one object for equal texts, which most writes have.
+_shared = lru_cache(maxsize=1024)(str)
+
+
 # Cached, since this peer reads its own new writes again from the record.
 @lru_cache(maxsize=64)
 def read_write(id: str, data: bytes) -> Write:
@@ -296,6 +305,8 @@ def read_write(id: str, data: bytes) -> Write:
     items = _items(data)
     value = items.value
     size, chunks = value if isinstance(value, tuple) else (0, ())
+    inline = value if isinstance(value, bytes) else b""
+    start = data.index(inline)
     return Write(
         id,
         items.base.hex(),
@@ -309,6 +320,10 @@ def read_write(id: str, data: bytes) -> Write:
         kept_conflicts=tuple(_split(items.kept_conflicts.hex(), 2 * _ID_BYTES)),
         instance=items.instance,
         request=items.request,
+        by=_shared(items.by),
+        content_type=_shared(items.content_type),
+        value_start=start,
+        value_end=start + len(inline),
     )
 
 
@@ -367,8 +382,6 @@ class _Items(NamedTuple):
     request: bytes
 
 
-# Cached, since a new write is read several times: for the store, the history and the answer.
-@lru_cache(maxsize=64)
 def _items(data: bytes) -> _Items:
     if len(data) > _RECORD_BYTES:
         raise RecordRefused("a write is too large")

@@ -159,7 +159,9 @@ class OwnRecords:
 
         Raises `RecordTooLarge`, with nothing changed.
         """
-        keys = self._put(subject, record, now)
+        value = encode_instance(subject, record)
+        keys = self._put(subject, value, now)
+        self._view.expect_own(value, record)
         self._forget(subject)
         if record.ttl_ms is not None:
             time_ms = self._mesh.clock.time(now) - round(age * 1000)
@@ -280,15 +282,14 @@ class OwnRecords:
         self.provenance.forget(subject)
 
     def _write(self, subject: InstanceKey, record: Record, now: float) -> None:
-        self._read(subject, self._put(subject, record, now), now)
+        self._read(subject, self._put(subject, encode_instance(subject, record), now), now)
 
     @property
     def _records(self) -> Mapping[str, bytes]:
         return self._mesh.parts[self._mesh.name].records
 
-    def _put(self, subject: InstanceKey, record: Record, now: float) -> list[str]:
+    def _put(self, subject: InstanceKey, value: bytes, now: float) -> list[str]:
         """Publish a record in the family that it fits; return the keys that have changed."""
-        value = encode_instance(subject, record)
         key = instance_record_key(subject, value)
         former = self._former_key(subject, key)
         self._mesh.publish(key, value, now)

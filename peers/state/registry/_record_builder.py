@@ -3,7 +3,8 @@
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import lru_cache, partial
+from itertools import chain
 from typing import Any
 
 from gossamer.peers.model import (
@@ -46,7 +47,6 @@ from gossamer.peers.state.records import (
     Record,
     TailTooLarge,
     encode_instance,
-    encode_record,
     read_tail,
     write_tail,
 )
@@ -89,8 +89,9 @@ def read_registration(
 
 def check_size(subject: InstanceKey, record: Record) -> None:
     """Raise `TooLarge` if a registration exceeds the limit of a whole instance."""
-    if len(encode_record(record)) <= SMALL_RECORD_BYTES:
-        return  # the usual case; no names are so long that they would exceed the limit
+    texts = "".join(chain(record.tags, *record.metadata))
+    if len(texts.encode()) + len(record.tail) <= SMALL_RECORD_BYTES:
+        return  # the usual case; the other fields and the names cannot fill the rest
     size = len(encode_instance(subject, record))
     if size > RECORD_BYTES:
         raise TooLarge(
@@ -112,8 +113,8 @@ def _read(
         status=check_status(_first_status(wanted)),
         address=address,
         port=port,
-        tags=check_tags(wanted.tags),
-        metadata=check_metadata(wanted.metadata),
+        tags=_shared(check_tags(wanted.tags)),
+        metadata=_shared(check_metadata(wanted.metadata)),
         weight=check_weight(wanted.weight),
         zone=check_zone(zone if wanted.zone is None else wanted.zone),
         ttl_ms=check_ttl(wanted.ttl),
@@ -124,6 +125,12 @@ def _read(
         tail=_tail(wanted, address, home, time_ms),
     )
     return subject, record
+
+
+@lru_cache(maxsize=1024)
+def _shared(values: tuple[Any, ...]) -> tuple[Any, ...]:
+    """Return one object for equal tags or metadata, which the instances of a service share."""
+    return values
 
 
 def _read_port(value: object) -> int:
@@ -181,13 +188,13 @@ def _given_ip(wanted: Registration, address: str, home: str | None) -> str:
 
 
 def _tail(wanted: Registration, address: str, home: str | None, time_ms: int) -> bytes:
-    return whole_tail(
+    return _new_tail(
         source=check_source(wanted.source),
         ports=check_ports(wanted.ports),
         scheme=check_scheme(wanted.scheme) or "",
         foreign=check_foreign(wanted.foreign or ""),
         ip=_given_ip(wanted, address, home),
-        checks=[CheckState(name, "starting", "", time_ms / 1000) for name in wanted.checked],
+        checks=tuple(CheckState(name, "starting", "", time_ms / 1000) for name in wanted.checked),
         held_since=max(time_ms, 1) if _is_permanent(wanted) else None,
         region_address=check_region_address(wanted.region_address),
         guest=True if wanted.guest and not wanted.permanent else None,
@@ -207,6 +214,10 @@ def whole_tail(tail: bytes = b"", **items: Any) -> bytes:
         if not has_checks or read_tail(written).checks:  # a full one loses the results first
             return written
     return write_tail(tail, large=True, **items)
+
+
+# Cached, since most registrations have one of a few tails.
+_new_tail = lru_cache(maxsize=16)(whole_tail)
 
 
 def _is_permanent(wanted: Registration) -> bool:

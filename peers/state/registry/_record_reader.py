@@ -289,6 +289,8 @@ class InstanceRecords:
         self._touch = touch
         self._tombstones = tombstones
         self._large = LargeNames()
+        self.published: tuple[bytes, Record] | None = None
+        """This peer's latest registration with its bytes, which need no decoding."""
         self.waiting = 0
         """Records that do not compete, because too many owners have registered the instance."""
 
@@ -311,7 +313,7 @@ class InstanceRecords:
             self._remember(owner, subject, value is None, now)
             before = self._forget(owner, subject)
         try:
-            record = None if value is None else decode_record(_checked(key, value))
+            record = None if value is None else self._decode(_checked(key, value))
         except (RecordRefused, RecordUnknown):
             if before is not None:
                 self._touch(subject, now)
@@ -329,6 +331,11 @@ class InstanceRecords:
             self._admit(self._entries.setdefault(subject, Entry()), owner, record)
             of.stamps[subject] = record.stamp
         self._touch(subject, now)
+
+    def _decode(self, value: bytes) -> Record:
+        if self.published is not None and self.published[0] == value:
+            return self.published[1]
+        return decode_record(value)
 
     def pack(self, subject: InstanceKey, entry: Entry, now: float) -> PackedInstance | None:
         """Pack an instance that has an entry, if it is plain."""

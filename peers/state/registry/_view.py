@@ -396,6 +396,10 @@ class RegistryView:
         elif name not in self.backlog:
             del self._owners[name]
 
+    def expect_own(self, value: bytes, record: Record) -> None:
+        """Note the bytes of a validated record, so that `read_own` need not decode them."""
+        self._instances.published = value, record
+
     def read_own(self, keys: Iterable[str], now: float) -> None:
         """Read the present values of `keys` in this peer's own part."""
         if keys:

@@ -43,6 +43,7 @@ Headers = tuple[tuple[bytes, bytes], ...]
 Send = Callable[[bytes], Awaitable[None]]
 
 JSON = b"application/json"
+_ENCODER = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False)
 
 
 @slotted
@@ -140,8 +141,7 @@ def json_response(document: object, status: int = 200, headers: Headers = ()) ->
 
 def encode_json(document: object) -> bytes:
     """Return compact JSON in UTF-8; characters that UTF-8 lacks (in refused input) become `?`."""
-    text = json.dumps(document, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
-    return text.encode("utf-8", "replace")
+    return _ENCODER.encode(document).encode("utf-8", "replace")
 
 
 def find_header(headers: Sequence[tuple[bytes, bytes]], name: bytes) -> bytes | None:

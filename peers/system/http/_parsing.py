@@ -158,14 +158,8 @@ def parse_json(body: bytes) -> object:
     if len(body) > 2 * JSON_VALUES and _has_too_many_values(body):
         raise HttpError(413, f"The body has more than {JSON_VALUES} values; send fewer.", "values")
     try:
-        return json.loads(
-            # From bytes, the parser would accept UTF-16 and UTF-32 too. Notepad begins files with
-            # a byte order mark, which RFC 8259 lets parsers ignore.
-            body.decode().removeprefix("\ufeff"),
-            object_pairs_hook=_once_each,
-            parse_constant=_refuse_constant,
-            parse_float=_finite,
-        )
+        # Notepad begins files with a byte order mark, which RFC 8259 lets parsers ignore.
+        return _DECODER.decode(body.decode().removeprefix("\ufeff"))
     except UnicodeDecodeError:
         raise HttpError(400, "The body is not UTF-8; encode it as UTF-8.") from None
     except RecursionError:
@@ -209,3 +203,8 @@ def _finite(digits: str) -> float:
     if not isfinite(number):
         raise HttpError(400, "The body has a number that is too large; use a smaller one.")
     return number
+
+
+_DECODER = json.JSONDecoder(
+    object_pairs_hook=_once_each, parse_constant=_refuse_constant, parse_float=_finite
+)

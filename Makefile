@@ -143,7 +143,7 @@ explore: $(VENV)/.installed-test
 	@$(BIN)/python tests/explore.py --minutes $${MINUTES:-10} --jobs $${JOBS:-2} --seed $${SEED:-1} \
 		$${STATES:+--states $$STATES} $${SAMPLE:+--sample $$SAMPLE} \
 		$${PEERS:+--peers $$PEERS} $${APART:+--apart $$APART} $${KINDS:+--kinds $$KINDS} \
-		$${ALL:+--all} $${PAIRS:+--pairs} $${TRACE:+--trace "$$TRACE"} $${SAVE:+--save "$$SAVE"}
+		$${ALL:+--all} $${SHORT:+--short} $${PAIRS:+--pairs} $${TRACE:+--trace "$$TRACE"} $${SAVE:+--save "$$SAVE"}
 
 # Nothing else may run on the machine meanwhile. It takes under ten minutes, and the first run more.
 bench: $(VENV)/.installed

@@ -49,11 +49,13 @@ while True:
 """
 
 
-async def register(http: str, port: int, kind: str, instances: int) -> None:
+async def register(
+    http: str, port: int, kind: str, instances: int, interval: float = INTERVAL
+) -> None:
     """Register instances of one service."""
     host, _, number = http.rpartition(":")
     check = {"http": "/health"} if kind == "http" else {kind: True}
-    body = json.dumps({"port": port, "checks": [{**check, "interval": INTERVAL}]})
+    body = json.dumps({"port": port, "checks": [{**check, "interval": interval}]})
     left = iter(range(instances))
 
     async def register_next() -> None:

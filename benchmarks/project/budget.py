@@ -3,13 +3,14 @@
     python -m benchmarks budget                        # this checkout beside the released one
     python -m benchmarks budget --against ../before    # beside another checkout
     python -m benchmarks budget --only http burst      # some parts; --all adds a long simulation
+    python -m benchmarks budget --short                # only the rows with a budget, and etcd
     python -m benchmarks budget --alone                # only beside the other programs
 
-README.md here explains the budget. The first run installs the released version in build/bench, and
-also memberlist, Serf and etcd, if there is a way to get them.
+benchmarks/README.md has the budget. The first run installs the released version in build/bench,
+and also memberlist, Serf and etcd, if there is a way to get them.
 
-The checkouts alternate trial by trial, since the speed of a machine drifts. Each figure is the
-median of all trials; other programs run only in the first. Leave the machine alone meanwhile.
+The checkouts alternate trial by trial, since the speed of a machine drifts. A ratio is the median
+of these pairs; other programs run only in the first trial. Leave the machine alone meanwhile.
 
 - change: the time from `register` in one process until the watch of another one has the instance.
   memberlist's time is that of a message which its members repeat to one another, with its default
@@ -17,11 +18,12 @@ median of all trials; other programs run only in the first. Leave the machine al
   "At all" is the time until the last peer has it: the first change after the start, and later ones.
 - watched: the same with `gossamer run`, from a PUT until a watcher over HTTP has the event.
 - idle: peers of a small mesh. The start ends with the first answer over HTTP.
-- http: answers for each second of the server's processor time, with 32 clients.
-  A PUT changes one of 1,000 instances; a lookup returns ten instances.
-  Durable writes are keys of 100 bytes from 64 clients, each on disk before the answer; these are
-  counted for each second of the clock.
-- burst: five peers register 2,000 instances each, at the same time. The processor time is that of
+- http: the server's CPU time for a request, with 64 clients. A PUT changes one of 1,000 instances,
+  and a lookup returns ten. There are 200 keys of 100 bytes.
+- checks: a peer's whole CPU time for each health check, at 250 checks a second.
+- commands: the CPU time of the command's process.
+- join: the CPU time of a running peer that joins a mesh with 5,000 instances.
+- burst: five peers register 2,000 instances each, at the same time. The CPU time is that of
   all peers together, and the memory that of one instance at one peer.
 - simulated: the 99th percentile of the time until the last of 1,000 peers has a registration, if
   5 % of datagrams are lost. It takes three minutes for each checkout.
@@ -40,9 +42,9 @@ from contextlib import ExitStack, closing
 from functools import partial
 from http.client import HTTPConnection
 from itertools import product
+from operator import truediv
 from pathlib import Path
 from statistics import median
-from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from real.ports import free_address
@@ -50,16 +52,16 @@ from real.processes import RunningPeer, eventually, everywhere
 
 from benchmarks.support import others
 from benchmarks.support.checkouts import BUILT, ROOT, Side, released
-from benchmarks.support.http_load import (
-    Asked,
-    ask,
-    divided_cores,
-    in_base64,
-    keep_to,
-    running_etcd,
-    send,
-)
 from benchmarks.support.options import argument_parser
+from benchmarks.support.peer_costs import (
+    Figures,
+    Given,
+    measure_checks,
+    measure_commands,
+    measure_etcd,
+    measure_http,
+    measure_join,
+)
 from benchmarks.support.processes import PROGRAM, cpu, memory, running
 from benchmarks.support.report import quantile
 from gossamer.cli.bench.peer_processes import real_mesh
@@ -69,13 +71,13 @@ PATIENCE = 60.0
 IDLE_PEERS = 8
 BURST_PEERS, BURST = 5, 2000
 
-Figures = Mapping[str, Sequence[float]]
-# By the name of a checkout or program, and the figure.
+# The result of each trial, by the name of a checkout or program, and the figure.
 Found = defaultdict[tuple[str, str], list[float]]
 
 
 LABELS = {
     "change": "a change is at another peer after, ms",
+    "change cpu": "CPU time of a change at a peer, ms",
     "change p99": "the same, 99th percentile",
     "change first": "the first change is at all peers after, ms",
     "change later": "a later change is at all peers after, ms",
@@ -83,21 +85,26 @@ LABELS = {
     "watched p99": "the same over HTTP, 99th percentile",
     "watched first": "the first change is at all watchers after, ms",
     "watched later": "a later change is at all watchers after, ms",
-    "used first": "processor time of the first change at a peer, ms",
-    "used later": "processor time of a later change at a peer, ms",
+    "used first": "CPU time of the first change at a peer, ms",
+    "used later": "CPU time of a later change at a peer, ms",
     "resident": "memory of an idle peer, MiB",
     "private": "private memory of an idle peer, MiB",
-    "start": "processor time of a start, ms",
-    "idle": "processor time of an idle second, ms",
-    "put": "PUT of an instance, a second",
-    "lookup": "lookups over HTTP, a second",
-    "write": "durable writes of keys, a second",
-    "burst": "processor time of a burst, s",
+    "start": "CPU time of a start, ms",
+    "idle": "CPU time of an idle second, ms",
+    "put": "CPU time of a PUT of an instance, ms",
+    "write": "CPU time of a key write, ms",
+    "durable": "CPU time of a durable key write, ms",
+    "read": "CPU time of a key read, ms",
+    "lookup": "CPU time of a lookup over HTTP, ms",
+    "http check": "CPU time of an HTTP check, ms",
+    "tcp check": "CPU time of a TCP check, ms",
+    "cli register": "CPU time of gossamer register, ms",
+    "cli lookup": "CPU time of gossamer lookup, ms",
+    "join": "CPU time of a join, ms",
+    "burst": "CPU time of a burst, s",
     "grown": "memory for an instance of a burst, kB",
     "simulated": "a change is at the last of 1,000 peers, s",
 }
-# More of these is better.
-RATES = {"put", "lookup", "write"}
 
 
 class Row(NamedTuple):
@@ -105,21 +112,32 @@ class Row(NamedTuple):
 
     figure: str
     budget: float | None = None
-    """The wanted ratio to the released version, or to another program."""
+    """The highest wanted ratio to the released version, or to another program."""
     other: str = ""
     """The other program."""
 
     def __str__(self) -> str:
         return LABELS[self.figure] + (f", beside {self.other}" if self.other else "")
 
-    def used(self, ratio: float) -> float:
-        """Return the used share of the budget; more than 1 is too much."""
-        assert self.budget is not None
-        return self.budget / ratio if self.figure in RATES else ratio / self.budget
-
 
 ROWS = (
-    Row("change", 0.6),
+    Row("put", 0.65),
+    Row("put", None, "etcd"),
+    Row("write", 0.7),
+    Row("write", None, "etcd"),
+    Row("durable", 0.8),
+    Row("durable", None, "etcd"),
+    Row("read", 0.7),
+    Row("read", None, "etcd"),
+    Row("http check", 0.5),
+    Row("tcp check", 0.8),
+    Row("cli register", 0.5),
+    Row("cli lookup", 0.65),
+    Row("lookup", 1.0),
+    Row("lookup", None, "etcd"),
+    Row("join", 1.0),
+    Row("change", 1.0),
+    Row("change cpu", 1.0),
     Row("change", 0.15, "memberlist"),
     Row("change p99", 0.2, "memberlist"),
     Row("change", None, "memberlist 20 ms"),
@@ -133,31 +151,16 @@ ROWS = (
     Row("watched later"),
     Row("used first"),
     Row("used later"),
-    Row("resident", 0.75),
+    Row("resident", 1.0),
     Row("resident", None, "Serf"),
-    Row("private", 0.75),
+    Row("private", 1.0),
     Row("private", None, "Serf"),
-    Row("start", 0.55),
+    Row("start", 1.0),
     Row("idle", 1.0),
-    Row("put", 1.6),
-    Row("put", None, "etcd"),
-    Row("lookup", 1.6),
-    Row("lookup", None, "etcd"),
-    Row("write", 2.0),
-    Row("write", None, "etcd"),
-    Row("burst", 0.6),
-    Row("grown", 0.6),
-    Row("simulated", 0.2),
+    Row("burst"),
+    Row("grown"),
+    Row("simulated"),
 )
-
-
-class Given(NamedTuple):
-    """The sizes of the measurements."""
-
-    trials: int
-    peers: int
-    changes: int
-    seconds: float
 
 
 # Peers
@@ -166,19 +169,22 @@ class Given(NamedTuple):
 def measure_change(side: Side, given: Given) -> Figures:
     """Measure the spread of registrations in a mesh."""
     took: list[list[float]] = []
+    used = []
     with real_mesh(given.peers, python=side.python, source=side.root / "src") as peers:
         time.sleep(5.0)
         for number in range(given.changes):
             owner = peers[number % given.peers]
             pause(number)
             name = f"i{number}"
+            before = sum(cpu(peer.pid) for peer in peers)
             began = owner.ask("register", id=name)["at"]
             # The orders below would take the processors from the peers that spread the change.
             time.sleep(0.2)
+            used.append(1000 * (sum(cpu(peer.pid) for peer in peers) - before) / len(peers))
             rest = [peer for peer in peers if peer is not owner]
             seen = [peer.ask("seen", id=name, patience=PATIENCE)["at"] for peer in rest]
             took.append([1000 * (each - began) for each in seen])
-    return spread("change", took)
+    return {**spread("change", took), "change cpu": used}
 
 
 def pause(number: int) -> None:
@@ -271,36 +277,6 @@ def use_of_memory(pids: Sequence[int]) -> Figures:
     return {"resident": [each.resident for each in used], "private": [e.private for e in used]}
 
 
-def measure_http(side: Side, given: Given) -> Figures:
-    """Measure changes of instances, lookups, and writes of keys that are on disk at once."""
-    path = "/v1/services/{}/instances/i{:03}"
-    puts = [
-        Asked("PUT", path.format("changed", number), f'{{"port": 80, "metadata": {{"v": "{v}"}}}}')
-        for v in range(2)
-        for number in range(1000)
-    ]
-    keys = [Asked("PUT", f"/v1/kv/k{n:03}?durable=true", "x" * 100) for n in range(200)]
-    with divided_cores() as (own, _), TemporaryDirectory(dir=BUILT) as data:
-        with running(side) as peer:
-            keep_to(peer.process.pid, {own})
-            for number in range(10):
-                peer.register("asked", f"i{number:03}")
-            server, pid = f"http://{peer.http}", peer.process.pid
-            put = rate_of(server, pid, puts, given.seconds / 2)
-            lookup = rate_of(server, pid, [Asked("GET", "/v1/services/asked")], given.seconds / 2)
-        with running(side, "--data-dir", data) as peer:
-            keep_to(peer.process.pid, {own})
-            write = send(f"http://{peer.http}", keys, given.seconds / 2, clients=64).rate
-    return {"put": [put], "lookup": [lookup], "write": [write]}
-
-
-def rate_of(server: str, pid: int, asked: Sequence[Asked], seconds: float) -> float:
-    """Return the answers of a server for each second of its processor time."""
-    before = cpu(pid)
-    answers = send(server, asked, seconds).answers
-    return answers / (cpu(pid) - before)
-
-
 def measure_burst(side: Side, given: Given) -> Figures:
     """Let all peers of a mesh register many instances at the same time."""
 
@@ -373,25 +349,6 @@ def measure_serf(program: str, _: Given) -> Figures:
         return use_of_memory(pids)
 
 
-def measure_etcd(program: str, given: Given) -> Figures:
-    """Measure the same requests at etcd, through its JSON gateway."""
-
-    def put(key: str, value: str) -> Asked:
-        return Asked.of_etcd("/v3/kv/put", {"key": in_base64(key), "value": in_base64(value)})
-
-    keys = {"key": in_base64("asked/"), "range_end": in_base64("asked0")}
-    with divided_cores() as (own, _), running_etcd(program, own, BUILT) as etcd:
-        for number in range(10):
-            ask(f"{etcd.url}/v3/kv/put", json.loads(put(f"asked/{number}", "x" * 200).body))
-        changes = [put(f"i{number:03}", "x" * 100) for number in range(1000)]
-        writes = [put(f"k{number:03}", "x" * 100) for number in range(200)]
-        return {
-            "put": [rate_of(*etcd, changes, given.seconds / 2)],
-            "lookup": [rate_of(*etcd, [Asked.of_etcd("/v3/kv/range", keys)], given.seconds / 2)],
-            "write": [send(etcd.url, writes, given.seconds / 2, clients=64).rate],
-        }
-
-
 # All together
 
 PARTS: Mapping[str, Callable[[Side, Given], Figures]] = {
@@ -399,9 +356,13 @@ PARTS: Mapping[str, Callable[[Side, Given], Figures]] = {
     "watched": measure_watched,
     "idle": measure_idle,
     "http": measure_http,
+    "checks": measure_checks,
+    "commands": measure_commands,
+    "join": measure_join,
     "burst": measure_burst,
     "simulated": simulate,
 }
+SHORT = ("http", "checks", "commands", "join", "idle", "change")
 
 
 class OtherProgram(NamedTuple):
@@ -427,10 +388,12 @@ OTHERS = (
 )
 
 
-def measure(part: str, sides: Sequence[Side], given: Given, found: Found) -> None:
+def measure(
+    part: str, sides: Sequence[Side], programs: Sequence[OtherProgram], given: Given, found: Found
+) -> None:
     """Measure a part for the checkouts in turn, and for the other programs."""
     measured = [(side.label, partial(PARTS[part], side)) for side in sides]
-    for name, parts, find, measure_other in OTHERS:
+    for name, parts, find, measure_other in programs:
         # One run of memberlist serves two parts.
         if part not in parts or (name, part) in found:
             continue
@@ -445,7 +408,8 @@ def measure(part: str, sides: Sequence[Side], given: Given, found: Found) -> Non
         for name, run in measured if trial == 0 else measured[: len(sides)]:
             sys.stderr.write(f"{time.strftime('%H:%M:%S')} {part}, trial {trial + 1}: {name}\n")
             for figure, values in run(given).items():
-                found[name, figure] += values
+                if values:
+                    found[name, figure].append(median(values))
 
 
 def show(found: Mapping[tuple[str, str], Sequence[float]], before: str) -> str:
@@ -456,10 +420,11 @@ def show(found: Mapping[tuple[str, str], Sequence[float]], before: str) -> str:
         pair = found.get((row.other or before, row.figure)), found.get(("now", row.figure))
         if pair[0] and pair[1]:
             one, now = median(pair[0]), median(pair[1])
+            ratio = now / one if row.other else median(map(truediv, pair[1], pair[0]))
             budget = "" if row.budget is None else f"{row.budget:8.2f}"
-            lines.append(f"{row!s:64}{one:10.4g}{now:10.4g}{now / one:8.2f}{budget}")
+            lines.append(f"{row!s:64}{one:10.4g}{now:10.4g}{ratio:8.2f}{budget}")
             if row.budget is not None:
-                used[f"{row}: {now / one:.2f}, budget {row.budget}"] = row.used(now / one)
+                used[f"{row}: {ratio:.2f}, budget {row.budget}"] = ratio / row.budget
     if not used:
         return "\n".join([*lines, ""])
     worst = max(used, key=lambda each: used[each])
@@ -474,25 +439,29 @@ def main() -> None:
     baseline.add_argument("--against", type=Path, help="another checkout, instead of the released")
     parser.add_argument("--only", nargs="+", choices=PARTS, help="measure only these parts")
     parser.add_argument("--all", action="store_true", help="also simulate 1,000 peers")
+    parser.add_argument("--short", action="store_true", help="only rows with a budget, and etcd")
     parser.add_argument("--trials", type=int, default=3)
     parser.add_argument("--peers", type=int, default=64, help="real peers that a change reaches")
-    parser.add_argument("--changes", type=int, default=30, help="in each trial")
+    parser.add_argument("--changes", type=int, help="in each trial: 30, or 12 with --short")
     parser.add_argument("--seconds", type=float, default=6.0, help="of an idle mesh")
     args = parser.parse_args()
 
     # With this, Python would compile all modules anew at each start.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-    parts = args.only or [part for part in PARTS if part != "simulated" or args.all]
+    parts = [part for part in PARTS if part != "simulated" or args.all]
+    programs = list(OTHERS)
+    if args.short:
+        parts, programs = list(SHORT), [other for other in OTHERS if other.name == "etcd"]
     sides = [Side("now", ROOT)]
     if args.against is not None:
         sides.insert(0, Side("before", args.against.resolve()))
     elif not args.alone:
         sides.insert(0, Side("released", released()))
     BUILT.mkdir(parents=True, exist_ok=True)
-    given = Given(args.trials, args.peers, args.changes, args.seconds)
+    given = Given(args.trials, args.peers, args.changes or (12 if args.short else 30), args.seconds)
     found: Found = defaultdict(list)
-    for part in parts:
-        measure(part, sides, given, found)
+    for part in args.only or parts:
+        measure(part, sides, programs, given, found)
     sys.stdout.write(show(found, "other" if args.alone else sides[0].label))
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILT = ROOT / "build" / "bench"
-RELEASED = "f97a7a7"
+RELEASED = "6fc8d742"
 
 
 @dataclass

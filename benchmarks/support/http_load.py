@@ -133,8 +133,18 @@ class Load(NamedTuple):
     p99: float
 
 
-def send(server: str, asked: Sequence[Asked], seconds: float, *, clients: int = 32) -> Load:
-    """Send these requests in turn; each client waits for its answer before the next one."""
+def send(
+    server: str,
+    asked: Sequence[Asked],
+    seconds: float,
+    *,
+    clients: int = 32,
+    count: int = sys.maxsize,
+) -> Load:
+    """Send these requests in turn; each client waits for its answer before the next one.
+
+    It ends after `seconds`, or after `count` responses.
+    """
     requests = cycle([each.encoded() for each in asked])
     host, _, port = server.removeprefix("http://").rpartition(":")
     took: list[float] = []
@@ -144,7 +154,7 @@ def send(server: str, asked: Sequence[Asked], seconds: float, *, clients: int = 
             client = stack.enter_context(socket.create_connection((host, int(port))))
             waiting.register(client, selectors.EVENT_READ, [time.monotonic(), b""])
             client.sendall(next(requests))
-        while time.monotonic() < began + seconds:
+        while time.monotonic() < began + seconds and len(took) < count:
             for key, _ in waiting.select(1.0):
                 client, exchange = cast(socket.socket, key.fileobj), key.data
                 exchange[1] += client.recv(1 << 20)

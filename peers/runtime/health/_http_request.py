@@ -66,16 +66,19 @@ async def send_request(stream: trio.abc.Stream, request: bytes) -> CheckAnswer:
     except (trio.BrokenResourceError, h11.RemoteProtocolError) as error:
         raise CheckFailed(str(error.__cause__ or error)) from None
     location = exchange.header("location") if exchange.status in _REDIRECTS else ""
-    beginning = await _receive_beginning(exchange)
+    body = bytearray()
+    # An error in the body does not change the result of the check.
+    with suppress(trio.BrokenResourceError, h11.RemoteProtocolError):
+        await _receive_beginning(exchange, body)
+    beginning = body[:_BODY_MOST].decode(errors="replace").strip()
     return CheckAnswer(exchange.status, exchange.reason, beginning, location)
 
 
-async def _receive_beginning(exchange: HttpExchange) -> str:
-    """Return the beginning of the body; an error in it does not change the result of the check."""
-    body = b""
+async def _receive_beginning(exchange: HttpExchange, body: bytearray) -> None:
+    if (whole := exchange.whole_body()) is not None:  # it needs no timeout
+        body += whole
+        return
     left = trio.current_effective_deadline() - trio.current_time()
-    broken = (trio.BrokenResourceError, h11.RemoteProtocolError)
-    with trio.move_on_after(min(_BODY_TIME, left / 2)), suppress(*broken):
+    with trio.move_on_after(min(_BODY_TIME, left / 2)):
         while len(body) < _BODY_MOST and (piece := await exchange.receive()):
             body += piece
-    return body[:_BODY_MOST].decode(errors="replace").strip()

@@ -24,6 +24,7 @@ from gossamer.peers.system.files import read_file
 from gossamer.peers.system.process.commands import describe_status, run_command
 
 from ._base import CheckAddress, CheckFailed, CheckWarning, show
+from ._tcp_stream import TcpStream
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,7 +50,7 @@ class TcpCheck(CheckAddress):
         return ""
 
 
-async def connect(address: str, port: int) -> trio.SocketStream:
+async def connect(address: str, port: int) -> trio.abc.Stream:
     """Return a connection; raises `CheckFailed` with the reason of the system."""
     literal = numeric(address)
     try:
@@ -66,20 +67,19 @@ async def connect(address: str, port: int) -> trio.SocketStream:
 
 # `trio.open_tcp_stream` prepares to try several addresses, which costs more than the rest of the
 # check.
-async def _connect_at_once(address: str, port: int) -> trio.SocketStream:
-    family = trio.socket.AF_INET6 if ":" in address else trio.socket.AF_INET
-    socket = trio.socket.socket(family, trio.socket.SOCK_STREAM)
+async def _connect_at_once(address: str, port: int) -> trio.abc.Stream:
+    stream = TcpStream(trio.socket.AF_INET6 if ":" in address else trio.socket.AF_INET)
     try:
-        await socket.connect((address, port))
+        await stream.connect(address, port)
     except BaseException:
-        socket.close()
+        await stream.aclose()
         raise
-    return trio.SocketStream(socket)
+    return stream
 
 
 def encrypt(
-    plain: trio.SocketStream, host: str, *, verify: bool, protocol: str | None = None
-) -> "trio.SSLStream[trio.SocketStream]":
+    plain: trio.abc.Stream, host: str, *, verify: bool, protocol: str | None = None
+) -> "trio.SSLStream[trio.abc.Stream]":
     """Return the stream with TLS; the handshake comes with the first use."""
     context = _context(verify, protocol)
     return trio.SSLStream(plain, context, server_hostname=host, https_compatible=True)

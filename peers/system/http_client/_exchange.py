@@ -66,6 +66,14 @@ class HttpExchange:
         found = re.search(pattern, self._head, re.IGNORECASE | re.MULTILINE)
         return "" if found is None else found[1].decode("latin-1").strip()
 
+    def whole_body(self) -> bytes | None:
+        """Return the body if it has a length, and has arrived with the head."""
+        if self._remaining is None:
+            self._remaining = self._begin_body()
+        if self._is_chunked or self._remaining > len(self._received):
+            return None
+        return bytes(self._received[: self._remaining])
+
     async def receive(self) -> bytes:
         """Return the next piece of the body; empty at its end."""
         await self.receive_head()

@@ -55,7 +55,7 @@ def _constructor(kind: type[Any], *, is_fixed: bool = False) -> Callable[..., No
     scope: dict[str, Any] = {"__name__": kind.__module__, "_FACTORY": _FACTORY}
     defaults: dict[str, object] = {}
     lines = []
-    for each in every:
+    for number, each in enumerate(every):
         assert each.init, "use dataclass for a field that the constructor does not take"
         name = value = each.name
         if each.default_factory is not MISSING:
@@ -64,8 +64,8 @@ def _constructor(kind: type[Any], *, is_fixed: bool = False) -> Callable[..., No
         elif each.default is not MISSING:
             defaults[name] = each.default
         if is_fixed:  # the slot's descriptor is faster than `object.__setattr__`
-            scope[f"_set_{name}"] = getattr(kind, name).__set__
-        lines.append(f"_set_{name}(self, {value})" if is_fixed else f"self.{name} = {value}")
+            scope[f"_set{number}"] = getattr(kind, name).__set__
+        lines.append(f"_set{number}(self, {value})" if is_fixed else f"self.{name} = {value}")
     if hasattr(kind, "__post_init__"):
         lines.append("self.__post_init__()")
     placed = [each.name for each in every if not each.kw_only]

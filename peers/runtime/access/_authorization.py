@@ -370,6 +370,12 @@ class GuardedKeyValues(Guarded):
     def __init__(self, kv: KeyValueAccess) -> None:
         super().__init__(kv, KEY_VALUES)
 
+    @property
+    def index(self) -> int:
+        """As the store's; it needs no scope, and each read asks for it."""
+        index: int = self._target.index
+        return index
+
     def _require(self, caller: Caller, scope: str, given: Mapping[str, Any]) -> None:
         if scope.startswith("kv:write:"):
             self._require_writing(caller, given)
@@ -414,7 +420,10 @@ class GuardedKeyValues(Guarded):
         return found
 
     def _read(self, name: str, method: Callable[..., Any], path: str = "", **where: Any) -> Any:
-        found, scopes = method(path, **where), current_caller().scopes
+        scopes = current_caller().scopes
+        if scopes is EVERYTHING:
+            return getattr(self._target, name)(path, **where)
+        found = method(path, **where)
         if not one_name(path).startswith(RULE_KEYS) or scopes.allow_own_key(path):
             return found
         shown = partial(_may_read_value, scopes)

@@ -196,9 +196,9 @@ class Connection:
         self._refusals.prepare_for_request(ahead)
 
     def _may_go_on(self) -> bool:
-        # A plain request leaves h11 idle.
-        states = {self._h11.our_state, self._h11.their_state}
-        return states in ({h11.DONE}, {h11.IDLE})
+        if self._answering.is_plain:
+            return True  # it has left h11 idle
+        return self._h11.our_state is h11.DONE and self._h11.their_state is h11.DONE
 
     # Receiving
 

@@ -17,13 +17,11 @@ from gossamer.gossip import slotted
 class Query(dict[str, str]):
     """The parameters of a query by name; for a repeated one, the first value."""
 
-    def __init__(self) -> None:
-        super().__init__()
-        self._repeated: dict[str, list[str]] = {}
+    _repeated: tuple[tuple[str, str], ...] = ()
 
     def every(self, name: str) -> tuple[str, ...]:
         """Return all values of a parameter that may be repeated, in the order given."""
-        return tuple(self._repeated.get(name, ()))
+        return tuple(value for given, value in self._repeated if given == name)
 
     def under(self, prefix: str) -> dict[str, str]:
         """Return the parameters whose names begin with a prefix, without it."""
@@ -36,7 +34,7 @@ class Query(dict[str, str]):
     def add(self, name: str, value: str) -> None:
         """Add one more value of a parameter."""
         self.setdefault(name, value)
-        self._repeated.setdefault(name, []).append(value)
+        self._repeated += ((name, value),)
 
 
 Headers = tuple[tuple[bytes, bytes], ...]

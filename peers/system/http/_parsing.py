@@ -100,12 +100,11 @@ def parse_query(query: str, known: tuple[str, ...], *, repeated: tuple[str, ...]
         raise HttpError(
             400, f"The query has more than {QUERY_PARAMETERS} parameters; send fewer."
         ) from None
-    prefixes = tuple(each for each in known if each.endswith("."))
     for name, value in pairs:
         if name in repeated:
             found.add(name, value)
-        elif name not in known and not name.startswith(prefixes):
-            every = [f"{each}KEY" if each in prefixes else each for each in (*known, *repeated)]
+        elif name not in known and not name.startswith(_prefixes(known)):
+            every = [f"{each}KEY" if each[-1] == "." else each for each in (*known, *repeated)]
             expected = ", ".join(every) if every else "none"
             field = shorten(name)
             raise HttpError(400, f"There is no parameter {field!r}; allowed: {expected}.", field)
@@ -115,6 +114,10 @@ def parse_query(query: str, known: tuple[str, ...], *, repeated: tuple[str, ...]
         else:
             found[name] = value
     return found
+
+
+def _prefixes(names: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(name for name in names if name.endswith("."))
 
 
 def read_flag(query: Query, name: str) -> bool:

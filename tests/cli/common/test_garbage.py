@@ -6,12 +6,13 @@ import sys
 import pytest
 
 PROGRAM = """
-import gc, gossamer
+import gc, sys, gossamer
 usual = gc.get_threshold()
 import gossamer.cli
 before = gc.get_stats()
 import gossamer.cli.commands.lookup, gossamer.cli.commands.register
 assert gc.get_stats() == before
+assert "gossamer.peers.model" not in sys.modules
 objects = [[] for _ in range(100_000)]
 assert (gc.get_threshold(), gc.callbacks) == (usual, [])
 """

@@ -113,3 +113,12 @@ async def test_what_a_peer_did_itself_is_told_at_once(autojump_clock: MockClock)
         assert services(peer.events(last=1)) == ["orders"]
         peer.kv.put("key", "value")
         assert peer.events(last=1)[0].key == "key"
+
+
+async def test_large_instances_do_not_shorten_the_history(autojump_clock):
+    async with memory_mesh(1) as mesh:
+        [peer] = mesh.peers
+        metadata = dict.fromkeys("abcdefghijklmnopqrstuvwxyz", "x" * 2000)
+        for weight in range(200):
+            peer.register("orders", port=1, weight=weight, metadata=metadata)
+        assert len(peer.events(service="orders")) == 200

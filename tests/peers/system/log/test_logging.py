@@ -1,9 +1,12 @@
 """Levels and texts of the log's lines."""
 
 import logging
+import time
 from collections.abc import Iterator
+from unittest.mock import Mock
 
 import pytest
+import trio
 
 from gossamer.gossip import (
     LeaveCompleted,
@@ -14,7 +17,7 @@ from gossamer.gossip import (
     PathChanged,
     Status,
 )
-from gossamer.peers.system.log import log_event, logger
+from gossamer.peers.system.log import keep_log, log_event, log_frequent, logger
 
 
 @pytest.fixture
@@ -71,3 +74,21 @@ def test_a_blocked_transport_is_a_warning(
     [record] = caplog.records
     assert record.levelno == level
     assert said in record.getMessage()
+
+
+async def test_a_frequent_line_is_built_only_if_it_is_written(
+    restored, caplog, monkeypatch, autojump_clock
+):
+    """The last one that the limits dropped comes later, with its own time and a count."""
+    make_record = Mock(wraps=logger.makeRecord)
+    monkeypatch.setattr(logger, "makeRecord", make_record)
+    logger.propagate = True
+    with caplog.at_level(logging.INFO, "gossamer"):
+        for number in range(100):
+            log_frequent(logger, f"wrote %s{number}", {"event": "Change"})
+        ended = time.time()
+        with trio.move_on_after(1):
+            await keep_log()
+    assert make_record.call_count == len(caplog.records) == 31
+    assert caplog.messages[-2:] == ["wrote %s29", "wrote %s99 (69 similar lines left out)"]
+    assert caplog.records[-1].created <= ended

@@ -74,7 +74,7 @@ def _read_port(ctx: click.Context, param: click.Parameter, text: str | None) -> 
     "--id",
     metavar="ID",
     callback=not_empty,
-    help="Its id.  If the id exists, you replace that registration.  [default: a new id]",
+    help="Its id; an instance with this id is replaced.  [default: SERVICE-ADDRESS-PORT]",
 )
 @click.option("--tag", "tags", multiple=True, metavar="T", help="Add a tag; repeatable.")
 @click.option(

@@ -7,6 +7,7 @@ import pytest
 from playwright.sync_api import expect
 from real.browser import violations
 from real.command_line import gossamer
+from real.needed import outside_ci
 
 from gossamer.cli.simulate.replay.document import replay_page
 from gossamer.simulations import EventLog, load_scenario, simulate
@@ -24,6 +25,8 @@ event = [
   { at = 7.1, join = 1 },
   { at = 18.1, for = 2, cut = ["p3", "p4"] },
   { at = 22.1, for = 2, cut = ["p3", "p4", "rest"] },
+  { at = 26.1, cut = ["p3", "p4"] },
+  { at = 26.1, crash = ["p0", "p1", "p5", "p6"] },
 ]
 """
 COUNT_STATUSES = """async (status) => {
@@ -37,7 +40,7 @@ COUNT_STATUSES = """async (status) => {
 @pytest.fixture(scope="module")
 def partition(tmp_path_factory):
     folder = tmp_path_factory.mktemp("partition")
-    ran = gossamer("simulate", "partition", "--no-advise", "--out", str(folder))
+    ran = gossamer("simulate", "partition", "--peers", "12", "--no-advise", "--out", str(folder))
     report = report_of(json.loads((folder / "report.json").read_text()))
     return folder / "replay.html", report, " ".join(ran.out.split())
 
@@ -62,26 +65,31 @@ def legend(page, card="mesh"):
     return expect(page.locator(f"#{card} .mesh-legend [data-state]"))
 
 
-def test_the_mesh_splits_and_heals_from_one_small_file(page, partition):
+def test_the_mesh_splits_and_heals_from_one_file(page, partition):
     path, _, _ = partition
-    assert path.stat().st_size < 3_000_000
     requests = []
     page.on("request", lambda request: requests.append(request.url))
     page.goto(path.as_uri())
     seek(page, 29)
-    expect(page.locator(".mesh-rift")).to_contain_text("32 cut off")
-    legend(page).to_have_text(["64 running"])
-    page.locator("#mesh [data-member=p40]").click()
-    legend(page).to_have_text(["32 alive", "32 dead"])
+    expect(page.locator(".mesh-rift")).to_contain_text("6 cut off")
+    legend(page).to_have_text(["12 running"])
+    page.locator("#mesh [data-member=p9]").click()
+    legend(page).to_have_text(["6 alive", "6 dead"])
     for _theme in ("light", "dark"):
         assert violations(page) == []
         page.get_by_label("Dark or light").click()
     page.get_by_label("Speed").select_option("60")
     page.get_by_role("button", name="Play").click()
     expect(page.locator(".clock")).to_have_text("60.0 s")
-    legend(page).to_have_text(["64 alive"])
+    legend(page).to_have_text(["12 alive"])
     expect(page.locator(".mesh-rift")).to_have_count(0)
     assert [url for url in requests if not url.startswith("data:")] == [path.as_uri()]
+
+
+@outside_ci
+def test_the_replay_of_64_peers_is_small(replay, tmp_path):
+    assert replay(load_scenario("partition")).peers == 64
+    assert (tmp_path / "replay.html").stat().st_size < 3_000_000
 
 
 def test_its_figures_equal_the_report(page, partition):
@@ -91,10 +99,10 @@ def test_its_figures_equal_the_report(page, partition):
     series, sample = report.series, report.series.seconds.index(25)
     lines = series.pending, series.roots, series.dead, series.suspect
     expect(page.locator("#convergence b")).to_have_text([f"{line[sample]:,}" for line in lines])
-    legend(page, "spread").to_have_text(["32 received", "32 waiting"])
+    legend(page, "spread").to_have_text(["6 received", "6 waiting"])
     page.get_by_role("slider", name="Arrivals").press("End")
     slowest = bounded(report.convergence.to_all.max)
-    expect(page.locator(".stepper")).to_contain_text(f"After {slowest}: 63 of 63")
+    expect(page.locator(".stepper")).to_contain_text(f"After {slowest}: 11 of 11")
     seek(page, 60)
     expect(page.locator(".clock")).to_have_text("60.0 s")
     for text in page.locator(".verdict, .totals, #results dd").all_inner_texts():
@@ -117,6 +125,8 @@ def test_peers_come_and_go_and_cuts_are_partial(page, replay, tmp_path):
     expect(page.locator(".mesh-rift")).to_have_count(0)
     seek(page, 23)
     expect(page.locator(".mesh-zone.beyond")).to_have_count(2)
+    seek(page, 27)  # no peer is left to relay
+    expect(page.locator(".mesh-zone.beyond")).to_have_count(1)
 
 
 def test_what_was_truncated_is_unknown(page, replay):

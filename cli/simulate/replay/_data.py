@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import asdict
-from math import ceil
+from math import ceil, inf
 from typing import Any, Final
 
 from gossamer.cli.simulate._summary import summary_lines
@@ -82,6 +82,8 @@ def _index_events(names: list[str], events: EventLog) -> Json:
     index = {name: number for number, name in enumerate(names)}
     peers: list[Json] = [{"name": name, "process": [], "view": []} for name in names]
     faults = []
+    # Replaced, never mutated, since changes share it.
+    present: list[int] = []
     changes: defaultdict[int, Json] = defaultdict(lambda: {"arrivals": []})
     for event in events:
         time, peer = event["time"], index.get(event.get("peer", ""), 0)
@@ -89,6 +91,9 @@ def _index_events(names: list[str], events: EventLog) -> Json:
             case "peer":
                 peers[peer].update(zone=event["zone"] or event["region"], region=event["region"])
                 peers[peer]["process"].append((time, event["status"]))
+                present = [other for other in present if other != peer]
+                if event["status"] not in ("crashed", "left"):
+                    present.append(peer)
             case "member":
                 status = _MEMBER_STATUSES.index(event["status"])
                 peers[peer]["view"].append((time, index[event["member"]], status))
@@ -96,7 +101,7 @@ def _index_events(names: list[str], events: EventLog) -> Json:
                 groups = [[index[name] for name in group] for group in event["groups"]]
                 faults.append({**event, "groups": groups})
             case "change":
-                changes[event["change"]].update(event, peer=peer)
+                changes[event["change"]].update(event, peer=peer, present=present)
             case "arrival":
                 changes[event["change"]]["arrivals"].append((event["delay"], peer))
             case "change_end":
@@ -109,6 +114,8 @@ def _index_events(names: list[str], events: EventLog) -> Json:
 
 def _is_fully_recorded(change: Json, events: EventLog) -> bool:
     if "time" not in change or "outcome" not in change:
+        return False
+    if change["time"] >= events.truncated.get("peer", inf):
         return False
     cutoff = events.truncated.get("arrival")
     if cutoff is None or len(change["arrivals"]) == change["targets"]:

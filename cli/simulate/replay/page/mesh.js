@@ -14,7 +14,7 @@ export function Mesh({ time }) {
   const { caption, statusOf } = perspective(observer, time);
   const peers = run.peers.filter((peer) => processAt(peer, time)).map((peer) => ({ ...peer, status: statusOf(peer) }));
   const faults = isRecorded(time, "fault") ? faultsAt(time) : [];
-  const groups = islands(peers, faults);
+  const groups = islands(peers, faults, time);
   return html`<section class="card" id="mesh">
     <header>
       <h2>Mesh</h2>

@@ -23,7 +23,7 @@ const MAX_GLIDING = 300;
 
 /**
  * `sides` are one or two lists of peers, each with a `status`.  `own` is the index of the circled peer.
- * `faults` are drawn as rings if they have one group, and as links between their groups otherwise.
+ * `faults` are drawn as rings around their peers, and as links between their groups.
  */
 export function Picture({ sides, own, ownLabel, faults = [], onPick }) {
   const stage = useRef(null);
@@ -55,7 +55,7 @@ function Drawing({ plan: { pitch, cards, sides, height }, width, own, faults, on
   const placed = cards.flatMap((card) => card.members.map((peer) => ({ ...peer, ...card.cellOf(peer.name) })));
   // Elements that keep their order glide to their new cells.
   placed.sort((one, other) => one.index - other.index);
-  const faulty = new Set(faults.flatMap(({ groups }) => (groups.length === 1 ? groups[0] : [])));
+  const faulty = new Set(faults.flatMap(({ groups }) => groups.flat()));
   return html`<svg width=${width} height=${height} class=${placed.length <= MAX_GLIDING ? "gliding" : ""} role="img" aria-label="The peers by zone; the legend counts them.">
     <g>${sides.length > 1 && html`<${Rift} sides=${sides} cards=${cards} />`}</g>
     <g>${cards.map((card) => html`<${Zone} card=${card} isOnly=${cards.every(({ zone }) => !zone)} />`)}</g>

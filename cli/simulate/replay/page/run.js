@@ -46,8 +46,8 @@ export function faultsAt(time) {
   return active.filter(({ action }) => IMPAIRMENTS.has(action));
 }
 
-/** Return the groups of `peers` that can still exchange packets, even through others; the largest first. */
-export function islands(peers, faults) {
+/** Return the groups of `peers` that can still exchange packets, even through running peers; the largest first. */
+export function islands(peers, faults, time) {
   const sideOf = ({ groups }) => new Map(groups.flatMap((group, side) => group.map((index) => [index, side])));
   const cuts = faults.filter(({ action }) => action === "cut").map(sideOf);
   const isCut = (one, other) => cuts.some((side) => side.has(one) && side.has(other) && side.get(one) !== side.get(other));
@@ -58,14 +58,16 @@ export function islands(peers, faults) {
     if (!classes.has(key)) classes.set(key, []);
     classes.get(key).push(peer);
   }
-  const unvisited = new Set(classes.values());
+  const relays = [...classes.values()].filter((members) => members.some((peer) => processAt(peer, time) === "running"));
+  const unvisited = new Set([...relays, ...classes.values()]);
   const result = [];
   for (const first of unvisited) {
     const island = [first];
     unvisited.delete(first);
-    for (const [peer] of island) {
+    for (const members of island) {
+      if (members !== first && !relays.includes(members)) continue;
       for (const other of unvisited) {
-        if (isCut(peer.index, other[0].index)) continue;
+        if (isCut(members[0].index, other[0].index)) continue;
         unvisited.delete(other);
         island.push(other);
       }

@@ -4,7 +4,7 @@ import { html, useMemo, useState } from "../dashboard/vendor/htm-preact.js";
 import { count, shorten } from "../dashboard/views/mesh_shapes.js";
 import { Chart } from "./chart.js";
 import { Picture } from "./picture.js";
-import { duration, isPresent, run } from "./run.js";
+import { duration, run } from "./run.js";
 
 // The left end of the logarithmic axis, in seconds.
 const MIN_DELAY = 0.0001;
@@ -57,12 +57,13 @@ function Change({ change, time, seek }) {
     const isAbandoned = change.outcome !== "open" && hasPassed(change.delay);
     return hasStopped || isAbandoned ? "not tracked" : "waiting";
   };
-  const peers = run.peers.filter((peer) => peer === owner || (peer.region === owner.region && isPresent(peer, change.time)));
+  const present = new Set(change.present);
+  const peers = run.peers.filter((peer) => peer === owner || (peer.region === owner.region && present.has(peer.index)));
   const [left, right] = chart.range;
   const position = Math.min(1, (exponent(time - change.time) - left) / (right - left));
   const progress = hasPassed(0)
     ? `After ${duration(time - change.time)}: ${count(received.size)} of ${count(change.targets)} other peers.`
-    : `It is made at ${change.time.toFixed(1)} s.`;
+    : "Not made yet. Drag this slider to follow it.";
   return html`
     <div class="spread">
       <${Picture} sides=${[peers.map((peer) => ({ ...peer, status: statusOf(peer) }))]} own=${owner.index} ownLabel=${`Owner ${shorten(owner.name, 12)}`} />

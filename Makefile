@@ -12,31 +12,31 @@ unexport PYTHONDONTWRITEBYTECODE
 	long lowest newest interop interop-all pyright chaos lab fuzz soak explore embed-leaks bench reality clean
 
 define HELP
-make demo      install in .venv, and show a small mesh at work
+make demo      install in .venv, and run a live demo
 make test      ruff, the tests on a virtual clock, and a few with real processes (3 minutes)
 make test-all  mypy and all other tests: real processes, extras, large meshes
-make lint      ruff, the layers of imports, and mypy alone
-make format    let ruff repair and format the code
-make docs      build the website of the manual in build/docs
-make references  write the manual's pages of commands, settings and variables from the code
-make pictures  take the dashboard's pictures for README and manual (ALL=FOLDER: of every view)
+make lint      only ruff, import-linter and mypy
+make format    fix and format the code with ruff
+make docs      build the documentation site in build/docs
+make references  regenerate the reference pages for commands, settings and routes
+make pictures  take the dashboard screenshots (ALL=FOLDER: every view)
 
 More tests:
   long         only the tests of test-all that are marked `long`
-  lowest       some tests with the lowest versions of dependencies that are allowed
+  lowest       some tests with the lowest supported dependency versions
   newest       the smoke tests with the wheel on the newest Python (needs micromamba)
-  interop      other people's programs: clients of Eureka, Consul and Nacos, Envoy, web servers
+  interop      third-party programs: Eureka, Consul and Nacos clients, Envoy, web servers
   interop-all  the same with more clients, versions and faults, and pyright
   pyright      check examples/ with the wheel, as editors do
-  chaos        six real peers under random faults, judged from outside (as root; SEED=N)
-  lab          real peers on hosts with faulty networks, names and clocks, twice (as root)
-  fuzz         damaged and costly inputs for all our parsers (SEED=N repeats a run)
+  chaos        six real peers under random faults, checked from outside (as root; SEED=N)
+  lab          real peers on hosts with faulty networks, DNS and clocks, twice (as root)
+  fuzz         malformed and expensive inputs for all parsers (SEED=N repeats a run)
   soak         simulated meshes with faults of all kinds (MINUTES=30, JOBS=2, SEED=N)
-  explore      all orders of a few events in small meshes (see tests/README.md)
-  embed-leaks  start and stop 1,000 peers in one process; nothing may be left
+  explore      model checking: all orderings of a few events (see tests/README.md)
+  embed-leaks  start and stop 1,000 peers in one process, and check for leaks
 Measurements, on an idle machine:
-  bench        this checkout beside another (see benchmarks/README.md)
-  reality      32 and 64 real peers beside what the simulator predicts (as root)
+  bench        compare this checkout with another (see benchmarks/README.md)
+  reality      compare 32 and 64 real peers with the simulator (as root)
 Other:
   clean        remove .venv and everything built
 endef
@@ -76,7 +76,7 @@ references: $(VENV)/.installed
 	@$(BIN)/python tests/support/references.py
 
 BY_FILE := --dist loadfile --no-loadscope-reorder
-# Tests with real peers wait most of the time, so more of them run at once than there are processors.
+# Tests with real peers wait most of the time, so more of them run at once than there are CPUs.
 WAITING := -n 5 $(BY_FILE)
 
 long: $(VENV)/.installed-test-all

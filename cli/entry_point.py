@@ -356,11 +356,11 @@ def _version(ctx: click.Context, _param: click.Parameter | None, wanted: bool) -
 def main(ctx: click.Context, http: str | None) -> None:
     """A service registry with no server to run.
 
-    Peers form a mesh. Each has the whole registry in memory, and answers from there.
-    Start a peer with 'gossamer run', or watch a small mesh with 'gossamer demo'.
+    Peers form a mesh. Each serves the whole registry from memory. Start a peer with 'gossamer run',
+    or watch a small mesh with 'gossamer demo'.
 
-    Most other commands call a running peer: at 127.0.0.1:8761, unless you set --http HOST:PORT
-    or GOSSAMER_HTTP.
+    Most other commands call a running peer: at 127.0.0.1:8761, unless you set --http HOST:PORT or
+    GOSSAMER_HTTP.
     """
     ctx.color = _colour()
     if http is not None:

@@ -49,30 +49,30 @@ from .sync import (
 from .util import PROTOCOL, Metric, gauge, measured
 
 _STATISTICS = (
-    gauge("timers", "timers", "Running timers of the protocol."),
+    gauge("timers", "timers", "Active protocol timers."),
     gauge(
         "health",
         "points",
-        "Lifeguard's local health score: 0 is healthy, and more makes this peer more patient.",
+        "Lifeguard's local health score: 0 is healthy, and higher values lengthen timeouts.",
         name="health_score",
         in_info=False,
     ),
     gauge(
         "joined",
         "bool",
-        "Whether this peer has met another, or has begun a mesh (1), or not (0).",
+        "Whether this peer has joined or started a mesh (1), or not (0).",
         in_info=False,
     ),
     gauge(
         "isolated",
         "bool",
-        "Whether most recent probes failed, so that this peer accuses no member (1), or not (0).",
+        "Whether most recent probes failed, so that this peer suspects no member (1), or not (0).",
         in_info=False,
     ),
     gauge(
         "path_faults",
         "members",
-        "Living members with a path fault: some packets to or from them are lost.",
+        "Live members with a path fault: some packets to or from them are lost.",
     ),
     gauge(
         "missing_parts",

@@ -70,7 +70,7 @@ class PeerProcess:
         """Return the next line that the process writes; raises `BenchFailed` at its end."""
         line = self._output.readline()
         if not line:
-            raise BenchFailed(f"peer {self.name} ended early: see its error above")
+            raise BenchFailed(f"peer {self.name} exited early: see its error above")
         answer: dict[str, Any] = json.loads(line)
         return answer
 

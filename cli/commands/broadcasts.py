@@ -35,7 +35,9 @@ def broadcast(name: str, payload: str, peer: PeerAt, as_json: bool) -> None:
     if payload == "-":
         data = sys.stdin.buffer.read(_READ_MOST)
     if len(data) >= _READ_MOST:
-        raise UserError("A payload may have 16 KiB; write it to a key, and send the key's name.")
+        raise UserError(
+            "The payload limit is 16 KiB; store it in a KV key, and send the key's name."
+        )
     with _needs_broadcasts():
         sent = PeerClient(peer).ask(routes.broadcast(name), data)
     if as_json:
@@ -44,9 +46,7 @@ def broadcast(name: str, payload: str, peer: PeerAt, as_json: bool) -> None:
         say(f"Sent {name} with {number(len(data), 'byte')}.")
     if earlier := sent["earlier_release"]:
         names = ", ".join(earlier[:_NAMED_MOST]) + ", ..." * (len(earlier) > _NAMED_MOST)
-        note(
-            f"{number(len(earlier), 'member')} of a release before 0.11.0 will not get it: {names}"
-        )
+        note(f"{number(len(earlier), 'member')} too old for broadcasts will not get it: {names}")
 
 
 @click.command(cls=Command, short_help="Show broadcasts as they arrive.")
@@ -78,6 +78,6 @@ def _needs_broadcasts() -> Iterator[None]:
         if answer.document.get("field") in {"rate", "broadcasts"}:
             raise
         raise UserError(
-            "This peer is of a release before 0.11.0, which has no broadcasts; upgrade it, or"
-            " give another with --http HOST:PORT."
+            "This peer is too old for broadcasts; upgrade it, or give another with --http"
+            " HOST:PORT."
         ) from None

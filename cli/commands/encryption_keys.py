@@ -132,7 +132,7 @@ def _answer(found: Json, as_json: bool) -> None:
     rows = [{**row, "members": members, "own": row.get("in_use")} for row in found.get("keys", ())]
     show(_KEY, rows)
     if found.get("plain"):
-        note("The mesh still accepts plain text; end that with 'gossamer keys remove plain'.")
+        note("The mesh still accepts plain text; disable that with 'gossamer keys remove plain'.")
 
 
 def _accepted_by(row: Row) -> str:

@@ -106,7 +106,7 @@ def _sentence(found: Json, problems: list[str]) -> str:
         f" of {number(found.get('services', 0), 'service')}"
     )
     if found.get("degraded"):
-        return f"{name} is {others} and {knows}, but its answers may be out of date."
+        return f"{name} is {others} and {knows}, but its responses may be out of date."
     if found.get("maintenance"):
         return f"{name} is out of service with its own instances; it is {others} and {knows}."
     *first, last = problems or ["all is well"]

@@ -199,7 +199,7 @@ def status(
             f"Give either a status ({', '.join(STATUSES)}) or --clear, not both."
         )
     if clear and (reason is not None or expires is not None):
-        raise click.UsageError("--clear takes neither --reason nor --expires; leave them out.")
+        raise click.UsageError("--clear takes neither --reason nor --expires; omit them.")
     status = status and status.upper()
     if clear:
         answer = _ask(peer, routes.clear_status, service, id)
@@ -259,7 +259,7 @@ def undrain(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
 
 @click.command("accept-loss", cls=Command, short_help="Remove the instances of lost peers.")
 @click.argument("service", required=False, callback=not_empty, shell_complete=suggest_services)
-@region_option("Give up this lost region, with its instances and keys.")
+@region_option("Drop this lost region, with its instances and keys.")
 @peer_options
 @namespace_option
 def accept_loss(service: str | None, region: str | None, peer: PeerAt, as_json: bool) -> None:
@@ -274,14 +274,14 @@ def accept_loss(service: str | None, region: str | None, peer: PeerAt, as_json: 
     client, line = PeerClient(peer), routes.accept_loss(service or None)
     if region is not None:
         if service or region in {ALL, FAILOVER}:
-            raise click.UsageError("--region gives up one whole region; give only its name.")
+            raise click.UsageError("--region drops one whole region; give only its name.")
         find_regions(client, region)
         line = routes.accept_loss_of_region(region)
     answer = client.ask(line)
     if as_json:
         print_json(answer)
         return
-    say(f"Accepted; instances removed from the answers: {answer.get('dropped')}.")
+    say(f"Accepted; instances removed from lookups: {answer.get('dropped')}.")
 
 
 def given_fields(**fields: Any) -> Json:
@@ -341,4 +341,6 @@ def _done(answer: Json, as_json: bool, service: str, id: str, what: str) -> None
         return
     say(f"{service} {id} {what}.")
     if answer.get("verified") is False and not answer.get("permanent"):
-        note(f"Its peer {answer.get('owner')} does not answer; the change applies when it is back.")
+        note(
+            f"Its peer {answer.get('owner')} does not respond; the change applies when it is back."
+        )

@@ -79,7 +79,7 @@ def kv() -> None:
 @kv.command(short_help="Print the value of a key.")
 @_key
 @_key_file
-@region_option("Read a key that this region exports; with '*', the nearest region that has it.")
+@region_option("Read from this region; '*' is the nearest one with the key.")
 @peer_options
 def get(name: str, keys: str | None, region: str | None, peer: PeerAt, as_json: bool) -> None:
     """Print the exact value of KEY, or exit with 1 if it has none."""
@@ -227,7 +227,7 @@ def _delete_prefix(client: PeerClient, prefix: str, securing: dict[str, object])
 @kv.command(short_help="List keys.")
 @_prefix
 @click.option("--recurse", "-r", is_flag=True, help="List all keys, not only the next level.")
-@region_option("List the keys that this region exports, or with '*' those of all regions.")
+@region_option("List this region's exported keys; '*' for all regions.")
 @peer_options
 def ls(prefix: str, recurse: bool, region: str | None, peer: PeerAt, as_json: bool) -> None:
     """List the keys and folders that begin with PREFIX, up to the next slash."""
@@ -439,7 +439,7 @@ def _read_export(file: BinaryIO) -> list[Json]:
             item["data"] = _value(item)
             if "flags" in item:
                 if type(item["flags"]) is not int:
-                    raise ValueError("its flags must be a whole number")
+                    raise ValueError("its flags must be an integer")
                 item["content_type"] = value_type(item["data"], item["flags"])
             _seconds_left(item)
         except ValueError as error:
@@ -454,7 +454,7 @@ def _value(item: Json) -> bytes:
     """Return the value of a key as bytes; raises `ValueError` if it is not valid."""
     value, encoding = item.get("value"), item.get("encoding") or "utf-8"
     if not isinstance(value, str):
-        raise ValueError("its value must be a text in quotes")
+        raise ValueError("its value must be a string in quotes")
     if not isinstance(encoding, str) or encoding.lower() not in {"utf-8", "base64"}:
         raise ValueError("its encoding must be utf-8 or base64")
     is_text = encoding.lower() == "utf-8"

@@ -66,7 +66,7 @@ from .rtt import milliseconds, without_coordinates
     is_flag=True,
     help="Sort by estimated round-trip time (RTT).",
 )
-@region_option("Show the instances of this region, or with '*' those of all regions.")
+@region_option("Look in this region; '*' for all.")
 @click.option("--all", is_flag=True, help="Include instances that are not UP.")
 @click.option("--portless", is_flag=True, help="Include instances without a port.")
 @click.option("--one", is_flag=True, help="Pick one instance by weight, and print its HOST:PORT.")
@@ -99,9 +99,9 @@ def lookup(
     with 1 if no instance matches; for a service that is gone, it says when and why.
     """
     if one and all:
-        raise click.UsageError("--one chooses only instances that are UP; leave out --all.")
+        raise click.UsageError("--one chooses only instances that are UP; omit --all.")
     if one and portless:
-        raise click.UsageError("--one chooses only instances with a port; leave out --portless.")
+        raise click.UsageError("--one chooses only instances with a port; omit --portless.")
     asked = partial(routes.lookup, service, metadata=metadata, tags=tags, zone=zone, near=near)
     client = PeerClient(peer)
     find_regions(client, region)
@@ -273,14 +273,14 @@ def note_doubt(found: Row) -> None:
 
         # Two codes may have the same text.
         for text in dict.fromkeys(reason["text"] for reason in reasons):
-            note(f"This answer is degraded: {name_flags(text)}.")
+            note(f"This response is degraded: {name_flags(text)}.")
 
 
 def remark(row: Row) -> str:
     """Return why an instance has its status, and whether it may be gone."""
     said = []
     if row.get("verified") is False:
-        said.append("unverified: its peer does not answer")
+        said.append("unverified: its peer does not respond")
     elif row.get("suspect"):
         said.append("suspect: its peer is hard to reach")
     own, failing = row.get("own_status"), [*_failing(row)]
@@ -302,7 +302,7 @@ def _failing(row: Row) -> Iterator[str]:
     for check in row.get("checks") or ():
         name = "" if check["name"] == "check" else f" {check['name']}"
         if check["status"] == "starting":
-            yield f"check{name} has not decided yet"
+            yield f"check{name} has no result yet"
         elif check["status"] != "passing":
             reason = why(check.get("output"))
             yield f"check{name} is {check['status']} since {moment(check['since'])}{reason}"
@@ -407,7 +407,7 @@ def sort_failing_first(services: Sequence[Json], unverified: Mapping[str, int]) 
 
 @click.command(cls=Command, short_help="List all services.")
 @failing_first_option
-@region_option("List the services of this region, or with '*' those of each region.")
+@region_option("Look in this region; '*' for all.")
 @peer_options
 @namespace_option
 def services(failing_first: bool, region: str | None, peer: PeerAt, as_json: bool) -> None:
@@ -482,7 +482,7 @@ def checks(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
         for line in check["output"].splitlines():
             say(f"    {line}")
     if found.get("verified") is False:
-        note(f"Its peer {found['owner']} does not answer, so these results may be out of date.")
+        note(f"Its peer {found['owner']} does not respond, so these results may be out of date.")
 
 
 def _read_checks(client: PeerClient, service: str, id: str) -> Json:

@@ -96,10 +96,10 @@ def query(
     if not answers:
         hint = f"; 'gossamer run --on query:{name}=COMMAND' sets a handler"
         is_unknown = found["no_handler"] and not found["failed"]
-        raise NegativeAnswer(f"No member has answered{hint if is_unknown else ''}.")
+        raise NegativeAnswer(f"No member has responded{hint if is_unknown else ''}.")
     if not as_json and (found["silent"] or found["not_asked"]):
         chosen = len(answers) + len(found["silent"]) + len(found["not_asked"])
-        note(f"{len(answers)} of {number(chosen, 'member')} answered.")
+        note(f"{len(answers)} of {number(chosen, 'member')} responded.")
 
 
 def _ask(client: PeerClient, line: routes.RequestLine, payload: bytes = b"") -> Json:
@@ -109,8 +109,8 @@ def _ask(client: PeerClient, line: routes.RequestLine, payload: bytes = b"") -> 
         if error.document.get("field"):
             raise
         raise NegativeAnswer(
-            f"The peer at {client.authority} is of a release before 0.11.0, which has no queries;"
-            " upgrade it, or ask another with --http HOST:PORT."
+            f"The peer at {client.authority} is too old for queries; upgrade it, or ask another"
+            " with --http HOST:PORT."
         ) from None
 
 
@@ -136,11 +136,11 @@ _PROBLEM = (
 )
 _UNASKED = {
     "dead": "it was declared dead; if it is gone for good, see 'gossamer forget'",
-    "earlier release": "it runs an earlier release, before 0.11.0",
+    "earlier release": "its version is too old for queries",
 }
 _MISSING = {
     "": "no fault is known yet; it may have just stopped, or --timeout is too short",
-    "suspect": "it answers no probes either; its process may be stopped, or its host cut off",
+    "suspect": "it does not respond to probes either; it may be stopped, or its host cut off",
 }
 
 

@@ -69,8 +69,8 @@ def regions(peer: PeerAt, as_json: bool) -> None:
         )
     elif len(known) == 1 and not known[0]["reasons"]:
         note(
-            "No other region is known: none was met yet, or all were given up. If one is missing,"
-            " the log of a bridge says why its --bridge-join leads to none."
+            "No other region is known: none was reached yet, or all were given up. If one is"
+            " missing, the log of a bridge says why its --bridge-join fails."
         )
 
 

@@ -44,13 +44,13 @@ def _read_port(ctx: click.Context, param: click.Parameter, text: str | None) -> 
     "--port",
     metavar="N",
     callback=_read_port,
-    help="Port on which the instance listens, or 'none' if nobody calls it.",
+    help="Port of the instance, or 'none'.",
 )
 @click.option(
     "--file",
     metavar="FILE",
     shell_complete=suggest_files,
-    help="Register all services of this TOML file instead, each a [[service]] table.",
+    help="Register the [[service]] tables of this TOML file instead.",
 )
 @click.option(
     "--named-port",
@@ -58,17 +58,15 @@ def _read_port(ctx: click.Context, param: click.Parameter, text: str | None) -> 
     multiple=True,
     metavar="NAME=N",
     callback=ports_by_name,
-    help="A further port with a name, such as grpc=9090; repeatable.",
+    help="Additional port, such as grpc=9090; repeatable.",
 )
-@click.option(
-    "--scheme", metavar="S", callback=not_empty, help="Scheme of its URLs.  [default: http]"
-)
-@click.option("--address", metavar="A", help="Its IP address or host name.  [default: the peer's]")
+@click.option("--scheme", metavar="S", callback=not_empty, help="URL scheme.  [default: http]")
+@click.option("--address", metavar="A", help="IP address or host name.  [default: the peer's]")
 @click.option(
     "--region-address",
     metavar="HOST:PORT",
     callback=not_empty,
-    help="Where other regions call it (docs/guides/run/regions.md).",
+    help="Address for callers in other regions.",
 )
 @click.option(
     "--id",
@@ -83,26 +81,25 @@ def _read_port(ctx: click.Context, param: click.Parameter, text: str | None) -> 
     multiple=True,
     metavar="K=V",
     callback=pairs,
-    help="Add a pair of metadata; repeatable.",
+    help="Add metadata; repeatable.",
 )
 @click.option(
     "--weight",
     type=int,
     metavar="N",
-    help="Its share of the load, relative to the other instances.  [default: 1]",
+    help="Load balancing weight.  [default: 1]",
 )
-@click.option("--zone", metavar="Z", help="Its zone.  [default: the peer's]")
+@click.option("--zone", metavar="Z", help="Zone of the instance.  [default: the peer's]")
 @click.option(
     "--ttl",
     type=SECONDS,
     metavar="SECONDS",
-    help="Remove the instance if this time passes without a heartbeat.  [default: never]",
+    help="Expire after this long without a heartbeat.  [default: never]",
 )
 @click.option(
     "--permanent",
     is_flag=True,
-    help="Keep it until it is deregistered, also when this peer is gone: for a database or an"
-    " outside API.",
+    help="Keep it until deregistered, even if this peer is gone; for external services.",
 )
 @click.option(
     "--check",
@@ -213,7 +210,7 @@ def register_file(
             name in _OF_INSTANCES
             and context.get_parameter_source(name) is ParameterSource.COMMANDLINE
         ):
-            raise click.UsageError(f"--file defines the services completely: leave out {name}.")
+            raise click.UsageError(f"--file defines the services completely: omit {name}.")
     try:
         services = read_services(Path(file))
     except ConfigError as error:

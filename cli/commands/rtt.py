@@ -48,6 +48,6 @@ def milliseconds(seconds: float | None) -> str:
 def without_coordinates(client: PeerClient) -> NegativeAnswer:
     """Return the error for a peer that is too old."""
     return NegativeAnswer(
-        f"The peer at {client.authority} is of a release before 0.11.0, which has no coordinates;"
-        " upgrade it, or ask another with --http HOST:PORT."
+        f"The peer at {client.authority} is too old for coordinates; upgrade it, or ask another"
+        " with --http HOST:PORT."
     )

@@ -42,7 +42,7 @@ _SECTIONS = {
     "Access to HTTP": (
         "http_token_file", "http_cert", "http_key", "http_client_ca", "allow_scripts",
     ),
-    "Sources of services": ("services_dir", "containers", "kubernetes"),
+    "Service sources": ("services_dir", "containers", "kubernetes"),
     "Handlers": ("on", "on_timeout", "on_parallel", "on_json"),
     "DNS and other interfaces": ("dns", "dns_domain", "dns_recursor", "consul", "nacos", "xds"),
     "Output": ("log_level", "log_format", "audit_log", "as_json"),

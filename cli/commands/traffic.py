@@ -30,16 +30,16 @@ if TYPE_CHECKING:
 _NONE = "none"
 _KEYS, _FAILOVER_KEYS = "gossamer/traffic/", "gossamer/failover/"
 _OTHERS = (
-    "These do not follow traffic rules: DNS, HAProxy, clients of Eureka, Consul and Nacos, and"
-    " peers of earlier versions."
+    "These do not follow traffic rules: DNS, HAProxy, Eureka, Consul and Nacos clients, and older"
+    " peers."
 )
 _ONLY_FAILOVER = (
     "Only the failover rule of '*' is a default. It covers the services of its namespace, except"
     " those with their own rule, including 'none'."
 )
 _OTHERS_OF_FAILOVER = (
-    "These do not fail over: plain lookups, clients of Eureka and Nacos, those of Consul without a"
-    " prepared query, and peers before 0.10.0."
+    "These do not fail over: plain lookups, Eureka and Nacos clients, Consul clients without a"
+    " prepared query, and peers too old for regions."
 )
 
 
@@ -166,7 +166,7 @@ def _changed(
 
     value, before = _latest(client, key)
     if before and not means_rules(value, key):
-        raise UserError(f"The key {key} has a value that is no rule: delete it first.")
+        raise UserError(f"The key {key} has a value that is not a rule: delete it first.")
     try:
         rules = Traffic.read(value, key=key).change(changes)
     except BadInput as error:
@@ -204,7 +204,7 @@ def _note_regions(client: PeerClient, service: str, wanted: tuple[str, ...]) -> 
     try:
         regions = client.ask(routes.REGIONS).get("regions", [])
     except NegativeAnswer:
-        note("This peer does not know regions: upgrade it to 0.10.0.")
+        note("This peer is too old for regions: upgrade it.")
         return
     others = [each["name"] for each in regions if not each["own"]]
     if not others:
@@ -220,7 +220,7 @@ def _note_regions(client: PeerClient, service: str, wanted: tuple[str, ...]) -> 
     for name in others if wanted == NEAREST else wanted:
         there = [each for each in found if each.get("region") == name]
         if name == regions[0]["name"]:
-            note(f"{name} is your own region, which always comes first.")
+            note(f"{name} is the local region, which always comes first.")
         elif name not in others:
             note(f"There is no region {name}; the others are {', '.join(others)}.")
         elif is_default:

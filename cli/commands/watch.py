@@ -51,7 +51,7 @@ Instances = dict[str, Json]
     help="Filter by tag; '!T' excludes; repeatable.",
 )
 @click.option("--zone", metavar="Z", callback=not_empty, help="Filter by zone.")
-@region_option("Show the instances of this region, or with '*' those of all regions.")
+@region_option("Look in this region; '*' for all.")
 @click.option("--all", "every", is_flag=True, help="Include instances that are not UP.")
 @click.option(
     "--exec",

@@ -136,8 +136,8 @@ class PeerClient:
                     if event.document is not None:
                         yield event.document
         raise NoPeer(
-            f"The peer at {self.authority} ended the stream; check whether it still runs,"
-            " or watch another with --http HOST:PORT."
+            f"The peer at {self.authority} closed the stream; check whether it still runs, or"
+            " watch another with --http HOST:PORT."
         )
 
     @contextmanager
@@ -163,7 +163,7 @@ class PeerClient:
                     self._refused(connection.read_reply())
                 yield connection
         except TimeoutError:
-            self._unreachable(f"no answer within {timeout:g} s")
+            self._unreachable(f"no response within {timeout:g} s")
         except ConnectionRefusedError:
             self._unreachable("connection refused")
         except ConnectionError:
@@ -187,7 +187,7 @@ class PeerClient:
     def _note_doubt(self, codes: str) -> None:
         if self._notes_doubt:
             note(
-                f"This answer is degraded ({codes}): the peer may lack the latest values;"
+                f"This response is degraded ({codes}): the peer may lack the latest values;"
                 " 'gossamer info' says why."
             )
 
@@ -197,7 +197,7 @@ class PeerClient:
             return
         if not connection.wait(PATIENCE):
             note(
-                f"The peer at {self.authority} has not answered yet; waiting"
+                f"The peer at {self.authority} has not responded yet; waiting"
                 f" {timeout - PATIENCE:g} s more."
             )
 
@@ -217,7 +217,7 @@ class PeerClient:
         from ssl import SSLCertVerificationError, SSLError
 
         if isinstance(error, SSLCertVerificationError):
-            remedy = "give the certificate of its authority with --cacert FILE"
+            remedy = "give its CA certificate with --cacert FILE"
             if error.verify_code in _OF_ANOTHER_HOST:
                 remedy = "use a name or address that the certificate contains"
             raise NoPeer(
@@ -242,8 +242,8 @@ class PeerClient:
 
     def _unreachable(self, why: str) -> NoReturn:
         raise NoPeer(
-            f"No peer answers at {self.authority} ({why});"
-            " start one with 'gossamer run', or give the address of another with --http HOST:PORT."
+            f"No peer responds at {self.authority} ({why}); start one with 'gossamer run', or give"
+            " the address of another with --http HOST:PORT."
         )
 
     def _stranger(self) -> NoReturn:

@@ -81,4 +81,4 @@ def mistyped_service(service: str, client: PeerClient) -> NegativeAnswer | None:
 def _end(event: Json, ago: float) -> str:
     time = brief(ago)
     cause = describe_end(event["why"], event.get("member"), event.get("by")) or event["text"]
-    return f"its last instance ended {time[:-1]} {time[-1].replace('m', 'min')} ago: {cause}"
+    return f"its last instance was removed {time[:-1]} {time[-1].replace('m', 'min')} ago: {cause}"

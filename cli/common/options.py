@@ -129,7 +129,7 @@ def not_empty(
 ) -> Any:
     """Refuse an empty text, which scripts pass if a variable is not set."""
     if given is not None and "" in ((given,) if isinstance(given, str) else given):
-        raise click.BadParameter(f"{param.opts[0]} is empty; give a value, or leave it out.")
+        raise click.BadParameter(f"{param.opts[0]} is empty; give a value, or omit it.")
     return given
 
 
@@ -240,7 +240,7 @@ def several_peers(why: str) -> Callable[[Function], Function]:
     return decorate
 
 
-peers_options = several_peers("Give several, and if one fails, the next takes over.")
+peers_options = several_peers("Repeat it for failover.")
 
 
 service_argument = click.argument("service", callback=_not_empty, shell_complete=suggest_services)
@@ -265,7 +265,7 @@ def _read(text: str) -> dict[str, Any]:
     try:
         words = shlex.split(text)
     except ValueError:
-        raise click.BadParameter(f"a quotation mark in {text!r} has no end.") from None
+        raise click.BadParameter(f"a quotation mark in {text!r} is not closed.") from None
     if not words:
         raise click.BadParameter("the check is empty; give one such as http=/health.")
     found: dict[str, Any] = {}

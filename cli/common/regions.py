@@ -38,8 +38,8 @@ def ask_regions(client: PeerClient) -> Json:
         return client.ask(routes.REGIONS)
     except NegativeAnswer:
         raise NegativeAnswer(
-            f"The peer at {client.authority} is of a release before 0.10.0, which has no regions;"
-            " upgrade it, or ask another with --http HOST:PORT."
+            f"The peer at {client.authority} is too old for regions; upgrade it, or ask another"
+            " with --http HOST:PORT."
         ) from None
 
 

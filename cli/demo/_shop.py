@@ -98,7 +98,7 @@ class Program:
 
 
 def _cannot_connect() -> None:
-    raise ConnectionError("GET /health: 503, the model store does not answer")
+    raise ConnectionError("GET /health: 503, the model store does not respond")
 
 
 def hosts_of(number: int) -> dict[str, str]:

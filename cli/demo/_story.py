@@ -54,9 +54,14 @@ class Story:
         self._phases: list[tuple[float, str, str, Phase]] = [
             (0.10, "Start", "Eight peers start together, and join through one.", self._start),
             (0.16, "Register", "Register at one peer, and look up at all.", self._register),
-            (0.26, "Crash", "A machine loses its power, without a goodbye.", self._crash),
-            (0.20, "Partition", "The network splits in two; both sides go on.", self._partition),
-            (0.16, "Heal", "The network is whole again; the peers sync again.", self._heal),
+            (0.26, "Crash", "A machine loses power without warning.", self._crash),
+            (
+                0.20,
+                "Partition",
+                "The network splits in two; both sides keep serving.",
+                self._partition,
+            ),
+            (0.16, "Heal", "The partition heals, and the peers sync.", self._heal),
             (0.12, "Leave", "A peer leaves gracefully.", self._leave),
         ]
 
@@ -176,7 +181,7 @@ class Story:
         mesh = self.mesh
         began = perf_counter()
         mesh.heal()
-        self._log("the network is whole again")
+        self._log("the partition has healed")
         said = await self._measure(
             "heal_registrations",
             lambda: (

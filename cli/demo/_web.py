@@ -126,7 +126,9 @@ class DemoMount:
         """Partition the network."""
         zone = request.parameters.get("zone")
         if zone is not None and zone not in ZONES:
-            raise HttpError(404, f"There is no such zone; take one of {', '.join(ZONES)}.", "zone")
+            raise HttpError(
+                404, f"There is no such zone; choose one of {', '.join(ZONES)}.", "zone"
+            )
         self._show.mesh.partition(zone)
         return self._network(request)
 
@@ -149,7 +151,7 @@ class DemoMount:
         if not self._show.instances_of(service):
             raise HttpError(404, "The demo has no such service; look at /demo/network.", "service")
         if self._show.progress is not None:
-            raise HttpError(409, "Another deploy is running; wait for its end.", "service")
+            raise HttpError(409, "Another deploy is running; wait for it to finish.", "service")
         self._show.deploy(service)
         return json_response({"accepted": True}, 202)
 

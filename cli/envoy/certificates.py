@@ -56,7 +56,7 @@ class TlsFiles(NamedTuple):
         for name, path in zip(self.names(), self, strict=True):
             try:
                 if path.exists() and not path.is_file():  # a pipe would block
-                    raise BadCertificate(f"{name} is no regular file")
+                    raise BadCertificate(f"{name} is not a regular file")
                 with path.open("rb") as file:
                     found.append(file.read(_FILE_BYTES + 1))
             except OSError as error:
@@ -200,7 +200,7 @@ def _read_certificates(content: bytes, file: str) -> list[x509.Certificate]:
         found = x509.load_pem_x509_certificates(content)
         if len(found) == content.count(b"-----BEGIN CERT"):
             return found
-    raise BadCertificate(f"{file} does not contain whole certificates in the format PEM")
+    raise BadCertificate(f"{file} does not contain complete PEM certificates")
 
 
 def _read_key(content: bytes, file: str, certificate: x509.Certificate) -> str:
@@ -210,7 +210,7 @@ def _read_key(content: bytes, file: str, certificate: x509.Certificate) -> str:
     except TypeError:
         raise BadCertificate(f"{file} has a password; give the key without one") from None
     except (ValueError, UnsupportedAlgorithm):
-        raise BadCertificate(f"{file} does not contain a private key in the format PEM") from None
+        raise BadCertificate(f"{file} does not contain a PEM private key") from None
     if not fits:
         raise BadCertificate(f"{file} is not the key of the first certificate in --tls-cert")
     if not (
@@ -221,7 +221,7 @@ def _read_key(content: bytes, file: str, certificate: x509.Certificate) -> str:
         )
     ):
         raise BadCertificate(
-            f"{file} is of a kind that Envoy cannot use; take P-256, P-384, or RSA with"
+            f"{file} has a key type that Envoy cannot use; use P-256, P-384, or RSA with"
             f" {_RSA_BITS} bits or more"
         )
     form = serialization.PrivateFormat.PKCS8

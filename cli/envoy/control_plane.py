@@ -96,4 +96,4 @@ def _system_authorities() -> str:
     for each in (ssl.get_default_verify_paths().cafile, "/etc/ssl/certs/ca-certificates.crt"):
         if each and Path(each).is_file():
             return each
-    raise UserError("This system has no file of authorities; give that of the peers with --cacert.")
+    raise UserError("This system has no CA bundle; give the peers' CA with --cacert.")

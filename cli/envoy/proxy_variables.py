@@ -130,7 +130,7 @@ def _read_proxy(name: str, text: str, outbound: Address) -> ForwardProxy | None:
     host = url.hostname
     if not host or url.scheme not in {"http", "https"}:
         # The value may have a password.
-        note(f"Envoy calls outside hosts without the proxy in {name}, which is no http(s)://HOST.")
+        note(f"Envoy calls outside hosts without the proxy in {name}, which is not http(s)://HOST.")
         return None
     own, own_port = reachable(outbound)
     if port == own_port and {host, own} <= {own, "localhost"}:

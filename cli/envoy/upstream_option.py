@@ -43,7 +43,7 @@ def _read(text: str) -> Upstream:
     address = "127.0.0.1" if host == "localhost" else numeric(host)
     if address is None:
         raise click.BadParameter(
-            f"in {text!r}, Envoy needs an IP address to listen at, not {host}."
+            f"in {text!r}, Envoy needs an IP address to listen on, not {host}."
         )
     return Upstream(service, port, (address, number))
 

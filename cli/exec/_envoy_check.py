@@ -139,11 +139,11 @@ class ThroughEnvoy:
             except (OSError, trio.BrokenResourceError) as error:
                 cause = error.__cause__ or error
                 raise CheckFailed(
-                    f"Envoy, which listens at {format_address(self._inbound)}, does not answer at"
+                    f"Envoy, which listens on {format_address(self._inbound)}, does not respond at"
                     f" {where}: {cause}"
                 ) from None
             return
-        raise CheckFailed(f"Envoy does not answer at {where} in time")
+        raise CheckFailed(f"Envoy does not respond at {where} in time")
 
     async def _reach(self, published: CheckTarget) -> None:
         host = await _resolve(published)

@@ -111,8 +111,8 @@ class RunningProxy(NamedTuple):
             await self.admin.finish_calls(self.ports)
         if limit.cancelled_caught and self.spec.drain_timeout:
             note(
-                f"Calls that are still under way after {self.spec.drain_timeout:g} s are cut off;"
-                " see --drain-timeout."
+                f"Calls still in flight after {self.spec.drain_timeout:g} s are aborted; see"
+                " --drain-timeout."
             )
 
 
@@ -196,7 +196,7 @@ def _listening_host(host: str) -> str:
     try:
         return numeric(host) or str(socket.getaddrinfo(host, None)[0][4][0])
     except OSError as error:
-        raise UserError(f"Envoy cannot listen at {host} ({error.strerror}).") from None
+        raise UserError(f"Envoy cannot listen on {host} ({error.strerror}).") from None
 
 
 def _warn_of_open_port(inbound: Address, named: Sequence[NamedPort], why: str) -> None:
@@ -204,7 +204,7 @@ def _warn_of_open_port(inbound: Address, named: Sequence[NamedPort], why: str) -
     is_local = is_loopback(inbound[0])
     note(
         f"Warning: {why}, the inbound port {format_address(inbound)} opens the program to"
-        f" {'all users of this machine' if is_local else 'the network'}, in plain text. Its calls"
+        f" {'all users of this machine' if is_local else 'the network'}, unencrypted. Its calls"
         " come from 127.0.0.1; the header X-Forwarded-For of HTTP ends with the true caller."
         + "".join(f" Port {each.at[1]} opens its port {each.name} too." for each in named)
     )
@@ -260,9 +260,9 @@ async def _keep_running(program: Path, file: Path, has_started: trio.Event) -> N
         how = f"exit code {code}" if code >= 0 else f"signal {-code}"
         if not has_started.is_set():
             raise UserError(
-                f"Envoy ({program}) has ended at its start ({how}).{_version_hint(file)}"
+                f"Envoy ({program}) exited during startup ({how}).{_version_hint(file)}"
             )
-        note(f"Envoy has ended ({how}), and starts again.")
+        note(f"Envoy exited ({how}), and is restarting.")
         await trio.sleep(_PAUSE)
 
 
@@ -305,7 +305,7 @@ async def _wait_for(address: Address) -> None:
                 return
             await trio.sleep(_LOOK)
     where = format_address(address)
-    raise UserError(f"Envoy runs, but does not listen at {where} after {_START_MOST:g} s.")
+    raise UserError(f"Envoy runs, but does not listen on {where} after {_START_MOST:g} s.")
 
 
 async def _await_seed(peer: Peer) -> None:
@@ -315,7 +315,7 @@ async def _await_seed(peer: Peer) -> None:
         # A peer that has met others may still read a large registry.
         has_met = any(each.status == "alive" and each.name != peer.name for each in peer.members())
         if trio.current_time() - began > (_START_MOST if has_met else _SEED_MOST):
-            note("No seed answers yet; until one does, calls to services get 503.")
+            note("No seed responds yet; until one does, calls to services get 503.")
             return
         await trio.sleep(_LOOK)
 

@@ -44,7 +44,7 @@ def find_port(host: str, port: int, flag: str) -> int:
     except OSError as error:
         where, why = format_address((host, port)), os.strerror(error.errno or 0)
         raise UserError(
-            f"Envoy cannot listen at {where} ({why}); choose another address with {flag}."
+            f"Envoy cannot listen on {where} ({why}); choose another address with {flag}."
         ) from None
 
 

@@ -17,10 +17,9 @@ if TYPE_CHECKING:
     from gossamer.cli.envoy.mutual_tls import MutualTls
 
 _FILES = {
-    "--tls-cert": "Certificate for mutual TLS between sidecars, with the name"
-    " SERVICE.service.gossamer.  The three files are read again when they change.",
+    "--tls-cert": "Certificate for SERVICE.service.gossamer; all TLS files reload on change.",
     "--tls-key": "The private key of --tls-cert.",
-    "--tls-ca": "The authorities that issue the certificates of all sidecars.",
+    "--tls-ca": "CAs that issue the sidecar certificates.",
 }
 TLS_OPTIONS = [
     *(
@@ -84,7 +83,9 @@ def take_tls_options(given: dict[str, Any]) -> TlsSpec | None:
     if missing := [flag for flag, each in files.items() if not each]:
         raise click.UsageError(f"Mutual TLS also needs {', '.join(missing)}.")
     if lists and mode == "optional":
-        raise click.UsageError("--allow needs --tls required: a plain caller has no name.")
+        raise click.UsageError(
+            "--allow needs --tls required: an unencrypted caller has no identity."
+        )
     names = [one_name(name.strip()) for each in lists for name in each.split(",")]
     if not all(names):
         raise click.UsageError("--allow has an empty name; write it as in --allow web,billing.")

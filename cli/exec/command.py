@@ -273,7 +273,7 @@ def _running_peer(peer: PeerAt, given: dict[str, Any]) -> PeerAt:
     for each in exec_command.params:
         if given.get(each.name or ""):
             raise click.UsageError(
-                f"{each.opts[0]} is for a new peer, and --http (GOSSAMER_HTTP) names a running one;"
-                " leave one of them out."
+                f"{each.opts[0]} is for a new peer, and --http (GOSSAMER_HTTP) names a running"
+                " one; omit one of them."
             )
     return peer

@@ -84,7 +84,7 @@ class HaproxySync:
                 problems.append(f"{backend} stays as it is: {error}; see --allow-empty.")
             except OSError as error:
                 said = error.strerror or str(error)
-                problems.append(f"HAProxy does not answer at {self._api} ({said}).")
+                problems.append(f"HAProxy does not respond at {self._api} ({said}).")
         return problems
 
     async def _update(self, backend: str, service: str) -> AsyncIterator[str]:
@@ -138,9 +138,9 @@ class RuntimeApi:
                     async for data in stream:
                         answer += data
                         if len(answer) > _ANSWER_LIMIT:
-                            raise OSError("its answer has no end")
+                            raise OSError("its response is incomplete")
         except trio.TooSlowError:
-            raise TimeoutError(None, f"no answer within {_PATIENCE:g} s") from None
+            raise TimeoutError(None, f"no response within {_PATIENCE:g} s") from None
         except trio.BrokenResourceError:
             raise ConnectionError(None, "it closed the connection") from None
         return answer.decode("utf-8", "replace").strip()

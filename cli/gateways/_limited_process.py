@@ -56,7 +56,7 @@ async def run_isolated(function: Callable[[], T]) -> T:
     if code == -signal.SIGALRM:
         raise Aborted(f"it takes over {SECONDS:g} s")
     if code:
-        raise Aborted(f"its process ended with the code {code}, perhaps for lack of memory")
+        raise Aborted(f"its process exited with code {code}, perhaps for lack of memory")
     result: T = pickle.loads(b"".join(pieces))
     return result
 

@@ -136,4 +136,4 @@ async def _run(command: str) -> None:
             text = " ".join(bytes(output).decode("utf-8", "replace").split())
             raise CommandFailed(f"'{command}' failed: {text[-_SHOWN:] or describe_status(status)}")
         return
-    raise CommandFailed(f"'{command}' did not end within {_COMMAND_TIMEOUT:g} s")
+    raise CommandFailed(f"'{command}' timed out after {_COMMAND_TIMEOUT:g} s")

@@ -60,7 +60,7 @@ class RenderLoop:
             else:
                 await self._bring(self._file, text)
         except trio.TooSlowError:
-            raise NoPeer("The peers did not answer in time; try again.") from None
+            raise NoPeer("The peers did not respond in time; try again.") from None
         except RenderFailed as error:
             raise UserError(f"The template fails: {error}.") from None
         except PoolUncertain as error:
@@ -174,11 +174,11 @@ class RenderLoop:
             self._has_begun = True
             notify_ready()
         except RenderFailed as error:
-            problem = f"{self._file} stays as it is, since the template fails: {error}."
+            problem = f"{self._file} is unchanged, since the template fails: {error}."
         except PoolUncertain as error:
             problem = f"{self._file} stays until a peer is sure: {error}; see --allow-empty."
         except TextRefused as error:
-            problem = f"{self._file} stays as it was, since the check refuses the new text: {error}"
+            problem = f"{self._file} is unchanged, since the check rejects the new text: {error}"
         except CommandFailed as error:
             is_done = False
             problem = f"{self._file} is not in use yet: {error}"

@@ -311,7 +311,7 @@ def agent_check(
     from ._service_watch import ServiceWatch
 
     if which is not None and len(services) > 1:
-        raise click.UsageError("--id works with one service only; leave out the others, or --id.")
+        raise click.UsageError("--id works with one service only; omit the others, or --id.")
     pools = Pools(namespace=named_namespace(peers[0]))
     following = ServiceWatch(peers, pools, note)
 
@@ -348,7 +348,7 @@ def agent_check(
             except OSError as error:
                 said = error.strerror or type(error).__name__
                 raise UserError(
-                    f"Cannot listen at {host}:{port} ({said}); give another address."
+                    f"Cannot listen on {host}:{port} ({said}); give another address."
                 ) from None
             nursery.start_soon(trio.serve_listeners, reply, listeners)
             notify_ready()

@@ -111,7 +111,7 @@ class ConsulAgents:
         for each in (answer.document or ()) if is_own else ():
             if (each.get("Namespace") or wanted) != wanted:
                 raise RegistryUnavailable(
-                    f"{self.url} answers from its namespace {each['Namespace']!r}: name that one,"
+                    f"{self.url} responds from its namespace {each['Namespace']!r}: name that one,"
                     f" or {DEFAULT_NAMESPACE}, in CONSUL_NAMESPACE"
                 )
         return answer
@@ -129,7 +129,7 @@ async def _read(api: Api, path: str) -> Answer:
                 raise
         index = stream.header("X-Consul-Index")
     if not index.isdecimal():
-        raise ApiUnavailable("without X-Consul-Index, it is not an agent of Consul")
+        raise ApiUnavailable("without X-Consul-Index, it is not a Consul agent")
     return Answer(int(index), document)
 
 
@@ -216,7 +216,7 @@ class ConsulRegistry:
     async def _read_service(self, name: str) -> list[ForeignEntry]:
         answer = await self._agents.ask(f"catalog/service/{quote(name, '')}")
         if answer.document is None:
-            return [unreadable(name, "its name is no part of a path; rename it")]
+            return [unreadable(name, "its name is not a valid path segment; rename it")]
         # Consul ignores the letter case here, but not in its list of names.
         found = [_read_entry(each) for each in answer.document if each["ServiceName"] == name]
         return await self._ids.assign(name, found)

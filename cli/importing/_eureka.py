@@ -231,12 +231,12 @@ class EurekaServers:
                 status, answer, date = _get(server.url, path, server.credentials)
                 if status == 401:
                     raise RegistryUnavailable(
-                        "it wants a user and a password: eureka://USER:PASSWORD@HOST",
+                        "it requires a user and a password: eureka://USER:PASSWORD@HOST",
                         is_denied=True,
                     )
                 # A server that has just started may refuse everything, and some refuse deltas.
                 if status >= 500 or (status == 403 and path == "apps"):
-                    raise RegistryUnavailable(f"it answers with status {status}")
+                    raise RegistryUnavailable(f"it responds with status {status}")
                 self.ahead = _compare_clocks(date)
                 return answer
             except RegistryUnavailable as error:
@@ -305,5 +305,5 @@ def _get(url: str, path: str, credentials: str) -> tuple[int, Any, str | None]:
 
 def _say(reason: object) -> str:
     if isinstance(reason, TimeoutError):
-        return f"no answer within {_TIMEOUT:g} s"
+        return f"no response within {_TIMEOUT:g} s"
     return str(getattr(reason, "strerror", None) or reason).lower()

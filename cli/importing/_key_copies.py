@@ -25,7 +25,9 @@ from ._copy_loop import ImportEvent, What
 from ._eureka import RegistryUnavailable
 
 _MARK = "; source=import"
-_LOST = "the other registry no longer shows it, but may have lost it; 'gossamer kv delete' ends it"
+_LOST = (
+    "the other registry no longer shows it, but may have lost it; 'gossamer kv delete' removes it"
+)
 
 
 class ForeignValue(NamedTuple):

@@ -116,7 +116,7 @@ class NacosServers:
             if error.status not in DENIED:
                 raise
         if self._user is None:
-            raise ApiRefusal(403, "it wants a user: set NACOS_USERNAME and NACOS_PASSWORD")
+            raise ApiRefusal(403, "it requires a user: set NACOS_USERNAME and NACOS_PASSWORD")
         async with self._login:
             if self._token is token:  # it has none yet, or has expired
                 await self._log_in(api, self._user)
@@ -134,7 +134,7 @@ class NacosServers:
                 raise
             raise ApiRefusal(403, "it refuses NACOS_USERNAME and NACOS_PASSWORD") from None
         except (KeyError, TypeError):
-            raise ApiUnavailable("it answers a login without a token") from None
+            raise ApiUnavailable("its login response has no token") from None
 
 
 async def _document_or_refusal(stream: ApiStream) -> Json | ApiRefusal:

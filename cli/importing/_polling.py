@@ -67,7 +67,7 @@ class RegistryServers:
                 reasons.append(f"{url}: {error}")
                 is_denied |= isinstance(error, ApiRefusal) and error.status in DENIED
             except trio.TooSlowError:
-                reasons.append(f"{url}: no answer within {within:g} s")
+                reasons.append(f"{url}: no response within {within:g} s")
             if url in self._apis:
                 self._apis[url] = self._apis.pop(url)  # the last one from now on
         raise RegistryUnavailable("; ".join(reasons), is_denied=is_denied)

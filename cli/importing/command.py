@@ -100,7 +100,7 @@ def import_command(
     of_consul = os.environ.get("CONSUL_NAMESPACE", "") if kind == "consul" else ""
     if of_consul not in {"", "default"}:  # Consul's name of the default one
         if kv:
-            raise click.UsageError("Keys have no namespaces: leave out --kv or CONSUL_NAMESPACE.")
+            raise click.UsageError("Keys have no namespaces: omit --kv or CONSUL_NAMESPACE.")
         peer = peer._replace(namespace=peer.namespace or of_consul)
     client, output = PeerClient(peer), ImportOutput(as_json, LEASE)
     try:
@@ -133,7 +133,7 @@ def import_command(
             count = None if keys is None else await keys.copy()
         except RegistryUnavailable as error:
             plain = (
-                "" if "://" in addresses[0] else ", with consul:// or nacos:// if it is no Eureka"
+                "" if "://" in addresses[0] else ", with consul:// or nacos:// if it is not Eureka"
             )
             raise NoPeer(
                 f"Services cannot be copied ({error});"
@@ -272,9 +272,9 @@ _SIGNS = {
     "kept": ("!", "yellow"),
 }
 _SENTENCES = {
-    "away": "The other registry does not answer; its copies stay as they are: {}.",
-    "back": "The other registry answers again: {}.",
-    "keys-away": "The keys cannot be copied, and stay as they are: {}.",
+    "away": "The other registry does not respond; its copies are unchanged: {}.",
+    "back": "The other registry responds again: {}.",
+    "keys-away": "The keys cannot be copied, and are unchanged: {}.",
     "keys-back": "The keys are copied again.",
     "notice": "{}",
     "no-peer": "{} Until then, the copies are not renewed.",

@@ -25,9 +25,9 @@ LEFT, DEAD = "○", "✕"
 _HELP = (
     ("A", "This peer, and all members with the same records."),
     ("B, C …", "Members with other records: a change is on its way, or there is a partition."),
-    (DEAD, "A dead member, which does not answer."),
+    (DEAD, "A dead member, which does not respond."),
     (LEFT, "A member that has left gracefully."),
-    ("unverified", "The peer of the instance does not answer, so the instance may be gone."),
+    ("unverified", "The peer of the instance does not respond, so the instance may be gone."),
 )
 
 
@@ -59,7 +59,7 @@ def _facts(instance: Json) -> Iterator[tuple[str, str]]:
 def _reasons(instance: Json) -> Iterator[tuple[str, str]]:
     """Yield the reasons for the status."""
     if instance.get("verified") is False:
-        yield "unverified", "its peer does not answer, so it may be gone"
+        yield "unverified", "its peer does not respond, so it may be gone"
     elif instance.get("suspect"):
         yield "suspect", "its peer is hard to reach, so it is a last resort"
     if override := instance.get("override"):
@@ -118,7 +118,7 @@ _STEPS = {"up": -1, "k": -1, "down": 1, "j": 1, "page-up": -10, "page-down": 10}
 # In seconds. The screen warns if its data is older.
 _OLD = 5.0
 _EVENT_STYLES = {"warning": _WARNING, "error": _ERROR}
-_KEYS = "↑↓ choose   Enter open   / filter   f failing first   Esc back   ? help   q quit"
+_KEYS = "↑↓ select   Enter open   / filter   f failing first   Esc back   ? help   q quit"
 # Spaces between two columns of a table.
 _GAP = 2
 
@@ -245,7 +245,7 @@ class Screen:
             return None
         found = next((each for each in self._mesh.instances if each["id"] == self._opened), None)
         if found is None:
-            return [_line("This instance has ended.", "dim")]
+            return [_line("This instance is gone.", "dim")]
         return describe_instance(found, width)
 
     def _part(self, page: list[Text], height: int) -> RenderableType:
@@ -277,7 +277,7 @@ class Screen:
     def _title(self) -> str:
         service = self._mesh.service
         if self._explains:
-            return "meaning of the signs"
+            return "legend"
         if self._opened is not None:
             return harmless(f"{self._opened} of {service}")
         title = "services" if service is None else f"instances of {harmless(service)}"

@@ -7,7 +7,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer Prometheus."
+          summary: "{{ $labels.instance }} does not respond to Prometheus."
           action: Start the peer again, or repair the network to its HTTP address. Other peers answer lookups meanwhile.
 
       - alert: GossamerServiceUnavailable

@@ -115,7 +115,7 @@ _ENDS = 0.25
 _LEAST_SHARE = 1 / 8
 _LOSS = Reason(
     "loss",
-    "many of the members that were probed lately do not answer; if they are gone for good, run"
+    "many of the members that were probed lately do not respond; if they are gone for good, run"
     " 'gossamer accept-loss' once they are listed as dead",
 )
 

@@ -244,7 +244,7 @@ RUMORS = (
         "gossamer_rumors",
         Kind.GAUGE,
         "rumors",
-        "Updates that this peer still passes on, by class.",
+        "Updates queued for gossip, by class.",
         "class",
         {f"rumors_{kind.name}": kind.name for kind in CLASSES},
     ),

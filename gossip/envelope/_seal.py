@@ -59,8 +59,8 @@ def describe_key(key_id: int, *, held: bool) -> str:
     if key_id == 0:
         return "sends plain text"
     if held:
-        return f"seals with a different key {key_id} than this peer"
-    return f"seals with key {key_id}, which this peer does not accept"
+        return f"encrypts with a different key {key_id} than this peer"
+    return f"encrypts with key {key_id}, which this peer does not accept"
 
 
 class ForeignCluster(Refused):

@@ -27,7 +27,7 @@ _TRIED_AT_ONCE = 4
 _IN_REASON = 3
 _IN_LINE = 16
 _UNTRIED = "was not tried yet"
-_AWAITED = "answers, and its registry is awaited"
+_AWAITED = "responds, but has not sent its registry yet"
 _NO_SEEDS = "it has no seeds, and no member of its earlier mesh has contacted it"
 
 
@@ -172,7 +172,9 @@ class JoinDiagnosis(Component):
         if not joining.joined:
             return Reason("not-joined", f"this peer has not joined the mesh yet: {why}")
         if joining.exchanged:
-            return Reason("alone", f"this peer began a mesh, but its seeds may have another: {why}")
+            return Reason(
+                "alone", f"this peer started a mesh, but its seeds may have another: {why}"
+            )
         if seeds.lead_nowhere and not joining.may_miss_mesh:
             return None
         return Reason("alone", f"this peer is alone in its mesh: {why}")
@@ -194,7 +196,7 @@ class JoinDiagnosis(Component):
         if isinstance(copy, SyncExchange):
             return (f"the registry is still arriving from {copy.peer}", *self._broken)
         if self._joining.near_member.is_searching:
-            return ("it looks for a near member that has the registry", *self._broken)
+            return ("it is looking for a nearby member that has the registry", *self._broken)
         # Two seeds may lead to one address, which needs only one sentence.
         by_place = {each[1] or each[0]: each for each in reversed([*self._failures()])}
         failures = list(reversed(by_place.values()))

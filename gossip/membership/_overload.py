@@ -27,8 +27,8 @@ _GRANTED_AGAIN = 600.0
 _PATIENCE = 2
 _REASON = Reason(
     "overloaded",
-    "this process was stopped, or is too busy to answer in time: its log names what ran;"
-    " give it more processor time, or spread its clients over several peers",
+    "this process was stopped, or is too busy to respond in time: its log names what ran; give it"
+    " more CPU time, or spread its clients over several peers",
 )
 
 

@@ -15,7 +15,7 @@ MEMBERS = (
         )
         for status in Status
     ),
-    gauge("suspicions", "members", "Members whose suspicion has not ended yet."),
+    gauge("suspicions", "members", "Members that are currently suspect."),
     gauge(
         "doubts",
         "accusations",
@@ -37,7 +37,7 @@ ROUND_TRIPS = Statistic(
     "gossamer_probe_round_trip_seconds",
     Kind.HISTOGRAM,
     "seconds",
-    "Time from the ping of a probe to the direct answer of its target.",
+    "Round-trip time of direct probes.",
     in_info=False,
 )
 # From a rack to another continent, and beyond to what load makes of it.

@@ -192,7 +192,7 @@ class SelfReachability(Component):
         elif self._table.lives_at(self._me.address):
             found = "another peer announces the same address, behind address translation (NAT)"
         else:
-            found = "a firewall may keep UDP and TCP from that port"
+            found = "a firewall may block UDP and TCP on that port"
         outside = self._within and self._sources
         who = "members outside its network cannot" if outside else "no member can"
         return Reason(

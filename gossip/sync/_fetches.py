@@ -259,7 +259,7 @@ class MissingParts(Component):
     def _choose(self, owner: str, part: _LackedPart) -> str | None:
         """Return the member to ask next, preferably one that was not asked yet."""
         if owner in self._replicas.declined:
-            part.why = "this peer has no room for more records (store_bytes)"
+            part.why = "this peer has no capacity for more records (store_bytes)"
             return None
         ring = self._table.ring
         others = self._rng.sample(ring, min(_DRAWN, len(ring)))
@@ -309,7 +309,7 @@ def _explain(peer: str, reason: str, *, met: bool) -> str:
         case "timeout" if met:
             return f"the stream to {peer} stalls"
         case "timeout" | "closed" | "closed early":
-            return f"{peer} does not answer by stream"
+            return f"{peer} does not respond by stream"
         case "refused" | "unreachable":
             return f"no stream to {peer} opens"
         case _:

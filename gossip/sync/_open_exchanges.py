@@ -193,7 +193,7 @@ _BY_REASON = {
     "unreachable": "cannot be reached from this host",
     "cluster": "belongs to another cluster",
     "key": "uses another key",
-    "key refused": "does not accept the key that this peer seals with",
+    "key refused": "does not accept the key that this peer encrypts with",
     UNWELCOME: "is not admitted by this peer",
     "busy": "is busy, or waits for its own seeds",
     "the peer there has our name": "has the name of this peer",

@@ -250,7 +250,7 @@ class GossipConfig:
 def check_name(label: str, value: object, limit: int, *, empty: bool = False) -> None:
     """Raise `SettingError` unless `value` is a printable name of at most `limit` bytes in UTF-8."""
     if type(value) is not str:
-        raise SettingError(label, f"{label} must be a text, not {show_value(value)}")
+        raise SettingError(label, f"{label} must be a string, not {show_value(value)}")
     if not value and not empty:
         raise SettingError(label, f"{label} must not be empty")
     if not value.isprintable():

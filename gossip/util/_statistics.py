@@ -200,12 +200,12 @@ _REFUSALS = (
 PROTOCOL: tuple[Statistic, ...] = (
     *family(
         "gossamer_datagrams_total", Kind.COUNTER, "datagrams",
-        "Datagrams of the protocol that this peer sent or received.",
+        "Gossip datagrams sent or received.",
         "direction", {"datagrams_sent": "sent", "datagrams_received": "received"},
     ),
     *family(
         "gossamer_datagram_bytes_total", Kind.COUNTER, "bytes",
-        "Bytes in datagrams of the protocol, without the headers of IP and UDP.",
+        "Bytes in gossip datagrams, excluding IP and UDP headers.",
         "direction", {"bytes_sent": "sent", "bytes_received": "received"},
     ),
     *family(
@@ -215,12 +215,12 @@ PROTOCOL: tuple[Statistic, ...] = (
     ),
     *family(
         "gossamer_stream_bytes_total", Kind.COUNTER, "bytes",
-        "Bytes of frames over streams, without the headers of IP and TCP.",
+        "Bytes in stream frames, excluding IP and TCP headers.",
         "direction", {"stream_bytes_sent": "sent", "stream_bytes_received": "received"},
     ),
     *family(
         "gossamer_probes_total", Kind.COUNTER, "probes",
-        "Probes without a direct answer, by outcome.",
+        "Probes without a direct response, by outcome.",
         "outcome",
         {
             "probes_failed": "failed",
@@ -261,7 +261,7 @@ PROTOCOL: tuple[Statistic, ...] = (
     ),
     *family(
         "gossamer_exchanges_total", Kind.COUNTER, "exchanges",
-        "Syncs that this peer began, by purpose; repair means anti-entropy.",
+        "Syncs that this peer started, by purpose; repair means anti-entropy.",
         "purpose",
         {
             "exchanges_join": "join",
@@ -289,7 +289,7 @@ PROTOCOL: tuple[Statistic, ...] = (
     ),
     counter(
         "receipts_given_up", "receipts",
-        "Requests to confirm that other peers have stored a record, given up without an answer.",
+        "Replication confirmations that timed out.",
     ),
     counter(
         "renewals_unanswered", "renewals",
@@ -301,7 +301,7 @@ PROTOCOL: tuple[Statistic, ...] = (
     ),
     counter(
         "name_conflicts", "conflicts",
-        "Times that this peer found another living process with its name.",
+        "Times that this peer found another live process with its name.",
     ),
     counter(
         "own_part_ahead", "parts",

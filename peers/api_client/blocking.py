@@ -157,7 +157,7 @@ class Connection:
 def why(error: Exception) -> str:
     """Return the reason of a failed request, for a sentence about its peer."""
     if isinstance(error, TimeoutError):
-        return "no answer in time"
+        return "no response in time"
     if isinstance(error, OSError):
         return error.strerror or str(error)
     return "not a Gossamer peer"

@@ -3,7 +3,7 @@
 # By the `why` of an event; docs/guides/run/history.md lists them.
 _CAUSES = {
     "deregistered": "it was deregistered at {by}",
-    "lease-over": "its lease ran out without a heartbeat",
+    "lease-over": "its lease expired without a heartbeat",
     "peer-died": "{member} was declared dead",
     "peer-left": "{member} left the mesh",
     "peer-restarted": "{member} restarted without it",

@@ -20,7 +20,7 @@ def rename_settings(sentence: str, names: Mapping[str, str], *, everywhere: bool
 def suggest(name: str, known: Collection[str]) -> str:
     """Return the end of an error about an unknown name: the one that was meant, or all of them."""
     near = nearest(name, known)
-    return f"known are {', '.join(known)}" if near is None else f"did you mean {near}?"
+    return f"expected one of {', '.join(known)}" if near is None else f"did you mean {near}?"
 
 
 def nearest(name: str, known: Iterable[str]) -> str | None:

@@ -108,7 +108,7 @@ def _find_twice(text: str) -> tuple[int, str]:
         elif found[0] == "}":
             open_objects.pop()
         elif found[2] and (name := json.loads(found[1])) in open_objects[-1]:
-            return text.count("\n", 0, found.start()) + 1, f"{name!r} is there twice"
+            return text.count("\n", 0, found.start()) + 1, f"{name!r} appears twice"
         elif found[2]:
             open_objects[-1].add(name)
-    return 1, "a name is there twice"
+    return 1, "a name appears twice"

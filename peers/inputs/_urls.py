@@ -43,7 +43,7 @@ def read_server(text: str) -> Server:
     if "@" in url.netloc:
         raise ValueError("contains a name or a token; give the token separately")
     if url.query or url.fragment:
-        raise ValueError("has a query or a fragment; leave that out")
+        raise ValueError("has a query or a fragment; omit that")
     if not (url.path.isascii() and url.path.isprintable()):
         raise ValueError("has a path that is not ASCII; write other characters as %C3%A9")
     authority = url.netloc

@@ -30,29 +30,27 @@ class DnsConfig:
     """Name servers that answer queries for other domains; without any, these are refused."""
 
     consul: bool = True
-    """Whether all names also exist below `consul`, for clients of Consul."""
+    """Also serve all names under `consul`."""
 
     ttl: int = 0
-    """For how many seconds clients may cache an answer."""
+    """TTL of responses, in seconds."""
 
     ttls: Mapping[str, int] = field(default_factory=dict, hash=False)
-    """The same for single services, by name."""
+    """TTLs by service name."""
 
     truncate: bool = True
-    """Whether a UDP answer without room for all addresses is marked as truncated. Clients then
-    repeat the query by TCP, but HAProxy ignores such an answer."""
+    """Mark partial UDP responses as truncated. Clients then retry over TCP, but HAProxy ignores
+    them."""
 
     scale_weights: bool = True
-    """Whether weights in SRV records are multiplied by up to 256, since HAProxy divides them by
-    256."""
+    """Multiply SRV weights by up to 256, since HAProxy divides by 256."""
 
     own_zone: int = 2
-    """With at least this many instances `UP` in the peer's own zone, answers contain only these; 0
-    turns this off."""
+    """Return only the local zone if it has this many instances `UP`; 0 disables it."""
 
     allowance: int = 65_536
-    """How many bytes a second a client gets by UDP beyond twice the size of its queries, until it
-    has connected by TCP once: its address may be forged."""
+    """Amplification limit: UDP bytes per second beyond twice the query size, until a client has
+    used TCP."""
 
     def __post_init__(self) -> None:
         labels = self.domain.split(".") if type(self.domain) is str else []
@@ -98,4 +96,4 @@ def _read_ttl(name: str, value: object) -> int:
 def _check_count(name: str, value: object, most: int | None = None) -> None:
     if type(value) is not int or value < 0 or (most is not None and value > most):
         limit = ", 0 or more" if most is None else f" from 0 to {most}"
-        raise ConfigError(name, f"{name} must be a whole number{limit}, not {show_value(value)}")
+        raise ConfigError(name, f"{name} must be an integer{limit}, not {show_value(value)}")

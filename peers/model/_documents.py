@@ -131,7 +131,7 @@ class LookupJson(DoubtJson):
 
 
 RttJson = TypedDict("RttJson", {"from": str, "to": str, "rtt": float})
-RttJson.__doc__ = "The estimated seconds of a round trip between two members."
+RttJson.__doc__ = "The estimated round-trip time between two members, in seconds."
 
 
 class MemberDistanceJson(TypedDict):

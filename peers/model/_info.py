@@ -294,7 +294,7 @@ class SampleJson(TypedDict):
 
     at: Moment
     alive: int
-    agreeing: Annotated[int, "How many of the living members were not found to be out of sync."]
+    agreeing: Annotated[int, "How many of the live members were not found to be out of sync."]
     changes: Annotated[int, "How many registrations and changes arrived from other peers."]
     delay_p50: Annotated[float | None, "The median delay of their arrival."]
     delay_p99: float | None

@@ -29,7 +29,7 @@ class KeyValueJson(TypedDict):
     by: str
     written_at: Moment
     expires_at: Moment | None
-    instance: Annotated[str | None, "The instance with which the key ends, as SERVICE/ID."]
+    instance: Annotated[str | None, "The instance that the key is tied to, as SERVICE/ID."]
     stamp: str
 
 
@@ -144,7 +144,7 @@ def check_value(value: object) -> bytes:
             raise BadInput("value", "value has characters that UTF-8 cannot encode") from None
     if isinstance(value, bytes | bytearray | memoryview):
         return bytes(value)
-    raise BadInput("value", f"value must be bytes or text, not {type(value).__name__}")
+    raise BadInput("value", f"value must be bytes or a string, not {type(value).__name__}")
 
 
 def check_instance(value: object) -> tuple[str, str]:

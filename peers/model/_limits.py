@@ -162,6 +162,6 @@ class RegistryConfig:
 
 def _check_count(name: str, value: object, least: int) -> None:
     if type(value) is not int:
-        raise ConfigError(name, f"{name} must be a whole number, not {show_value(value)}")
+        raise ConfigError(name, f"{name} must be an integer, not {show_value(value)}")
     if value < least:
         raise ConfigError(name, f"{name} must be at least {least}, not {show_value(value)}")

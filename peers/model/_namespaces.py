@@ -16,7 +16,7 @@ ALL_NAMESPACES = "*"
 # Names that no namespace can have, and why.
 _NO_NAMES = {
     # Its users would never find another one with this name.
-    "public": "is Nacos' name of the default one; leave it out",
+    "public": "is Nacos' name of the default one; omit it",
     ALL_NAMESPACES: "stands for all namespaces, in lists of services alone; name one",
 }
 

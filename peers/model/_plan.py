@@ -78,11 +78,13 @@ class CheckFields(TypedDict, total=False):
 
     check: Annotated[
         Check | Callable[[], object] | None,
-        'A health check, such as `HttpCheck("/health")`, or a function that raises or returns False'
-        " if the service is not well.",
+        (
+            'A health check, such as `HttpCheck("/health")`, or a function that raises or returns'
+            " False if the service is unhealthy."
+        ),
     ]
-    every: Annotated[float, "The seconds from one run of the check to the next."]
-    timeout: Annotated[float, "The seconds after which a run has failed."]
+    every: Annotated[float, "The check interval, in seconds."]
+    timeout: Annotated[float, "The check timeout, in seconds."]
     rise: Annotated[int, "The number of good results in a row that make the instance `UP`."]
     fall: Annotated[int, "The number of bad results in a row that make the instance `DOWN`."]
 

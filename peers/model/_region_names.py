@@ -20,8 +20,8 @@ def check_region(value: object) -> str:
     if type(value) is not str or not re.fullmatch(_NAME, value):
         raise BadInput(
             "region",
-            "region must be a name such as eu1, with at most 63 small letters, digits, '-' and"
-            f" '_', since it is a part of names in DNS; not {show_value(value)}",
+            "region must be a name such as eu1, with at most 63 lowercase letters, digits, '-' and"
+            f" '_', since it is used in DNS names; not {show_value(value)}",
         )
     return value
 

@@ -239,25 +239,27 @@ class _Values(TypedDict, total=False):
     ]
     zone: Annotated[
         str | None,
-        "Its zone; the zone of the registering peer if you leave it out.",
+        "Its zone; the zone of the registering peer if omitted.",
         ("maxLength", ZONE_LENGTH),
     ]
     ttl: Annotated[
         float | None,
-        "The lease in seconds: the instance ends without a heartbeat for so long. Without `ttl` it"
-        " lives as long as the registering peer, unless it is `permanent`.",
+        (
+            "The lease in seconds: the instance expires after this long without a heartbeat."
+            " Without `ttl` it lives as long as the registering peer, unless it is `permanent`."
+        ),
         ("minimum", TTL_LEAST),
         ("maximum", TTL_MOST),
     ]
     status: Annotated[
         InstanceStatus,
-        "Its first status: `UP` if you leave it out, or `STARTING` until its checks have passed.",
+        "Its first status: `UP` if omitted, or `STARTING` until its checks have passed.",
     ]
     ports: Annotated[
         Mapping[str, _Port] | None,
         'Ports by name, such as `{"http": 8080, "grpc": 9090}`.',
     ]
-    scheme: Annotated[str | None, "The scheme of its URLs; `http` if you leave it out."]
+    scheme: Annotated[str | None, "The scheme of its URLs; `http` if omitted."]
     permanent: Annotated[
         bool | None,
         "Whether it stays until it is deregistered: another peer takes it over when the registering"
@@ -269,8 +271,10 @@ class _Values(TypedDict, total=False):
     ]
     stamp: Annotated[
         str | None,
-        "Replace the instance only if it still has this stamp. Only this peer checks it, so it is"
-        " no lock.",
+        (
+            "Replace the instance only if it still has this stamp. Only this peer checks it, so"
+            " it is not a lock."
+        ),
     ]
 
 
@@ -300,11 +304,11 @@ class RegistrationFields(_Values, total=False):
     ]
     address: Annotated[
         str | None,
-        "The host that consumers connect to; the registering peer's if you leave it out.",
+        "The host that consumers connect to; the registering peer's if omitted.",
     ]
     id: Annotated[
         str | None,
-        "Unique within the service; made of service, address and port if you leave it out.",
+        "Unique within the service; made of service, address and port if omitted.",
     ]
     namespace: Annotated[
         str | None, "The namespace of the service; the default one if you leave it out."

@@ -100,10 +100,10 @@ class Traffic:
         settings = _read_settings(value, _EXAMPLES[names[-1] if key else "canary"])
         if strictly and (unknown := settings.keys() - set(names)):
             name = min(unknown)
-            why = f"there is no traffic rule {show_value(name)}; known are {', '.join(names)}"
+            why = f"there is no traffic rule {show_value(name)}; expected one of {', '.join(names)}"
             if key is not None and name in _READERS:
                 right = FAILOVER_KEYS if name == "failover" else TRAFFIC_KEYS
-                why = f"the rule {name} belongs into the key {right}{ruled_service(key)}"
+                why = f"the rule {name} belongs in the key {right}{ruled_service(key)}"
             raise BadInput("value", why)
         return cls(**{name: _READERS[name](settings[name]) for name in names if name in settings})
 
@@ -216,7 +216,7 @@ def _read_retries(value: object) -> int:
     if type(value) is not int or not 0 <= value <= _RETRIES_MOST:
         raise BadInput(
             "retries",
-            f"retries must be a whole number from 0 to {_RETRIES_MOST}, not {show_value(value)}",
+            f"retries must be an integer from 0 to {_RETRIES_MOST}, not {show_value(value)}",
         )
     return value
 

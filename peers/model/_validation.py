@@ -72,7 +72,7 @@ def check_text(
     `layout` allows tabs and line breaks as well.
     """
     if type(value) is not str:
-        raise BadInput(field, f"{field} must be text, not {_kind(value)}")
+        raise BadInput(field, f"{field} must be a string, not {_kind(value)}")
     if len(value) < least:
         raise BadInput(field, f"{field} must not be empty")
     if len(value) > most:
@@ -111,7 +111,7 @@ def check_unicode(field: str, value: object) -> str:
             return value
     except UnicodeEncodeError:
         pass
-    raise BadInput(field, f"{field} must be text, not {show_value(value)}")
+    raise BadInput(field, f"{field} must be a string, not {show_value(value)}")
 
 
 def check_visible(field: str, text: str) -> None:
@@ -204,7 +204,8 @@ def _check_address(address: str) -> str:
     if "%" in address:
         raise BadInput(
             "address",
-            f"address {address} has a scope, which only this host understands; end before the '%'",
+            f"address {address} has a scope, which only this host understands; remove the '%'"
+            " suffix",
         )
     return address
 
@@ -246,7 +247,7 @@ def check_whole(field: str, value: object, least: int, most: int) -> int:
     """Return a whole number from `least` to `most`."""
     if type(value) is not int or not least <= value <= most:
         raise BadInput(
-            field, f"{field} must be a whole number from {least} to {most}, not {show_value(value)}"
+            field, f"{field} must be an integer from {least} to {most}, not {show_value(value)}"
         )
     return value
 
@@ -276,7 +277,7 @@ def _check_word(field: str, value: object, words: tuple[Word, ...]) -> Word:
 def check_tags(value: object) -> tuple[str, ...]:
     """Return tags in the order given, each once."""
     if isinstance(value, str | bytes | Mapping) or not isinstance(value, Iterable):
-        raise BadInput("tags", f"tags must be a list of texts, not {_kind(value)}")
+        raise BadInput("tags", f"tags must be a list of strings, not {_kind(value)}")
     tags = tuple(dict.fromkeys(check_text("tags", tag, TAG_LENGTH) for tag in value))
     if len(tags) > TAG_COUNT:
         raise BadInput("tags", f"tags must have at most {TAG_COUNT} items, not {len(tags)}")
@@ -376,7 +377,7 @@ def clean_output(value: object) -> str:
     if value is None:
         return ""
     if type(value) is not str:
-        raise BadInput("output", f"output must be text, not {_kind(value)}")
+        raise BadInput("output", f"output must be a string, not {_kind(value)}")
     # Each character has at least one byte, so this slice bounds the cost for a text of any length.
     text = value[:OUTPUT_BYTES]
     if not text.isprintable():
@@ -387,7 +388,7 @@ def clean_output(value: object) -> str:
 def check_output(value: object) -> str:
     """Return an output if it has the form that `clean_output` returns."""
     if type(value) is not str or clean_output(value) != value:
-        raise BadInput("output", f"output must be text of at most {OUTPUT_BYTES} bytes")
+        raise BadInput("output", f"output must be a string of at most {OUTPUT_BYTES} bytes")
     return value
 
 
@@ -396,7 +397,7 @@ def _is_harmless(character: str) -> bool:
 
 
 def _kind(value: object) -> str:
-    return "nothing" if value is None else type(value).__name__
+    return "None" if value is None else type(value).__name__
 
 
 # Named ports, schemes and paths of URLs
@@ -464,7 +465,7 @@ def check_region_address(value: object) -> str | None:
 def escape_path(path: object) -> str:
     """Return the path of a URL, with a slash at its beginning unless it is empty."""
     if type(path) is not str:
-        raise BadInput("path", f"path must be text, not {type(path).__name__}")
+        raise BadInput("path", f"path must be a string, not {type(path).__name__}")
     try:
         data = path.encode()
     except UnicodeEncodeError:

@@ -77,7 +77,9 @@ def check_payload(value: object, most: int = PAYLOAD_BYTES, field: str = "payloa
         raise BadInput(field, str(error).replace("value", field, 1)) from None
     if len(data) > most:
         remedy = "write it to a key, and send the key's name"
-        raise TooLarge(f"the {field} has {len(data)} bytes, and may have {most}: {remedy}", field)
+        raise TooLarge(
+            f"the {field} has {len(data)} bytes, and the limit is {most}: {remedy}", field
+        )
     return data
 
 

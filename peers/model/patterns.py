@@ -74,8 +74,8 @@ class Patterns:
 
     def _compile_plain(self, pattern: str) -> Search:
         lacking = Unavailable(
-            f"the pattern {shorten(pattern)!r} needs another package at this peer:"
-            " pip install 'gossamer[consul]'",
+            f"the pattern {shorten(pattern)!r} needs an extra package at this peer: pip install"
+            " 'gossamer[consul]'",
             field="filter",
         )
         bare = pattern.removeprefix(".*").removesuffix(".*")  # a search does not need them

@@ -47,7 +47,7 @@ async def _bounded_in_trio(run: Callable[[], Any], limit: float) -> object:
 
     with trio.move_on_after(limit):
         return await run()
-    raise TimeoutError(f"no answer in {limit:g} s")
+    raise TimeoutError(f"no response in {limit:g} s")
 
 
 def running_loop() -> Any:

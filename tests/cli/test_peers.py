@@ -243,7 +243,7 @@ def test_a_lookup_at_a_peer_that_has_not_joined_says_so(
         peer.register("orders", "orders-1")
         found = gossamer("lookup", "orders", http=peer.http)
         assert found.code == 0
-        assert "This answer is degraded: this peer has not joined" in found.err
+        assert "This response is degraded: this peer has not joined" in found.err
         assert "\nreason not-joined " in gossamer("info", http=peer.http).out
 
 

@@ -188,7 +188,7 @@ def test_other_servers_are_refused(agent: Agent, peers: Peers) -> None:
     """The command names the reason, and copies nothing."""
     peer = peers.start("mesh", "--consul", "127.0.0.1:0")
     for address_, options, said in (
-        (peer.http, (), "not an agent of Consul"),
+        (peer.http, (), "not a Consul agent"),
         (address(peer, "consul"), (), "a peer of this mesh"),
         (agent.http, ("--datacenter", "dc7"), "No path to datacenter"),
         (free_address(), (), "(Connection refused)"),

@@ -139,7 +139,7 @@ def test_a_maintenance_ends(page: Page, peer: RunningPeer) -> None:
     """Undo begins it again with its reason."""
     peer.ask("PUT", "/v1/maintenance", {"reason": "kernel"})
     visit(page, peer, "members/a")
-    act(page, "End the maintenance", "End it")
+    act(page, "End the maintenance", "End maintenance")
     becomes(lambda: peer.lookup("orders"), {"one"})
     undo(page)
     assert peer.info()["maintenance"]["reason"] == "kernel"
@@ -197,7 +197,7 @@ def test_traffic_rules_are_ended(page: Page, peer: RunningPeer) -> None:
     """Undo writes them again."""
     write(peer, RULES, CANARY)
     visit(page, peer, "services/orders")
-    act(page, "End them", "End them")
+    act(page, "Remove rules", "Remove rules")
     becomes(lambda: value(peer, RULES), "none")
     undo(page)
     assert value(peer, RULES) == CANARY

@@ -52,7 +52,7 @@ def test_the_back_button_returns_to_the_same_place(page: Page, site: str) -> Non
     row.scroll_into_view_if_needed()
     expect(page.get_by_role("navigation", name="Views")).to_be_in_viewport(ratio=1)
     row.click()
-    expect(page).to_have_title("db/k30 · Keys · a · Gossamer")
+    expect(page).to_have_title("db/k30 · KV store · a · Gossamer")
     expect(page.locator("h1")).to_be_in_viewport()
     page.go_back()
     expect(row).to_be_in_viewport()
@@ -83,7 +83,7 @@ def test_a_phone_has_the_views_in_a_menu(page: Page, site: str) -> None:
     page.goto(f"{site}/#/services")
     page.get_by_role("button", name="Services").click()
     assert not violations(page)
-    page.get_by_role("link", name="Keys").click()
+    page.get_by_role("link", name="KV store").click()
     expect(page.get_by_role("link", name="Events")).to_be_hidden()
     page.get_by_label("Search keys").fill("100%")
     page.get_by_role("link", name=ODD).click()
@@ -98,9 +98,9 @@ def test_a_phone_has_the_views_in_a_menu(page: Page, site: str) -> None:
     [
         ("overview", "Overview"),
         ("none/such", "Overview"),
-        ("keys/app/k1", "app/k1 · Keys"),
-        ("keys?page=-1&sort=none&folder=%", "Keys"),
-        ("keys?page=99", "Keys"),
+        ("keys/app/k1", "app/k1 · KV store"),
+        ("keys?page=-1&sort=none&folder=%", "KV store"),
+        ("keys?page=99", "KV store"),
     ],
 )
 def test_old_and_mistyped_addresses_open(page: Page, site: str, address: str, title: str) -> None:
@@ -152,7 +152,7 @@ def test_the_frame_passes_axe_while_in_use(page: Page, site: str, theme: Any) ->
 def test_the_chosen_theme_stays(page: Page, site: str) -> None:
     """It wins over the system's, also at the next visit."""
     page.goto(f"{site}/#/keys")
-    page.get_by_role("button", name="Dark or light").click()
+    page.get_by_role("button", name="Toggle theme").click()
     page.reload()
     expect(page.locator("html")).to_have_attribute("data-theme", "dark")
 

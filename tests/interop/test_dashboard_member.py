@@ -133,7 +133,7 @@ def test_the_page_follows_its_member(page: Page, site: str, mesh: dict[str, Runn
     """A new instance appears by itself, also in another namespace."""
     page.goto(f"{site}/members/web-2")
     expect(card(page, "Paths").locator("tbody")).to_contain_text("south")
-    expect(card(page, "Paths")).to_contain_text("web-10 no answer")
+    expect(card(page, "Paths")).to_contain_text("web-10 no response")
     expect(card(page, "Instances")).to_contain_text("orders-a")
     path = "/v1/services/bills/instances/bills-a?namespace=staging"
     mesh["web-2"].ask("PUT", path, {"port": 1})

@@ -85,5 +85,5 @@ def test_a_service_that_is_gone_differs_from_an_unknown_one(page: Page, demo: st
     send(path, "PUT", {"port": 8080})
     expect(page.locator(".title")).to_contain_text("1 of 1 UP")
     send(path, "DELETE")
-    expect(page.locator("main")).to_contain_text("The last one ended at")
+    expect(page.locator("main")).to_contain_text("The last one was removed at")
     assert not violations(page)

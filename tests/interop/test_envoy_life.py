@@ -136,7 +136,7 @@ def test_an_answer_under_way_is_finished(start: Start, protocol: str) -> None:
         with caller.makefile("rb") as rest:
             assert (received + rest.read()).count(0) == BIG
         assert sidecar.process.wait(10) == 0
-    assert "cut off" not in sidecar.said.read_text()
+    assert "aborted" not in sidecar.said.read_text()
 
 
 @only_all
@@ -145,7 +145,7 @@ def test_a_caller_that_does_not_read_cannot_hold_the_sidecar(start: Start) -> No
     with sidecar.connect() as caller:
         read_until_the_program_ends(sidecar, caller)
         assert sidecar.process.wait(10) == 0
-    assert "still under way after 1 s are cut off" in sidecar.said.read_text()
+    assert "still in flight after 1 s are aborted" in sidecar.said.read_text()
 
 
 @only_all
@@ -155,7 +155,7 @@ def test_an_instance_is_down_while_its_envoy_is_frozen(start: Start, check: list
     sidecar.await_status("UP")
     os.kill(sidecar.envoy, signal.SIGSTOP)
     sidecar.await_status("DOWN")
-    sidecar.await_output("Envoy does not answer at 127.0.0.1:")
+    sidecar.await_output("Envoy does not respond at 127.0.0.1:")
     os.kill(sidecar.envoy, signal.SIGCONT)
     sidecar.await_status("UP")
 
@@ -186,14 +186,14 @@ def test_a_killed_envoy_comes_back(start: Start) -> None:
     sidecar = start()
     sidecar.await_status("UP")
     os.kill(sidecar.envoy, signal.SIGKILL)
-    eventually(lambda: "ended (signal 9), and starts again" in sidecar.said.read_text(), LIMIT)
+    eventually(lambda: "exited (signal 9), and is restarting" in sidecar.said.read_text(), LIMIT)
     eventually(lambda: sidecar.call("/"), LIMIT)
 
 
 @only_all
 def test_an_address_at_which_envoy_does_not_listen_is_never_up(start: Start) -> None:
     sidecar = start("--address", "127.0.0.2")
-    sidecar.await_output("does not answer at 127.0.0.2:")
+    sidecar.await_output("does not respond at 127.0.0.2:")
     assert sidecar.instance()["status"] == "STARTING"
 
 

@@ -396,7 +396,7 @@ def test_a_decision_is_believed_once_its_key_is_there(caplog: pytest.LogCaptureF
     holders.use(peers[0], 2, force=True)
     mesh.run_for(1.0)
     assert [holders[peer].ring.use for peer in peers] == [2, 1, 1]
-    assert f"the mesh seals with key 2 ({TWO.fingerprint.hex()}), which this peer" in caplog.text
+    assert f"the mesh encrypts with key 2 ({TWO.fingerprint.hex()}), which this peer" in caplog.text
 
     peers[0].crash()
     holders.add(peers[2:], TWO)
@@ -603,10 +603,7 @@ def test_what_cannot_be_written_is_not_done(caplog: pytest.LogCaptureFixture) ->
     mesh.run_for(3.0)
 
     assert [holders[peer].ring.use for peer in peers] == [2, 2, 1]
-    assert (
-        "could not carry out the mesh's decision on keys: no room is left on the disk"
-        in caplog.text
-    )
+    assert "could not apply the mesh's key rotation: no room is left on the disk" in caplog.text
     with pytest.raises(Conflict, match="key 1 is still needed by p2:"):
         holders.remove(peers[0], 1)
 

@@ -91,7 +91,7 @@ async def test_the_time_limit_ends_the_whole_group(caplog):
     on = "broadcast:a=trap '' TERM; sleep 60 & echo $! > child; yes >&2"
     async with peer_with(on, on_timeout=0.3) as peer:
         peer.broadcast("a")
-        await until(lambda: "it was ended after 0.3 s" in caplog.text and is_gone("child"), 20)
+        await until(lambda: "it timed out after 0.3 s" in caplog.text and is_gone("child"), 20)
 
 
 async def test_a_peer_that_stops_ends_its_handler():
@@ -118,7 +118,7 @@ async def test_a_query_is_not_run_after_its_asker_has_stopped_waiting(caplog):
         peer.broadcast("gate")
         await until(Path("waits").exists, 20)
         await peer.query("q", "late", timeout=0.05)
-        await until(lambda: "the asker stopped waiting" in caplog.text, 20)
+        await until(lambda: "the sender stopped waiting" in caplog.text, 20)
         await trio.Path("go").touch()
         await peer.query("q", "in time", timeout=20)
     assert read("out") == b"in time"

@@ -103,11 +103,11 @@ async def test_its_checks_go_on_at_the_next_peer(
 @pytest.mark.parametrize(
     ("check", "why"),
     [
-        ({"udp": True}, "not a check by TCP"),
-        ({"ttl": 30}, "not a check by TCP"),
-        ({"alias": "other"}, "not a check by TCP"),
-        ({"script": "true"}, "not a check by TCP"),
-        ({"process": 1}, "not a check by TCP"),
+        ({"udp": True}, "not a TCP"),
+        ({"ttl": 30}, "not a TCP"),
+        ({"alias": "other"}, "not a TCP"),
+        ({"script": "true"}, "not a TCP"),
+        ({"process": 1}, "not a TCP"),
         ({"tcp": "10.7.0.6:80"}, "not the address of the instance"),
         ({"grpc": "10.7.0.6:80/db"}, "not the address of the instance"),
         ({"http": "http://me:secret@10.7.0.5/"}, "password or headers"),

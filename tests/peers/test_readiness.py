@@ -141,7 +141,7 @@ async def test_after_a_partition_a_peer_stays_ready_and_is_degraded_while_it_rea
         assert await read_on(here) == [(1, True, True)]
         found = here.lookup("orders")
         assert (len(found), "catching-up" in codes(found)) == (MANY + 1, False)
-        said = [each.change for each in here.events() if "reads many changes" in each.text]
+        said = [each.change for each in here.events() if "backlog of changes" in each.text]
         assert said == ["degraded", "recovered"]
 
 

@@ -463,7 +463,7 @@ async def test_an_error_of_the_core_ends_all_of_the_peer(
 
         with pytest.raises(ExceptionGroup):
             await live()
-        assert "this peer ends: ValueError: planted" in caplog.text
+        assert "this peer is stopping: ValueError: planted" in caplog.text
         with pytest.raises(OSError, match="connect"):
             await trio.open_tcp_stream(*served[0])
 

@@ -110,7 +110,7 @@ def test_a_member_that_cannot_be_parted_is_named(tmp_path: Path) -> None:
         refused = gossamer("part", second.name, third.name, http=first.http)
         assert refused.code == 1
         assert f"1 member with a mesh of their own: {second.name}" in refused.out
-        assert f"{third.name} does not answer" in refused.err
+        assert f"{third.name} does not respond" in refused.err
         unknown = gossamer("part", "nobody", http=first.http)
         assert (unknown.code, "no member 'nobody'" in unknown.err) == (1, True)
         everybody = gossamer("part", first.name, http=second.http)

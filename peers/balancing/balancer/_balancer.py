@@ -77,7 +77,7 @@ class Call:
     def __enter__(self) -> Instance:
         """Choose the instance; raises `NoInstanceError` if there is none."""
         if self._target is not None:
-            raise RuntimeError("this call is under way: take another one with balancer.call()")
+            raise RuntimeError("this call is in flight: start another one with balancer.call()")
         self._failed = False
         self._target, self._began = self._balancer.begin(self._key, self._barred)
         return self._target.instance
@@ -469,11 +469,9 @@ def _read_service(service: object, namespace: str | None) -> str:
 
 def _check_key(key: object) -> None:
     if key is not None and not isinstance(key, str):
-        raise BadInput("key", f"key must be text, not {type(key).__name__}")
+        raise BadInput("key", f"key must be a string, not {type(key).__name__}")
 
 
 def _check_whole(field: str, value: object, least: int) -> None:
     if value is not None and (type(value) is not int or value < least):
-        raise BadInput(
-            field, f"{field} must be a whole number from {least}, not {show_value(value)}"
-        )
+        raise BadInput(field, f"{field} must be an integer from {least}, not {show_value(value)}")

@@ -118,7 +118,7 @@ _DNS: tuple[Statistic, ...] = (
         "gossamer_dns_queries_total",
         Kind.COUNTER,
         "queries",
-        "Queries that have arrived, by transport.",
+        "DNS queries received, by transport.",
         "transport",
         {"queries_udp": "udp", "queries_tcp": "tcp"},
     ),
@@ -126,7 +126,7 @@ _DNS: tuple[Statistic, ...] = (
         "gossamer_dns_answers_total",
         Kind.COUNTER,
         "answers",
-        "Answers from the registry, by their code.",
+        "DNS responses from the registry, by response code.",
         "code",
         {
             f"answers_{code}": code
@@ -136,24 +136,22 @@ _DNS: tuple[Statistic, ...] = (
     counter(
         "ignored",
         "datagrams",
-        "Datagrams and messages that were not queries, and got no answer.",
+        "Datagrams and messages that were not queries, and got no response.",
         name="dns_ignored",
     ),
     counter(
         "limited",
         "answers",
-        "Answers by UDP that were left empty, because the client's address may be forged.",
+        "UDP responses left empty by the amplification limit.",
         name="dns_limited",
     ),
     counter(
         "answers_dropped",
         "answers",
-        "Answers by UDP that could not be sent, or would have waited with too many others.",
+        "UDP responses dropped by a send error or a full queue.",
         name="dns_answers_dropped",
     ),
-    counter(
-        "receive_errors", "errors", "Errors of the sockets for UDP.", name="dns_receive_errors"
-    ),
+    counter("receive_errors", "errors", "UDP socket errors.", name="dns_receive_errors"),
     counter(
         "forwarded",
         "queries",
@@ -163,7 +161,7 @@ _DNS: tuple[Statistic, ...] = (
     counter(
         "forwarded_in_vain",
         "queries",
-        "Forwarded queries that no recursor has answered.",
+        "Forwarded queries that no recursor responded to.",
         name="dns_forwarded_in_vain",
     ),
     counter(
@@ -178,7 +176,7 @@ _DNS: tuple[Statistic, ...] = (
     counter(
         "connections_shed",
         "connections",
-        "Connections that were closed to make room for other clients.",
+        "Connections evicted for new clients.",
         name="dns_connections_shed",
     ),
     counter(

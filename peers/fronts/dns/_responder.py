@@ -65,9 +65,9 @@ class ResponseRateLimiter:
         if now >= self._silent_until:
             self._silent_until = now + _SILENCE
             _log.warning(
-                "%s requests too much by UDP, and gets empty answers until it connects by TCP: a"
-                " client that cannot do that, such as HAProxy, needs tcp@ before the address of"
-                " this server, or a larger allowance in dns_answers",
+                "%s exceeded the UDP rate limit, and gets empty responses until it connects over"
+                " TCP: a client that cannot do that, such as HAProxy, needs tcp@ before the"
+                " address of this server, or a larger allowance in dns_answers",
                 host,
                 extra={"about": host},
             )

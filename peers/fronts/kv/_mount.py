@@ -122,24 +122,24 @@ _READING = (
     ),
     Parameter(
         "wait",
-        "For how many seconds the answer may wait for a change.",
+        "Maximum seconds to wait for a change.",
         Annotated[float, ("minimum", 0), ("maximum", WAIT_MOST)],
     ),
     Parameter(
         "index",
-        "The X-Gossamer-Index of an earlier answer: wait until the state differs from it.",
+        "The X-Gossamer-Index of an earlier response: wait until the state differs from it.",
         Annotated[int, ("minimum", 0), ("maximum", 10**19 - 1)],
     ),
     Parameter(
         "region",
-        "The region whose exported keys to read; with *, the nearest one that has a key."
-        " Not beside history, conflicts, wait or a stream.",
+        "The region whose exported keys to read; with *, the nearest one that has a key. Cannot be"
+        " combined with history, conflicts, wait or a stream.",
     ),
 )
 _NO_FLAGS = {parameter.name: False for parameter in _READING if parameter.kind is bool}
 _ENDS = (
-    Parameter("ttl", "After how many seconds the key ends; you can also write 5m.", float),
-    Parameter("instance", "The instance with which a key ends, as SERVICE/ID."),
+    Parameter("ttl", "TTL of the key: seconds, or a duration such as 5m.", float),
+    Parameter("instance", "Delete the key when this instance (SERVICE/ID) is removed."),
 )
 _CAS = Parameter(
     "cas", "Only if the value has this stamp in the whole mesh; with 0, only if there is none."
@@ -147,7 +147,7 @@ _CAS = Parameter(
 _IF_MATCH = Parameter("If-Match", "The ETags of which the value must have one at this peer, or *.")
 _IF_NONE_MATCH = Parameter("If-None-Match", "With *: only if the key has no value at this peer.")
 _IF_NEWER = Parameter(
-    "If-None-Match", "The ETag of an answer that the client has: 304 if nothing changed."
+    "If-None-Match", "The ETag of a response that the client has: 304 if nothing changed."
 )
 _NO_INSTANCE = "There is no such instance."
 _NO_DISK = "The peer has no disk on which the change could be durable."
@@ -220,7 +220,7 @@ class KeyValueMount:
             Route("DELETE", "/v1/kv/{key...}", _changing(catalog, self._delete), deleting),
         ]
         names = NamespaceNames(
-            only_default="Keys have no namespaces; leave it out, and begin your keys with it."
+            only_default="Keys have no namespaces; omit it, and begin your keys with it."
         )
         return [
             each._replace(
@@ -260,7 +260,7 @@ class KeyValueMount:
             if is_stream or wait or flags["history"] or flags["conflicts"]:
                 raise HttpError(
                     400,
-                    "Of another region you can read only the present keys and values; for their"
+                    "Of another region you can read only the current keys and values; for their"
                     " history, or to wait for changes, ask a peer of that region.",
                     "region",
                 )

@@ -228,7 +228,7 @@ def _silent_members(
             if any(each.code == "isolated" for each in info.reasons):
                 cause += f" Most probes fail, so {info.name} is probably the one that is cut off."
             elif info.reasons:
-                cause += " Answers may be out of date."
+                cause += " Responses may be out of date."
             since = _earliest([past.first("suspected", _names(together)), together[0].since])
             partly = [service.name for service in services if service.unverified]
             affected = list(dict.fromkeys([*lost, *info.unreachable_services, *partly]))
@@ -241,13 +241,13 @@ def _silent_members(
                 what = f"{lost[0]} is" if len(lost) == 1 else f"{len(lost):,} services are"
                 title += f", and {what} gone with {'it' if len(group) == 1 else 'them'}"
             cause = (
-                f"Stopped answering without leaving: a crash, or no network.{_unverified(group)}"
+                f"Stopped responding without leaving: a crash, or no network.{_unverified(group)}"
             )
             kind: Kind = "gone" if lost else "dead"
             yield Problem("critical", kind, title, cause, group[0].since, _names(group), lost)
     if suspects:
         title = f"{_who(suspects, 'is', 'are')} suspect"
-        cause = "Probes get no answer. A member that stays silent is declared dead."
+        cause = "Probes get no response. A member that stays silent is declared dead."
         since = _earliest(each.since for each in suspects)
         yield Problem("warning", "suspect", title, cause, since, _names(suspects))
 
@@ -446,7 +446,7 @@ def _this_peer(info: PeerInfo, said: Collection[str], past: Past) -> Iterator[Pr
         if reason.code in _GRAVE:
             yield Problem("critical", "peer", f"{own} {_GRAVE[reason.code]}", cause, since)
         else:
-            title = f"Answers may be out of date ({reason.code})"
+            title = f"Responses may be out of date ({reason.code})"
             yield Problem("warning", "degraded", title, cause, since)
     if info.leaving:
         yield Problem("warning", "peer", f"{own} is leaving the mesh", "It was told to stop.")
@@ -464,7 +464,7 @@ def _this_peer(info: PeerInfo, said: Collection[str], past: Past) -> Iterator[Pr
     codes = {each.code for each in info.reasons}
     if info.set_aside and "set-aside" not in codes:
         cause = _sentence(info.set_aside[0].reason)
-        yield Problem("warning", "peer", f"{own} leaves out data that it fails on", cause)
+        yield Problem("warning", "peer", f"{own} skips data that it cannot process", cause)
 
 
 def _regions(info: PeerInfo) -> Iterator[Problem]:

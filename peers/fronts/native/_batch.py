@@ -234,5 +234,5 @@ def _check_fields(kind: object, operation: Mapping[str, Any]) -> None:
 def _text(operation: Mapping[str, Any], name: str) -> str:
     found = operation.get(name)
     if not isinstance(found, str):
-        raise HttpError(400, f"The {name} is missing, or not text; give one.", name)
+        raise HttpError(400, f"The {name} is missing, or not a string; give one.", name)
     return found

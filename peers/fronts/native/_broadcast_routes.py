@@ -41,10 +41,10 @@ _ELSEWHERE = "elsewhere"
 _AHEAD = 1000
 # In seconds, by the limit that is reached. Room returns when old broadcasts are withdrawn.
 _RETRY_AFTER: dict[str | None, bytes] = {"rate": b"1", "broadcasts": b"10"}
-_SINCE = Parameter("since", "The id of an event to begin behind; empty for all that are kept.")
+_SINCE = Parameter("since", "The id of an event to start after; empty for all that are kept.")
 # A header, because a peer of 0.11.0 refuses a query parameter that it does not know.
 _REPEATS = Parameter("X-Gossamer-Repeats", "`true`: another peer sends all that you may lack.")
-_LAST_ID = Parameter("Last-Event-ID", "The id of the last event, to continue behind it.")
+_LAST_ID = Parameter("Last-Event-ID", "The id of the last event, to resume after it.")
 
 
 class SentJson(TypedDict):
@@ -54,7 +54,7 @@ class SentJson(TypedDict):
     id: str
     sender: str
     at: str
-    earlier_release: Annotated[list[str], "The members before 0.11.0, which do not get it."]
+    earlier_release: Annotated[list[str], "Members that are too old to receive broadcasts."]
 
 
 class _Cursor:
@@ -82,7 +82,7 @@ class BroadcastRoutes:
 
     def routes(self) -> list[Route]:
         """Return the routes."""
-        full = {429: "The peer has sent too many; Retry-After says when to try again."}
+        full = {429: "Rate limited; Retry-After says when to try again."}
         sending = Contract(body=bytes, answer=SentJson, refusals=full)
         following = Contract(
             query=(_SINCE,),

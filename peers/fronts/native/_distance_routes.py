@@ -98,12 +98,9 @@ def _why_not(member: MemberInfo) -> str:
     if member.status not in {"alive", "suspect"}:
         return f"member {member.name} has no coordinate, since its status is {member.status}."
     if member.version and [*map(int, re.findall(r"[0-9]+", member.version)[:2])] < [0, 11]:
-        return (
-            f"member {member.name} is of a release before 0.11.0, which has no coordinates;"
-            " upgrade it."
-        )
+        return f"member {member.name} is too old for coordinates; upgrade it."
     return (
-        f"member {member.name} has no coordinate here yet; it comes with the answer to a probe,"
+        f"member {member.name} has no coordinate here yet; it comes with the response to a probe,"
         " so try again in a while."
     )
 

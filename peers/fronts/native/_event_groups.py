@@ -41,11 +41,12 @@ _OF_MEMBERS = {
 _VERBS = {
     "died": "{was} declared dead", "suspected": "{was} suspected", "returned": "{is} back",
     "left": "left", "joined": "joined", "forgotten": "{was} forgotten",
-    "peer-died": "ended", "peer-left": "ended", "peer-restarted": "ended in a restart",
+    "peer-died": "{was} removed", "peer-left": "{was} removed",
+    "peer-restarted": "{was} lost in a restart",
     "unverified": "became unverified", "verified": "{is} verified again",
     "registered": "{was} registered", "found": "{was} received",
     "deregistered": "{was} deregistered", "replaced": "{was} registered again",
-    "lease-over": "ended without a heartbeat", "moved": "moved to another peer",
+    "lease-over": "expired without a heartbeat", "moved": "moved to another peer",
     "resolved": "got another IP address",
     "written": "{was} written", "deleted": "{was} deleted", "expired": "expired",
 }  # fmt: skip
@@ -71,7 +72,7 @@ class LineJson(TypedDict):
     id: Annotated[str, "The id of its first event."]
     at: Annotated[str, "The time of its latest event.", ("format", "date-time")]
     severity: Severity
-    events: Annotated[int, "For how many events it stands."]
+    events: Annotated[int, "The number of events in the group."]
     parts: Annotated[list[PartJson], "Its sentence."]
 
 
@@ -272,7 +273,7 @@ def _say_one(event: HistoryEvent) -> Iterator[PartJson]:
     """Yield the event's own sentence, with its names as parts."""
     rest = event.text
     if (event.change, event.why) == ("degraded", "overloaded"):
-        rest = "this peer is too busy, or was paused: its answers may be out of date"
+        rest = "this peer is too busy, or was paused: its responses may be out of date"
     elif event.kind == "peer":
         rest = rest.partition("; see the field ")[0]  # a hint for programmers
     elif event.why == "replaced" and "status" in event.changed:

@@ -38,7 +38,7 @@ _TOGETHER = 200
 _LAST = 100
 _PARAMETERS = (
     *FILTERS,
-    Parameter("q", "Return only events that have all these words, in small or capital letters."),
+    Parameter("q", "Return only events that have all these words, ignoring case."),
     Parameter("severity", "Return only lines of this severity.", Severity),
     Parameter(
         "last",
@@ -53,7 +53,7 @@ class EventLinesJson(TypedDict):
     """The history of the peer for people, the latest line first."""
 
     lines: list[LineJson]
-    total: Annotated[int, "How many there are, with those that the answer leaves out."]
+    total: Annotated[int, "How many there are, with those that the response leaves out."]
 
 
 class _Summary:

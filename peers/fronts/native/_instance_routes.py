@@ -104,7 +104,7 @@ def read_registration(request: Request, present: Instance | None, catalog: Catal
     for name, asked in request.parameters.items():
         if body.get(name, asked) not in (asked, service if name == "service" else asked):
             raise HttpError(
-                400, f"The {name} in the body differs from the one in the path; leave it out.", name
+                400, f"The {name} in the body differs from the one in the path; omit it.", name
             )
     wishes = {name: body[name] for name in _WISHES if name in body}
     if "own_status" in body:
@@ -139,7 +139,7 @@ def _check_region(region: object, catalog: Catalog) -> None:
         raise HttpError(
             400,
             f"This instance belongs to the region {region}: send the change to a peer there, or"
-            " leave out the region to register it here.",
+            " omit the region to register it here.",
             "region",
         )
 
@@ -158,7 +158,7 @@ def _read_source(body: Mapping[str, Any], present: Instance | None) -> str:
     if source in OWN_SOURCES:
         raise HttpError(
             400,
-            f"The source {source} is for instances that the peer registers itself; leave it out, or"
+            f"The source {source} is for instances that the peer registers itself; omit it, or"
             " give another word.",
             "source",
         )
@@ -174,8 +174,7 @@ def _check_unchanged(body: Mapping[str, Any], present: Instance) -> None:
     if "override" in body and body["override"] != present.to_json().get("override"):
         raise HttpError(
             400,
-            "A registration cannot change the override; set it with PUT .../status, or leave it"
-            " out.",
+            "A registration cannot change the override; set it with PUT .../status, or omit it.",
             "override",
         )
 
@@ -187,8 +186,8 @@ def _check_results(checks: object) -> None:
         return
     raise HttpError(
         400,
-        "The body defines checks, but an owner marks the document of an existing instance; leave"
-        " out the owner to register the instance again with these checks.",
+        "The body defines checks, but an owner marks the document of an existing instance; omit"
+        " the owner to register the instance again with these checks.",
         "checks",
     )
 
@@ -226,7 +225,7 @@ _TAKEN = "Another service has taken the id."
 _OWNER = Parameter("owner", "Use only the registration at this peer.")
 _DRAIN = Parameter(
     "drain",
-    "Take it out of service, and end it when all peers know, after this many seconds at most.",
+    "Drain first: deregister when all peers know, or after this many seconds.",
     Annotated[float, ("minimum", 0), ("maximum", GRACE_MOST)],
 )
 

@@ -53,8 +53,8 @@ class NativeMount:
         unknown_path="/v1/openapi.json lists what there is",
         large_body=f"send less: a record may have {RECORD_BYTES},"
         f" and each metadata value {METADATA_VALUE_LENGTH} characters",
-        foreign_host="use 127.0.0.1 or localhost, which a proxy must send as Host, or"
-        " listen at another address with the setting http",
+        foreign_host="use 127.0.0.1 or localhost, which a proxy must send as Host, or listen on"
+        " another address with the setting http",
         any_type_below=(
             ("v1", "broadcasts"),
             ("v1", "queries"),

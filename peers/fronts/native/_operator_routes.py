@@ -132,7 +132,7 @@ class OperatorRoutes:
                 Contract(
                     query=(
                         Parameter("dead", "Forget those that are dead.", bool),
-                        Parameter("never_heard", "Forget those that never answered.", bool),
+                        Parameter("never_heard", "Forget those that never responded.", bool),
                     ),
                     answer=ForgottenJson,
                 ),
@@ -281,6 +281,6 @@ class OperatorRoutes:
             what = " and ".join(condition.silent)
             shown = {name: value for name, value in found.items() if name != "status"}
             raise HttpError(
-                503, f"{what} cannot answer: see 'failing' in this peer's info", document=shown
+                503, f"{what} cannot respond: see 'failing' in this peer's info", document=shown
             )
         return json_response(found)

@@ -274,7 +274,9 @@ class OverviewRoutes:
 
     def routes(self) -> list[Route]:
         """Return the routes."""
-        since = Parameter("since", "The `version` of an earlier answer: return only what differs.")
+        since = Parameter(
+            "since", "The `version` of an earlier response: return only what differs."
+        )
         contract = Contract(query=(since,), answer=OverviewJson)
         return [Route("GET", "/v1/overview", self._overview, contract, scope=reading_any)]
 

@@ -44,7 +44,7 @@ def query_route(operator: Operator) -> Route:
 
     contract = Contract(
         query=(
-            Parameter("timeout", "How many seconds to wait at most; 2 without it.", _SECONDS),
+            Parameter("timeout", "Timeout in seconds; 2 by default.", _SECONDS),
             Parameter("member", "Ask only members with this name or pattern.", repeated=True),
             Parameter("zone", "Ask only members in this zone."),
             Parameter("service", "Ask only the owners of its instances; give the full name."),

@@ -81,7 +81,7 @@ _REGION = Parameter(
 )
 INDEX = Parameter(
     "index",
-    "The X-Gossamer-Index of an earlier answer: wait until the state differs from it.",
+    "The X-Gossamer-Index of an earlier response: wait until the state differs from it.",
     Annotated[int, ("minimum", 0), ("maximum", 10**19 - 1)],
 )
 # Members that are encoded in one slice, which takes less than 1 ms.
@@ -328,7 +328,7 @@ class ReadRoutes:
         """Send each state of a service, or of all, as server-sent events."""
         service = request.arguments.get("service")
         if service == "":
-            raise HttpError(400, "service must not be empty; leave it out for all.", "service")
+            raise HttpError(400, "service must not be empty; omit it for all.", "service")
         if request.namespace and "/" not in (service or ""):
             service = full_name(service, request.namespace) if service else f"{request.namespace}/"
         region = read_region(request.arguments.get("region"))

@@ -199,7 +199,7 @@ def _parameters(orders: Sequence[str], wait: float) -> tuple[Parameter, ...]:
         ),
         Parameter(
             "limit",
-            f"How many to return; {_PAGE} without it.",
+            f"How many to return; {_PAGE} by default.",
             Annotated[int, ("minimum", 1), ("maximum", _LARGEST_PAGE)],
         ),
         wait_parameter(wait),
@@ -516,5 +516,5 @@ def _read_search(query: Query, *, by_service: bool) -> _Search:
 def _read_number(query: Query, name: str, default: int, least: int, most: int) -> int:
     text = query.get(name, str(default))
     if not (text.isascii() and text.isdigit() and len(text) < 20 and least <= int(text) <= most):
-        raise HttpError(400, f"{name} must be a whole number from {least} to {most}.", name)
+        raise HttpError(400, f"{name} must be an integer from {least} to {most}.", name)
     return int(text)

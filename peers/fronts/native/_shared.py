@@ -31,7 +31,7 @@ class NativeLimits:
     """The pause between comments on a quiet event stream, since proxies close silent ones."""
 
 
-NAMESPACE = Parameter("namespace", "The namespace of the service; the default one without it.")
+NAMESPACE = Parameter("namespace", "The namespace of the service; the default one if omitted.")
 
 
 def _is_clients_own(request: Request) -> bool:
@@ -77,7 +77,7 @@ def wait_parameter(most: float) -> Parameter:
     """Return the parameter `wait` of a route."""
     return Parameter(
         "wait",
-        "For how many seconds the answer may wait for a change.",
+        "Maximum seconds to wait for a change.",
         Annotated[float, ("minimum", 0), ("maximum", most)],
     )
 

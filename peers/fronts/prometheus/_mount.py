@@ -67,10 +67,10 @@ DISCOVERY = Contract(
         Parameter("tag", "A tag that each must have, or with '!': must not have.", repeated=True),
         Parameter(_METADATA, "A value that the metadata must have, or with '!': must not have."),
         Parameter("zone", "Return only instances of this zone."),
-        Parameter("region", "The region of the instances; the own one without it, * for all."),
+        Parameter("region", "The region of the instances; the local one if omitted, * for all."),
         Parameter("all", "Whether to include instances that are not UP.", bool),
         Parameter(
-            "namespace", "The namespace of the services; the default one without it, * for all."
+            "namespace", "The namespace of the services; the default one if omitted, * for all."
         ),
     ),
     answer=list[GroupJson],
@@ -102,7 +102,7 @@ class Discovery:
         namespace, catalog = request.namespace, self._catalog
         named = query.every("service")
         if "" in named:
-            raise HttpError(400, "service must not be empty; leave it out for all.", "service")
+            raise HttpError(400, "service must not be empty; omit it for all.", "service")
         if namespace != ALL_NAMESPACES:
             try:
                 one_namespace([namespace], named if namespace else ())

@@ -51,7 +51,7 @@ async def serve_before_join(stream: GrpcStream, catalog: Catalog, *, has_changes
             if request.type_url in {CLUSTER, ROUTE} - answered:
                 answered.add(request.type_url)
                 stream.send(_response(request.type_url))
-    raise HttpError(503, "This peer has joined its mesh; begin another stream.")
+    raise HttpError(503, "This peer has joined its mesh; open another stream.")
 
 
 def _is_sidecar(node: Any) -> bool:

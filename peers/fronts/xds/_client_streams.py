@@ -323,7 +323,7 @@ class XdsClient:
             if self._API_TYPE == "DELTA_GRPC" and not self._only and can_take_hosts(node):
                 self._hosts = VirtualHosts()
         elif namespace and namespace != self._place.namespace:
-            raise HttpError(400, "A stream has the namespace of its first request; begin another.")
+            raise HttpError(400, "A stream has the namespace of its first request; open another.")
 
     async def _follow(
         self, kind: str, known: Subscription, wanted: set[str], unwanted: set[str]
@@ -688,5 +688,5 @@ def _text_in(node: Any, key: str) -> str:
     """Return a text of a node's metadata; empty if there is none."""
     value = node.metadata.fields.get(key)
     if value is not None and value.WhichOneof("kind") not in {"string_value", "null_value"}:
-        raise HttpError(400, f"The {key} in the metadata of a node must be text.")
+        raise HttpError(400, f"The {key} in the metadata of a node must be a string.")
     return "" if value is None else str(value.string_value)

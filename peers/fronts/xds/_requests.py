@@ -116,7 +116,7 @@ def check_namespaces(namespaces: Collection[str]) -> None:
 def check_answer(size: int) -> None:
     """Raise 400 if the resources of one answer have too many bytes."""
     if size > _ANSWER_BYTES:
-        sentence = f"An answer may have {_ANSWER_BYTES} bytes; ask for fewer names."
+        sentence = f"A response may have {_ANSWER_BYTES} bytes; ask for fewer names."
         raise HttpError(400, sentence, "resource_names")
 
 
@@ -166,4 +166,4 @@ def _read_number(message: bytes, at: int) -> tuple[int, int]:
 
 def no_request() -> HttpError:
     """Return the refusal of a message that cannot be read."""
-    return HttpError(400, "This is no request of xDS.")
+    return HttpError(400, "This is not an xDS request.")

@@ -106,7 +106,7 @@ class XdsMount:
 
     def _discover(self, catalog: Catalog, kind: int, request: Request) -> Answer:
         if not request.fields:
-            raise HttpError(400, "The body is no request of xDS.")
+            raise HttpError(400, "The body is not an xDS request.")
         names = request.fields["names"]
         own = request.namespace
         namespaces = {split_name(service_of(each, own))[0] for each in names} or {own}
@@ -282,11 +282,11 @@ def _read(request: Request) -> Sequence[object]:
         client = shorten(str(node.get("id", "")))
         version = str(found.get("version_info", ""))
         if not isinstance(names, list | tuple) or not set(map(type, names)) <= {str}:
-            raise HttpError(400, "resource_names must be texts.", "resource_names")
+            raise HttpError(400, "resource_names must be strings.", "resource_names")
         check_names(names)
         "".join((*names, *texts.values())).encode()  # JSON may have halves of characters
     except (ValueError, AttributeError, RecursionError):
-        raise HttpError(400, "The body is no request of xDS.") from None
+        raise HttpError(400, "The body is not an xDS request.") from None
     request.fields = {"version": version, "names": list(dict.fromkeys(names)), "zone": zone}
     request.fields |= {"node": client, "texts": texts, "is_envoy": is_envoy}
     request.fields["cluster"] = node.get("cluster")

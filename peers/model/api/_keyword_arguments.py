@@ -14,14 +14,14 @@ class StatusFields(TypedDict, total=False):
     reason: Annotated[str | None, "Why you override the status.", ("maxLength", REASON_LENGTH)]
     expires: Annotated[
         float | None,
-        "The seconds after which the override ends; None for no end.",
+        "The seconds after which the override expires; None for never.",
         ("minimum", 0.001),
         ("maximum", EXPIRES_MOST),
     ]
 
 
 class _Author(TypedDict, total=False):
-    by: Annotated[str | None, "The author of this change; the peer's name if you leave it out."]
+    by: Annotated[str | None, "The author of this change; the peer's name if omitted."]
 
 
 class _Placed(TypedDict, total=False):
@@ -37,18 +37,20 @@ class OverrideFields(StatusFields, _Author, _Placed, total=False):
 class DeregisterFields(_Placed, total=False):
     """The keyword arguments of `deregister`."""
 
-    owner: Annotated[str | None, "End only the instance that this peer has registered."]
-    stamp: Annotated[str | None, "End the instance only if it still has this stamp."]
-    drain: Annotated[float | None, "The seconds that callers have to learn that it ends."]
+    owner: Annotated[str | None, "Deregister only the instance that this peer has registered."]
+    stamp: Annotated[str | None, "Deregister the instance only if it still has this stamp."]
+    drain: Annotated[float | None, "The seconds to drain it before it is deregistered."]
 
 
 class EndFields(TypedDict, total=False):
     """When a key ends."""
 
-    ttl: Annotated[float | None, "The key ends after this many seconds; a new write begins anew."]
+    ttl: Annotated[
+        float | None, "The key expires after this many seconds; each write resets the TTL."
+    ]
     instance: Annotated[
         Instance | str | None,
-        "The key ends with this instance: one from `register`, or SERVICE/ID.",
+        "The key is deleted with this instance: one from `register`, or SERVICE/ID.",
     ]
 
 
@@ -69,8 +71,10 @@ class ValueFields(_Typed, total=False):
 
     stamp: Annotated[
         str | None,
-        "Write only if the value at this peer has this stamp, or if there is none and the stamp is"
-        " empty. This is no lock: another peer may write at the same moment.",
+        (
+            "Write only if the value at this peer has this stamp, or if there is none and the stamp"
+            " is empty. This is not a lock: another peer may write at the same moment."
+        ),
     ]
 
 

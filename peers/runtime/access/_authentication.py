@@ -92,7 +92,7 @@ class Authenticator:
             token = None if given is None else tokens.find(*given)
             if token is None:
                 raise self._caller(None, Scopes(), client.address).refuse(
-                    "The peer does not know this token; look into its token file."
+                    "The peer does not know this token; check its token file."
                 )
         else:
             token = tokens.certified(names)

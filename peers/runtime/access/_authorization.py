@@ -457,7 +457,7 @@ def _require_value(key: str, found: KeyValue | None) -> None:
     caller, service = current_caller(), ruled_service(key)
     caller.require("read", service[: service.rfind("/") + 1])
     if found is not None and not _may_read_value(caller.scopes, found):
-        raise caller.refuse(f"This value is no traffic rule; it needs the scope kv:read:{key}.")
+        raise caller.refuse(f"This value is not a traffic rule; it needs the scope kv:read:{key}.")
 
 
 def _is_change_shown(shown: set[str], found: KeyValue) -> bool:

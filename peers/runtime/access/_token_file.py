@@ -185,14 +185,14 @@ def read_tokens(path: str | os.PathLike[str], *, exposes_handlers: bool = False)
 def _read(name: str, entry: object) -> Token:
     if not isinstance(entry, dict):
         # A token may stand where a name belongs, so it is not quoted.
-        raise BadInput(name, "each token needs a part of its own, which begins with [NAME]")
+        raise BadInput(name, "each token needs its own table, which begins with [NAME]")
     try:
         check_visible("name", check_text("name", name, NAME_LENGTH))
         if ":" in name:
             raise BadInput("name", "the name must not contain a colon")
         for key in entry:
             if key not in _ENTRIES:
-                raise BadInput(key, f"there is no {key!r}; known are {', '.join(_ENTRIES)}")
+                raise BadInput(key, f"there is no {key!r}; expected one of {', '.join(_ENTRIES)}")
         given = tuple(_secrets(entry.get("token", [])))
         certificate = entry.get("certificate")
         if certificate is not None:
@@ -211,7 +211,7 @@ def _read(name: str, entry: object) -> Token:
 def _secrets(given: object) -> Iterator[bytes]:
     for each in given if isinstance(given, list) else [given]:
         if not isinstance(each, str) or not each.isascii() or not each.isprintable() or " " in each:
-            raise BadInput("token", "a token must be text of ASCII characters without spaces")
+            raise BadInput("token", "a token must consist of ASCII characters without spaces")
         if not SHORTEST <= len(each) <= LONGEST:
             raise BadInput(
                 "token",
@@ -299,7 +299,7 @@ def _explain(certificate: Path, key: Path, error: Exception) -> ConfigError:
         return ConfigError(
             "http_key",
             f"http_key {key} does not belong to http_cert {certificate}: give the key with which"
-            " the certificate was made; the server's own certificate must stand first in its file",
+            " the certificate was made; the server's own certificate must come first in its file",
         )
     _load_authority(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), "http_cert", certificate)
     return ConfigError(

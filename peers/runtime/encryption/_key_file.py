@@ -136,7 +136,7 @@ def _write(
         write_whole(Path(os.path.realpath(path)), _text(ring, decisions, further), replace=replace)
     except FileExistsError:
         raise ConfigError(
-            "key_file", f"key file {path} is there already: choose another, or remove it"
+            "key_file", f"key file {path} already exists: choose another, or remove it"
         ) from None
     except OSError as error:
         raise _FILES.unusable(path, "cannot be written", error) from None
@@ -187,7 +187,7 @@ def _ring(path: StrPath, table: dict[str, object]) -> KeyRing:
     try:
         return KeyRing(tuple(_key(name, entries[name]) for name in entries), use, plain)
     except ProtocolError as error:
-        raise _FILES.wrong(path, f"does not fit: {error}") from None
+        raise _FILES.wrong(path, f"is invalid: {error}") from None
 
 
 def _is_mistyped(name: str) -> bool:

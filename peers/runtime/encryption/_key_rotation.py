@@ -94,8 +94,8 @@ class HeldRing:
             # This peer still passes the decisions on to others.
             self.decisions = decisions
             logger.error(
-                "this peer could not carry out the mesh's decision on keys: %s;"
-                " repair that, then decide again",
+                "this peer could not apply the mesh's key rotation: %s; fix that, then repeat the"
+                " command",
                 error,
                 extra=self._extra,
             )
@@ -104,7 +104,7 @@ class HeldRing:
             used = key_label(ring.use)
             accepted = ", ".join(key_label(each) for each in ring.accepted)
             logger.info(
-                "the mesh decided on keys: this peer now seals with %s and accepts %s",
+                "key rotation: this peer now encrypts with %s and accepts %s",
                 used,
                 accepted,
                 extra=self._extra,
@@ -318,7 +318,7 @@ class Keys:
         if self.ring.accepted.get(key_id) == fingerprint or use.key in known.removed:
             return
         self._log_error(
-            f"the mesh seals with {key_label(key_id)} ({fingerprint.hex()}), which this peer"
+            f"the mesh encrypts with {key_label(key_id)} ({fingerprint.hex()}), which this peer"
             " does not have: add it with 'gossamer keys add'"
         )
 

@@ -87,7 +87,7 @@ def _follow(check: HttpCheck, target: CheckTarget, moved: Redirected) -> HttpChe
     location = quote(moved.location, safe=punctuation, encoding="latin-1")
     url = urlsplit(urljoin(asked + check.path, location))
     if url.scheme not in {"http", "https"} or not url.hostname:
-        raise CheckFailed(f"{moved}: it leads to no URL of HTTP")
+        raise CheckFailed(f"{moved}: the target is not an HTTP URL")
     dropped = {"host"} if urlsplit(location).netloc else set()
     if url.hostname != host.lower():
         dropped.update(_SECRET)

@@ -51,7 +51,7 @@ def read_plan(fields: Mapping[str, Any]) -> CheckPlan | None:
     if check is None:
         if given:
             name = next(iter(given))
-            raise BadInput(name, f"{name} is for a check: give check= too, or leave it out")
+            raise BadInput(name, f"{name} is for a check: give check= too, or omit it")
         return None
     return CheckPlan(check=as_check(check), **given)
 
@@ -176,7 +176,7 @@ def read_check(given: object) -> CheckPlan:
     known = _KINDS[kind]
     for name in fields:
         if name not in {kind, *known.options}:
-            raise BadInput(name, f"{name} is not for checks of the kind {kind}: leave it out")
+            raise BadInput(name, f"{name} is not for checks of the kind {kind}: omit it")
     is_consul = _is("consul", fields.get("consul", False))
     try:
         check = known.read(fields[kind], fields)
@@ -227,7 +227,7 @@ def _seconds(field: str, fields: _Options, least: float) -> float:
 def _unknown(name: str) -> BadInput:
     # `every` is the word of `register`, for the check that it takes as an argument.
     meant = _MEANT.get(name.lower()) or nearest(name.lower(), CheckDefinition.__annotations__)
-    known = f"did you mean {meant}?" if meant else f"known are {', '.join(_KINDS)}, and more"
+    known = f"did you mean {meant}?" if meant else f"fields include {', '.join(_KINDS)}"
     return BadInput(
         name[:CHECK_NAME_LENGTH], f"a check has no field {name[:CHECK_NAME_LENGTH]!r}; {known}"
     )

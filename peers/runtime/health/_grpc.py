@@ -45,7 +45,7 @@ class GrpcCheck(CheckAddress):
         CheckAddress.__post_init__(self)
         check_text("service", self.service, _NAME_MOST, least=0)
         if not self.service.isascii():
-            raise BadInput("service", "service must be a name of gRPC, in ASCII")
+            raise BadInput("service", "service must be a gRPC service name, in ASCII")
         _require_library()
 
     async def run(self, target: CheckTarget) -> str:
@@ -60,10 +60,10 @@ class GrpcCheck(CheckAddress):
                 answer, trailers = await self._ask(stream, authority(host, port, tls=self.tls))
             except trio.BrokenResourceError as error:
                 why = error.__cause__ or error
-                raise CheckFailed(f"{asked}: no valid answer: {why}") from None
+                raise CheckFailed(f"{asked}: no valid response: {why}") from None
         code = trailers.get("grpc-status", "")
         if code != "0":
-            known = _REFUSALS.get(int(code)) if code.isdecimal() else "no valid answer"
+            known = _REFUSALS.get(int(code)) if code.isdecimal() else "no valid response"
             said = trailers.get("grpc-message") or known or f"status {code}"
             raise CheckFailed(f"{asked}: {said}")
         status = _read(answer)
@@ -86,7 +86,7 @@ class GrpcCheck(CheckAddress):
             try:
                 events = connection.receive_data(data) if data else []
             except h2.exceptions.ProtocolError as error:
-                raise trio.BrokenResourceError(str(error) or "the answer is not HTTP/2") from None
+                raise trio.BrokenResourceError(str(error) or "the response is not HTTP/2") from None
             for event in events:
                 match event:
                     case h2.events.ResponseReceived() | h2.events.TrailersReceived():
@@ -98,7 +98,7 @@ class GrpcCheck(CheckAddress):
                     case h2.events.StreamReset() | h2.events.ConnectionTerminated():
                         data = b""
             if not data:
-                raise trio.BrokenResourceError("the connection ended")
+                raise trio.BrokenResourceError("the connection was closed")
 
     def _request(self, connection: "H2Connection", authority: str) -> None:
         connection.initiate_connection()
@@ -136,7 +136,7 @@ class PingCheck(CheckAddress):
     async def run(self, target: CheckTarget) -> str:
         """Send the ping, and wait for its answer."""
         host, port = self.of(target)
-        why, received = "the connection ended", b""
+        why, received = "the connection was closed", b""
         async with await connect(self.goal(target), port) as plain:
             stream: trio.abc.Stream = plain
             if self.tls:
@@ -149,7 +149,7 @@ class PingCheck(CheckAddress):
                         return "HTTP2 ping was successful"
             except trio.BrokenResourceError as error:
                 why = str(error.__cause__ or error)
-        raise CheckFailed(f"no answer to a ping of HTTP/2 from {show(host, port)}: {why}")
+        raise CheckFailed(f"no response to an HTTP/2 ping from {show(host, port)}: {why}")
 
 
 # A flag and a length of four bytes come first; a status of 0 is left out.
@@ -166,6 +166,4 @@ def _require_library() -> None:
     try:
         import h2  # noqa: F401
     except ImportError:
-        raise BadInput(
-            "grpc", "checks of gRPC need another package: install gossamer[grpc]"
-        ) from None
+        raise BadInput("grpc", "gRPC checks need another package: install gossamer[grpc]") from None

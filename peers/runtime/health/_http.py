@@ -76,7 +76,7 @@ class HttpCheck(CheckAddress):
             try:
                 answer = await send_request(stream, request)
             except CheckFailed as error:
-                raise CheckFailed(f"{asked}: no valid answer: {error}") from None
+                raise CheckFailed(f"{asked}: no valid response: {error}") from None
         said = f"{asked}: {answer.status} {answer.reason}".rstrip()
         said += f": {answer.body}" if answer.body else ""
         if answer.status == _TOO_MANY_REQUESTS:
@@ -112,11 +112,11 @@ def _check_headers(headers: object) -> None:
     if not isinstance(headers, Mapping) or not all(
         isinstance(each, str) for pair in headers.items() for each in pair
     ):
-        raise BadInput("headers", "headers must be pairs of texts")
+        raise BadInput("headers", "headers must be pairs of strings")
     for name, value in headers.items():
         if not _WORD.fullmatch(name):
             raise BadInput(
                 "headers", f"the name of a header must be such as X-Token, not {show_value(name)}"
             )
         if not (value.isascii() and value.replace("\t", " ").isprintable()):
-            raise BadInput("headers", f"the header {name} must have visible ASCII characters alone")
+            raise BadInput("headers", f"the header {name} must have only visible ASCII characters")

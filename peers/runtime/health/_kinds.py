@@ -46,7 +46,7 @@ class TcpCheck(CheckAddress):
                     await encrypted.do_handshake()
                 except trio.BrokenResourceError as error:
                     why = error.__cause__ or error
-                    raise CheckFailed(f"no TLS with {show(host, port)}: {why}") from None
+                    raise CheckFailed(f"TLS with {show(host, port)} failed: {why}") from None
         return ""
 
 
@@ -214,7 +214,7 @@ class ProcessCheck:
             if not self.process.startswith("/"):
                 raise BadInput(
                     "process",
-                    f"process must be a number, or a path from /, not {show_value(self.process)}",
+                    f"process must be a PID or an absolute path, not {show_value(self.process)}",
                 )
             return
         check_whole("process", self.process, 1, _PID_MOST)
@@ -227,20 +227,20 @@ class ProcessCheck:
         number = self._read_file() if isinstance(self.process, str) else self.process
         found = _look_up(number)
         if not _lives(number):
-            raise CheckFailed(f"process {number} has ended")
+            raise CheckFailed(f"process {number} has exited")
         if found is None:
             if _HAS_PROC:
                 raise CheckFailed(
                     f"this peer cannot see process {number}: /proc hides it, as with ProtectProc="
-                    " in a unit of systemd"
+                    " in a systemd unit"
                 )
-            return f"process {number} lives"
+            return f"process {number} is running"
         state, started = found
         if state in "ZX":
-            raise CheckFailed(f"process {number} has ended")
+            raise CheckFailed(f"process {number} has exited")
         if self.started not in (None, started):
-            raise CheckFailed(f"process {number} has ended, and another one has its number")
-        return f"process {number} lives"
+            raise CheckFailed(f"process {number} has exited, and its PID was reused")
+        return f"process {number} is running"
 
     def _read_file(self) -> int:
         try:
@@ -248,9 +248,9 @@ class ProcessCheck:
         except OSError as error:
             raise CheckFailed(f"cannot read {self.process}: {error.strerror}") from None
         except (IndexError, ValueError):
-            raise CheckFailed(f"{self.process} has no number of a process") from None
+            raise CheckFailed(f"{self.process} does not contain a PID") from None
         if not 0 < number <= _PID_MOST:
-            raise CheckFailed(f"{self.process} has no number of a process")
+            raise CheckFailed(f"{self.process} does not contain a PID")
         return number
 
 
@@ -315,9 +315,9 @@ class CommandCheck:
             )
         _check_words("command", self.command, "a list of at least one word")
         if not isinstance(self.environment, Mapping):
-            raise BadInput("environment", "environment must be a table of texts")
+            raise BadInput("environment", "environment must be a table of strings")
         for pair in self.environment.items():
-            _check_words("environment", pair, "a table of texts")
+            _check_words("environment", pair, "a table of strings")
 
     async def run(self, target: CheckTarget) -> str:
         """Run the command, and return the beginning of its output."""

@@ -68,7 +68,7 @@ def write_portable(plans: Sequence[CheckPlan], address: str, ip: str | None, hom
             raise BadInput(
                 "checks",
                 f"the check {plan.name!r} cannot move to another peer, since {why}: change the"
-                " check, or leave out permanent",
+                " check, or omit permanent",
             )
     text = _document(plans)
     if len(text) > _BYTES_MOST:
@@ -99,7 +99,7 @@ def read_portable(text: str, resolve: Resolve, home: Callable[[], str]) -> tuple
 def _obstacle(check: Any, address: str | None) -> str:
     """Return why a check cannot move; empty if it can."""
     if type(check) not in _KINDS.values():
-        return "it is not a check by TCP, gRPC or HTTP"
+        return "it is not a TCP, gRPC or HTTP check"
     if check.address is not None and (address is None or _host(check.address) != _host(address)):
         return f"it goes to {check.address}, which is not the address of the instance"
     if isinstance(check, HttpCheck):

@@ -389,7 +389,7 @@ class CheckRunner:
         is_held = verdict.patience > self._excused
         if verdict.patience:
             self._excused = verdict.patience
-            why = f"it has failed often, so it must pass for {verdict.patience:g} s"
+            why = f"it is flapping, so it must pass for {verdict.patience:g} s"
             output = f"{why}: {output}" if output else why
         await self._chart.note(self.plan.name, verdict.status, output, now, urgent=is_held)
 
@@ -412,7 +412,7 @@ async def _run(plan: CheckPlan, target: CheckTarget) -> CheckResult:
         # If this peer was blocked, the answer may have come in time.
         if trio.current_time() - limit.deadline < _LATE:
             break
-    return CheckResult("critical", f"no answer within {plan.timeout:g} s")
+    return CheckResult("critical", f"no response within {plan.timeout:g} s")
 
 
 async def _try(plan: CheckPlan, target: CheckTarget) -> CheckResult:

@@ -73,13 +73,13 @@ class KeptDefinitions(Protocol):
 
 
 CHECKS: tuple[Statistic, ...] = (
-    gauge("checks", "checks", "Health checks of this peer's instances."),
-    gauge("checks_critical", "checks", "Health checks of this peer's instances that fail."),
+    gauge("checks", "checks", "Health checks run by this peer."),
+    gauge("checks_critical", "checks", "Failing health checks run by this peer."),
     *family(
         "gossamer_check_runs_total",
         Kind.COUNTER,
         "runs",
-        "Runs of health checks, by their results.",
+        "Health check runs, by result.",
         "result",
         {"checks_passed": "passed", "checks_warned": "warned", "checks_failed": "failed"},
     ),

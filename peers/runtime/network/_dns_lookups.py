@@ -35,7 +35,7 @@ async def find_services(name: str) -> list[Address]:
     except (dns.resolver.NXDOMAIN, dns.resolver.NoAnswer, dns.resolver.YXDOMAIN) as error:
         raise socket.gaierror(socket.EAI_NONAME, "no such SRV record") from error
     except (dns.exception.DNSException, OSError) as error:
-        raise socket.gaierror(socket.EAI_AGAIN, "no name server answers") from error
+        raise socket.gaierror(socket.EAI_AGAIN, "no name server responds") from error
     records = sorted(answer, key=lambda record: (record.priority, -record.weight))
     return [
         (record.target.to_text(omit_final_dot=True), record.port)
@@ -77,5 +77,5 @@ async def find_addresses(name: str, servers: Sequence[Address]) -> list[str]:
         else:
             found += [record.address for record in answer.rrset or ()]
     if failure is not None and not found:
-        raise socket.gaierror(socket.EAI_AGAIN, "no name server answers") from failure
+        raise socket.gaierror(socket.EAI_AGAIN, "no name server responds") from failure
     return found

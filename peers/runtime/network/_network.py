@@ -478,7 +478,7 @@ ENDPOINT: tuple[Statistic, ...] = (
         "gossamer_socket_errors_total",
         Kind.COUNTER,
         "errors",
-        "Errors of the operating system while the peer received datagrams or accepted streams.",
+        "OS errors while receiving datagrams or accepting streams.",
         "kind",
         {"receive_errors": "receive", "accept_errors": "accept"},
     ),

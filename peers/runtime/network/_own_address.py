@@ -193,16 +193,16 @@ class OwnAddress:
         except OSError:
             raise ConfigError(
                 "advertise",
-                f"advertise {self._given} does not resolve: give an address of this host as a"
-                " number, or interface:NAME",
+                f"advertise {self._given} does not resolve: give an IP address of this host, or"
+                " interface:NAME",
             ) from None
         # `/etc/hosts` often gives this host the address 127.0.1.1, which others cannot use.
         found = [each for each in found if host == "localhost" or not is_loopback(each)]
         if not found:
             raise ConfigError(
                 "advertise",
-                f"advertise {self._given} stands for loopback on this host, which others cannot"
-                " reach: give an address of this host as a number, or interface:NAME",
+                f"advertise {self._given} resolves to loopback on this host, which others cannot"
+                " reach: give an IP address of this host, or interface:NAME",
             )
         same = [each for each in found if (":" in each) == (":" in self._bound[0])]
         return (same or found)[0]

@@ -37,7 +37,7 @@ _NOTHING = Resolved((), "does not resolve")
 _NO_DESCRIPTOR = Resolved(
     (), "cannot be looked up, because no file descriptor is left", Absence.UNKNOWN
 )
-_NO_SERVER = Resolved((), "does not resolve, because no name server answers", Absence.UNKNOWN)
+_NO_SERVER = Resolved((), "does not resolve, because no name server responds", Absence.UNKNOWN)
 
 
 class SeedAddresses:
@@ -147,7 +147,7 @@ class SeedAddresses:
         if usable or not addresses:
             return Resolved(tuple(dict.fromkeys(usable))) if usable else _NOTHING
         family = "IPv4" if self._six else "IPv6"
-        why = f"has {family} addresses alone, to which this peer cannot send"
+        why = f"has only {family} addresses, to which this peer cannot send"
         return Resolved((), why, Absence.ELSEWHERE)
 
     async def _resolve(self, host: str, port: int) -> list[Address]:
@@ -181,9 +181,7 @@ class SeedAddresses:
         except (BadInput, BadText) as error:
             complaint = f"is not a list of seeds: {error}"
         if complaint and complaint != self._complaints.get(seed.target):
-            self._log.warning(
-                "seed %s %s; this peer reads it again and again", seed.text, complaint
-            )
+            self._log.warning("seed %s %s; this peer keeps retrying", seed.text, complaint)
         self._complaints.keep(seed.target, complaint)
         lines = await self.look_up(self._lines.get(seed.target, ()))
         found = [

@@ -74,8 +74,8 @@ _WORDS = {
     "give it another name and its own data directory": "'gossamer regions' says what to change",
     "is alone in its mesh": "has met no other bridge",
     "has not joined after": "has met no other bridge after",
-    "; it begins a mesh in": "; it goes on alone in",
-    "began a mesh as its first member: no other peer": "no other bridge",
+    "; it starts a mesh in": "; it continues alone in",
+    "started a mesh as its first member: no other peer": "no other bridge",
     "joined the mesh": "met the other bridges",
 }
 # In seconds: until the first look at seeds without a bridge, and the longest time between two.
@@ -285,7 +285,7 @@ class BridgePort:
             accepted = ", ".join(str(key.id) for key in ring.keys)
             # Each step of a rotation differs only in numbers, and is no repetition.
             extra = {"about": (ring.use, accepted)}
-            self._log.info("seals with key %d, and accepts %s", ring.use, accepted, extra=extra)
+            self._log.info("encrypts with key %d, and accepts %s", ring.use, accepted, extra=extra)
 
     def _flush(self, first: Driver, second: Driver) -> None:
         """Carry out what the turn of `first` has done to the other core, and so on."""
@@ -330,7 +330,7 @@ class BridgePort:
                     logger.error("%s", each.text, extra=extra)
             for each in logged:
                 if each not in present:
-                    logger.info("no longer so: %s", each.text, extra=extra)
+                    logger.info("resolved: %s", each.text, extra=extra)
             before, logged = present, [each for each in present if each in before]
 
     def _handle(self, events: Sequence[Event], _: float) -> None:

@@ -24,9 +24,13 @@ _LOOK_AGAIN = 0.05
 
 _STATISTICS = (
     counter("broadcasts_sent", "broadcasts", "Broadcasts that this peer has sent."),
-    counter("broadcasts_refused", "broadcasts", "Broadcasts beyond this peer's rate or room."),
+    counter(
+        "broadcasts_refused",
+        "broadcasts",
+        "Broadcasts rejected by this peer's rate limit or quota.",
+    ),
     counter("broadcasts_received", "broadcasts", "Broadcasts of other peers that arrived here."),
-    counter("broadcasts_missed", "broadcasts", "Broadcasts that were gone before they arrived."),
+    counter("broadcasts_missed", "broadcasts", "Broadcasts that expired before they arrived."),
 )
 
 

@@ -33,7 +33,7 @@ async def wait_for_holders(
 ) -> tuple[str, ...]:
     """Return the names of `peers` other peers when they have an instance of this peer."""
     if type(peers) is not int or peers < 1:
-        raise BadInput("peers", f"peers must be a whole number, at least 1, not {peers!r}")
+        raise BadInput("peers", f"peers must be an integer, at least 1, not {peers!r}")
     if instance.owner != gossip.name:
         raise Conflict(
             f"instance {instance.id!r} is owned by {instance.owner}: ask that peer", field="id"
@@ -102,11 +102,11 @@ def securing(
     replicas = config.replicas if replicas is None else replicas
     if type(replicas) is not int or not 0 <= replicas <= _PEERS_MOST:
         raise BadInput(
-            "replicas", f"replicas must be a whole number from 0 to {_PEERS_MOST}, not {replicas!r}"
+            "replicas", f"replicas must be an integer from 0 to {_PEERS_MOST}, not {replicas!r}"
         )
     if durable and life.disk is None:
         raise Conflict(
-            "this peer has no disk: start it with a data_dir, or leave out durable",
+            "this peer has no disk: start it with a data_dir, or omit durable",
             field="durable",
         )
     return partial(_secure, gossip, life, durable, replicas) if durable or replicas else None
@@ -124,7 +124,7 @@ async def _secure(gossip: Gossip, life: Lifecycle, durable: bool, replicas: int)
         others = f"{replicas} other peers" if replicas else ""
         where = " and ".join(filter(None, (there, others)))
         raise Unavailable(
-            f"the change is made, but after {_WITHIN:g} s it is not known to {where}",
+            f"the change was applied, but after {_WITHIN:g} s it is not known to {where}",
             field="replicas" if replicas else "durable",
         )
     return holders
@@ -261,7 +261,7 @@ class Drains:
         except (TooLarge, Unavailable) as error:
             extra = {"peer": self._gossip.name, "about": (service, id)}
             logger.warning(
-                "%s of %s could not be deregistered, and ends with this peer: %s",
+                "%s of %s could not be deregistered, and stays until this peer stops: %s",
                 id,
                 service,
                 error,

@@ -262,12 +262,12 @@ def warn_of_strangers(config: PeerConfig, addresses: Iterable[Address]) -> None:
         return
     if config.http_token_file is None and config.http_client_ca is None:
         sentence = (
-            f"every host that reaches {where} can read and change the registry: give"
-            " tokens with the setting http_token_file, or serve HTTP on 127.0.0.1 alone"
+            f"every host that reaches {where} can read and change the registry: give tokens with"
+            " the setting http_token_file, or serve HTTP on 127.0.0.1 only"
         )
     elif config.http_cert is None:
         sentence = (
-            f"tokens travel to {where} in plain text: encrypt them with the setting http_cert, or"
+            f"tokens are sent to {where} unencrypted: encrypt them with the setting http_cert, or"
             " with a proxy on this host"
         )
     else:

@@ -197,7 +197,7 @@ class Handlers:
         finally:
             if run in self._queue_of[handler]:
                 self._queue_of[handler].remove(run)
-                self._miss(handler, 1, "the asker stopped waiting while other handlers ran")
+                self._miss(handler, 1, "the sender stopped waiting while other handlers ran")
         if run.fault is not None:
             raise LoggedFailure(run.fault)
         return run.answer
@@ -277,7 +277,7 @@ class Handlers:
             # There is one, since the other kinds are fewer than the limit.
             oldest = next(run for run in queue if run.sender)
             queue.remove(oldest)
-            oldest.fault = f"{QUEUE_LIMIT} runs of handlers are waiting"
+            oldest.fault = f"{QUEUE_LIMIT} handler runs are waiting"
             oldest.done.set()
             self._miss(oldest.handler, 1, oldest.fault)
         queue.put(run := _Run(handler, read, sender, trio.Event(), broadcast))
@@ -346,9 +346,9 @@ class Handlers:
         except OSError as error:
             run.fault = f"it cannot start ({error.strerror})"
         if len(run.answer) > QUERY_BYTES:
-            run.fault = f"its answer is longer than {QUERY_BYTES} bytes"
+            run.fault = f"its response is longer than {QUERY_BYTES} bytes"
         elif scope.cancelled_caught:
-            run.fault = f"it was ended after {limit:g} s"
+            run.fault = f"it timed out after {limit:g} s"
         if run.fault is not None:
             said = f": {_last_words(errors)}" if errors.strip() else ""
             self._warn(handler, run.fault, f"has failed: {run.fault}{said}")

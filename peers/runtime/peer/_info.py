@@ -146,16 +146,14 @@ DRIVER: tuple[Statistic, ...] = (
     counter("ticks", "ticks", "Times that the clock woke the protocol or its followers."),
 )
 
-UPTIME = gauge(
-    "uptime", "seconds", "Time since this peer was started.", name="uptime_seconds", in_info=False
-)
+UPTIME = gauge("uptime", "seconds", "Uptime of this peer.", name="uptime_seconds", in_info=False)
 
 LAG = Statistic(
     "loop_lag",
     "gossamer_loop_lag_seconds",
     Kind.HISTOGRAM,
     "seconds",
-    "Time in which the event loop did not check for I/O, so that all tasks had to wait.",
+    "Event loop lag: time for which the loop was blocked.",
     in_info=False,
 )
 # The usual times, the length of slices of long work, the limit for the log, and for other peers.
@@ -164,7 +162,7 @@ LAG_BOUNDS = (0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5
 REFUSED_FULL = counter(
     "refused_full",
     "actions",
-    "Registrations and other changes that this peer refused, since a limit of its own is reached.",
+    "Writes rejected because this peer reached a limit.",
     name="actions_refused",
 )
 
@@ -180,7 +178,7 @@ LOOKUPS = family(
 DEGRADED = gauge(
     "degraded",
     "reasons",
-    "Reasons why some answers of this peer may be out of date or incomplete, by code; no series"
+    "Reasons why some responses of this peer may be out of date or incomplete, by code; no series"
     " if all is well.",
     in_info=False,
 )
@@ -299,7 +297,12 @@ def region_metrics(regions: "Iterable[RegionInfo]") -> Iterator[Metric]:
                 int(each.own),
                 "Whether it is the region of this peer (1), or not (0).",
             ),
-            ("rtt_seconds", "seconds", each.rtt, "A round trip between its bridges and ours."),
+            (
+                "rtt_seconds",
+                "seconds",
+                each.rtt,
+                "Round-trip time between a region's bridges and the local ones.",
+            ),
             (
                 "age_seconds",
                 "seconds",
@@ -313,7 +316,7 @@ def region_metrics(regions: "Iterable[RegionInfo]") -> Iterator[Metric]:
                 each.instances,
                 "Instances of a region that this peer lists.",
             ),
-            ("bridges", "peers", len(each.bridges), "Bridges of a region that answer."),
+            ("bridges", "peers", len(each.bridges), "Bridges of a region that respond."),
             (
                 "left_out",
                 "names",

@@ -249,7 +249,7 @@ class KeyValues(KeyValueAccess):
             with self._life.acting(publishes=False) as now:
                 has_room = self._store.hold(key, written.stamp, now)
             if (is_secured or self._is_secured) and not has_room:
-                raise Unavailable("the change is made, but this peer is full", field="durable")
+                raise Unavailable("the change was applied, but this peer is full", field="durable")
         return written
 
     def _delete_unseen(self, prefix: str, by: str | None) -> None:

@@ -63,8 +63,8 @@ class LoopLag:
 
     def __str__(self) -> str:
         return (
-            f"this peer's event loop stood still for {self.seconds:.2f} s, {self.longest:.2f} s of"
-            f" it in {self.cause}; it had the processor for {self.computed:.2f} s"
+            f"this peer's event loop was blocked for {self.seconds:.2f} s, {self.longest:.2f} s of"
+            f" it in {self.cause}; it used {self.computed:.2f} s of CPU time"
         )
 
 

@@ -138,8 +138,8 @@ async def _serve(
             # A program that embeds the peer may see the error late, or never.
             if has_started:
                 extra = {"peer": peer.name}
-                logger.critical("this peer ends: %s", describe_fault(error), extra=extra)
-                logger.debug("why this peer ends", exc_info=error, extra=extra)
+                logger.critical("this peer is stopping: %s", describe_fault(error), extra=extra)
+                logger.debug("why this peer is stopping", exc_info=error, extra=extra)
             raise
         finally:
             if fronts.audit is not None:
@@ -156,7 +156,7 @@ def _log_addresses(peer: Peer) -> None:
     logger.info("serving %s", where, extra={"peer": peer.name})
     if peer.condition().joined:
         logger.info(
-            "began a mesh as its first member: no seed was given", extra={"peer": peer.name}
+            "started a mesh as its first member: no seed was given", extra={"peer": peer.name}
         )
 
 
@@ -201,9 +201,8 @@ def require_threads(name: str) -> None:
         if any(map(getattr(sys.modules[module], is_patched), ("select", "threading", "thread"))):
             library = module.partition(".")[0]
             raise WrongLoop(
-                f"peer {name} needs a thread of the system, and {library} has replaced the threads"
-                " of this program: run it under `gossamer exec`, and look services up with"
-                " gossamer.client"
+                f"peer {name} needs an OS thread, and {library} has replaced the threads of this"
+                " program: run it under `gossamer exec`, and look services up with gossamer.client"
             )
 
 

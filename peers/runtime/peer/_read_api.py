@@ -62,9 +62,7 @@ if TYPE_CHECKING:
     from gossamer.peers.model.regions import RegionInfo
     from gossamer.peers.state.regions.directory import Answers
 
-_STOPPED = Reason(
-    "stopped", "this peer has stopped: its answers are as old as that; open another peer"
-)
+_STOPPED = Reason("stopped", "this peer has stopped: its results are stale; open another peer")
 
 _PORTLESS = LookupFields(portless=True)
 _STALLED = Reason(

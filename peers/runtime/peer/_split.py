@@ -30,11 +30,11 @@ _LOOK = 0.05
 _REASONS = {
     SplitFailure.VERSION: (
         "version",
-        "{name} runs a version that cannot be parted: update it, and repeat the command",
+        "{name} runs a version that cannot be split off: update it, and repeat the command",
     ),
     SplitFailure.UNREACHED: (
         "unreached",
-        "{name} does not answer, and stays in the old mesh: repeat the command when it runs",
+        "{name} does not respond, and stays in the old mesh: repeat the command when it runs",
     ),
     SplitFailure.UNDONE: (
         "undone",
@@ -42,7 +42,7 @@ _REASONS = {
     ),
     SplitFailure.STAYED: (
         "stayed",
-        "{name} coordinates the parting, and stays until the others have left: then repeat it",
+        "{name} coordinates the split, and stays until the others have left: then repeat it",
     ),
 }
 
@@ -70,13 +70,13 @@ async def part(gossip: Gossip, life: Lifecycle, names: Sequence[str]) -> tuple[P
                 field="members",
             )
         if splits.current is not None:
-            raise Conflict("this peer is parting other members: try again in a few seconds")
+            raise Conflict("this peer is splitting off other members: try again in a few seconds")
         parting = splits.start_split(members, now)
     while not parting.finished:
         if not life.is_running:
             raise Unavailable(
-                f"peer {gossip.name} stopped before all had parted: repeat the command at another"
-                " peer of the old mesh"
+                f"peer {gossip.name} stopped before the split finished: repeat the command at"
+                " another peer of the old mesh"
             )
         await trio.sleep(_LOOK)
     return tuple(_results(parting))

@@ -161,7 +161,7 @@ class Actions(Changing, Operator):
             instance, is_new = self._registry.register(wanted, now, portable)
         if is_new and not has_dns_name(instance.service):
             logger.warning(
-                "DNS has no name for service %s: a part between dots has 63 bytes at most",
+                "DNS has no name for service %s: a label is limited to 63 bytes",
                 instance.service,
                 extra={"peer": self._gossip.name, "about": instance.service},
             )

@@ -32,7 +32,7 @@ def read_bridge(config: "PeerConfig") -> dict[str, object]:
     if config.bridge is None:
         name = next(name for name, none in BRIDGE_SETTINGS.items() if getattr(config, name) != none)
         raise ConfigError(
-            name, f"{name} is only for a bridge: give the setting bridge too, or leave it out"
+            name, f"{name} is only for a bridge: give the setting bridge too, or omit it"
         )
     parse_address(config.bridge, "bridge")
     found: dict[str, object] = {
@@ -72,7 +72,7 @@ def _read_texts(field: str, given: object) -> tuple[str, ...]:
     if isinstance(given, str):
         given = split_list(given) or [given]
     if not isinstance(given, Sequence):
-        raise BadInput(field, f"{field} must be a list of texts, not {show_value(given)}")
+        raise BadInput(field, f"{field} must be a list of strings, not {show_value(given)}")
     if len(given) > EXPORT_LIMIT:
         raise BadInput(field, f"{field} must have at most {EXPORT_LIMIT} items")
     # An empty text is refused: a script's missing variable must not export all keys.

@@ -568,8 +568,8 @@ class PeerConfig:
         if self.advertise is not None and parse_advertise(self.advertise)[2]:
             raise ConfigError(
                 "advertise",
-                f"advertise {self.advertise} and bind {self.bind} do not fit: leave out the port"
-                " of the first, and the peer announces the one that it takes",
+                f"advertise {self.advertise} and bind {self.bind} conflict: omit the port of the"
+                " first, and the peer announces the one that it takes",
             )
         if next(ports_to_try(self), None) is None:
             raise ConfigError("bind", f"bind {self.bind} has only ports that other settings use")

@@ -92,7 +92,7 @@ def _matches(hint: Any, value: object) -> tuple[bool, str]:
     if hint is float:
         return type(value) in (int, float, str), "a number of seconds, or a time such as 5m"
     if hint == Sequence[str]:
-        return _is_list_of(str, value), "a list of texts"
+        return _is_list_of(str, value), "a list of strings"
     if hint is list:
         return _is_list_of(dict, value), "tables with two brackets, [[service]]"
     if hint == Mapping[str, str | Sequence[str]]:
@@ -100,7 +100,7 @@ def _matches(hint: Any, value: object) -> tuple[bool, str]:
     if get_origin(hint) is Mapping:
         return type(value) is dict, "a table"
     if Sequence[str] in get_args(hint) and type(value) is list:
-        return _is_list_of(str, value), "text in quotes, or a list of such"
+        return _is_list_of(str, value), "a string or a list of strings"
     return type(value) is str, "text in quotes"
 
 

@@ -290,7 +290,7 @@ def served_at(name: str, at: object) -> str | tuple[str, ...] | None:
         if all(each == _OFF for each in at):
             return None
         raise BadInput(
-            name, f'{name} is "off" and has an address as well: give "off" alone, or leave it out'
+            name, f'{name} is "off" and has an address as well: give "off" alone, or omit it'
         )
     for each in at:
         parse_address(each, name)

@@ -82,7 +82,7 @@ def _parse_table(setting: str, text: str) -> dict[str, Any]:
     for item in split_list(text):
         written, _, given = (each.strip() for each in item.partition("="))
         if not written or not given:
-            raise _wrong(setting, "pairs of NAME=VALUE with commas between them", item)
+            raise _wrong(setting, "comma-separated NAME=VALUE pairs", item)
         value = _parse_number(given)
         if isinstance(value, str):
             value = _BOOLEANS.get(value.lower(), value)

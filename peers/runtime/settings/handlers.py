@@ -39,12 +39,14 @@ def split_handlers(text: str) -> tuple[str, ...]:
 def read_handlers(given: object) -> list[Handler]:
     """Return the handlers in a list of texts; raises `BadInput`."""
     if not isinstance(given, Sequence) or len(given) > HANDLER_LIMIT:
-        raise BadInput("on", f"on must be a list of at most {HANDLER_LIMIT} texts: {_FORMS}")
+        raise BadInput("on", f"on must be a list of at most {HANDLER_LIMIT} strings: {_FORMS}")
     handlers = [_read(check_unicode("on", each)) for each in given]
     queries = [each.event for each in handlers if each.kind == "query"]
     for event in queries:
         if queries.count(event) > 1:
-            raise BadInput("on", f"on has {event} twice, and a query has one answer: give it once")
+            raise BadInput(
+                "on", f"on has {event} twice, and a query has one response: give it once"
+            )
     return handlers
 
 

@@ -57,7 +57,7 @@ def source_metrics(
         of_source(
             "failing",
             "sources",
-            "1 while a part of a source cannot be read; its instances stay as they were.",
+            "1 while a part of a source cannot be read; its instances are unchanged.",
         ),
         int(unread > 0),
     )
@@ -233,7 +233,7 @@ class Reconciler:
                 # The earlier registration stays, also from an earlier life of the peer.
                 spared.add(subject)
                 is_refusal = isinstance(error, GossamerError)
-                why = str(error) if is_refusal else f"a fault in gossamer, {describe_fault(error)}"
+                why = str(error) if is_refusal else f"a bug in gossamer, {describe_fault(error)}"
                 self._refused[offer.key] = why
                 if refused.get(offer.key) != why:
                     self._complain(offer, why)
@@ -290,7 +290,9 @@ class Reconciler:
         except NotFound:
             return  # another peer was faster
         except GossamerError as error:
-            logger.warning("cannot end %s: %s", instance.id, error, extra={"peer": self._peer})
+            logger.warning(
+                "cannot deregister %s: %s", instance.id, error, extra={"peer": self._peer}
+            )
         else:
             self._log("ended", instance)
 

@@ -74,7 +74,7 @@ class Api:
         with trio.move_on_after(_ANSWERED_WITHIN):
             async with self.stream(path) as stream:
                 return await stream.document()
-        raise ApiUnavailable(f"no answer within {_ANSWERED_WITHIN:g} s")
+        raise ApiUnavailable(f"no response within {_ANSWERED_WITHIN:g} s")
 
     @asynccontextmanager
     async def stream(
@@ -182,7 +182,9 @@ class ApiStream:
         try:
             piece = await exchange.receive()
         except (h11.RemoteProtocolError, trio.BrokenResourceError) as error:
-            raise ApiUnavailable(f"its answer breaks off ({error.__cause__ or error})") from error
+            raise ApiUnavailable(
+                f"its response is truncated ({error.__cause__ or error})"
+            ) from error
         self._unread += piece
         if len(self._unread) > self._most:
             raise ApiUnavailable(f"a document has more than {self._most >> 20} MiB")
@@ -197,7 +199,7 @@ def _parse(data: bytes) -> Any:
     try:
         return json.loads(data)
     except (ValueError, RecursionError) as error:
-        raise ApiUnavailable(f"its answer is not JSON ({error})") from None
+        raise ApiUnavailable(f"its response is not JSON ({error})") from None
 
 
 def _read_after(text: str) -> float:
@@ -305,7 +307,7 @@ class RemoteSource(ABC):
         """Record that the API answers."""
         self._note(None)
 
-    def _note(self, trouble: str | None, so: str = "its services stay as they are") -> None:
+    def _note(self, trouble: str | None, so: str = "its services are unchanged") -> None:
         before, self._trouble = self._trouble, trouble
         if self._reconciler is not None:
             self._reconciler.lack(() if trouble is None else (f"{self._where}: {trouble}",))

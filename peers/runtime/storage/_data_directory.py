@@ -90,7 +90,7 @@ class DataDirectory(StoredIdentity):
             import fcntl
         except ImportError:
             raise ConfigError(
-                "data_dir", "data_dir needs file locks, which this system lacks: leave it out"
+                "data_dir", "data_dir needs file locks, which this system lacks: omit it"
             ) from None
         path = Path(directory)
         try:

@@ -121,11 +121,12 @@ class DiskWriter:
             while self._synced < wanted:
                 if self.reason is not None:
                     raise Unavailable(
-                        f"the change is made, but not on disk: {self.reason.text}", field="durable"
+                        f"the change was applied, but not on disk: {self.reason.text}",
+                        field="durable",
                     )
                 if self._is_over:
                     raise Unavailable(
-                        "this peer has ended, and its last changes may not be on disk",
+                        "this peer has stopped, and its last changes may not be on disk",
                         field="durable",
                     )
                 tried = self._tried
@@ -293,8 +294,8 @@ class DiskWriter:
             self.reason = before or Reason("disk", text)
             if before is None:
                 logger.warning(
-                    "%s; until that works again, a restart would lose new changes: make room, or"
-                    " repair the disk",
+                    "%s; until that works again, a restart would lose new changes: free some"
+                    " space, or repair the disk",
                     text,
                     extra=extra,
                 )

@@ -120,7 +120,7 @@ def offer_newer(directory: Path) -> None:
             path = found.rename(numbered(found)) if is_first else found
         except (UnusableFile, sqlite3.Error, OSError):
             continue
-        _offer(path, "replace the present records with them")
+        _offer(path, "replace the current records with them")
 
 
 def _offer_dropped(directory: Path, name: str, second: KeptFile, kept: StoredState) -> None:
@@ -128,13 +128,13 @@ def _offer_dropped(directory: Path, name: str, second: KeptFile, kept: StoredSta
     with suppress(sqlite3.Error, OSError):  # the first write tries again, and reports the error
         second.open()
     for path, which in renew_offers(directory, name, lambda: kept).items():
-        _offer(path, f"add those that the earlier version dropped ({which}) to the present ones")
+        _offer(path, f"add those that the earlier version dropped ({which}) to the current ones")
 
 
 def _offer(path: Path, purpose: str) -> None:
     logger.warning(
-        "%s has this peer's records from before it went back to an earlier version: to %s, stop the"
-        " peer and rename the file to %s",
+        "%s has this peer's records from before its rollback to an earlier version: to %s, stop"
+        " the peer and rename the file to %s",
         path,
         purpose,
         NAME,
@@ -171,7 +171,7 @@ def set_mesh_aside(directory: Path, storage: DataDirectory, mesh: Sequence[int] 
     storage.catch_up()
     logger.warning(
         "this peer is in another mesh than before: its records of the earlier mesh are in %s, and"
-        " the new mesh gets none of them; to go back, stop this peer and run: %s",
+        " the new mesh gets none of them; to roll back, stop this peer and run: %s",
         place,
         command,
         extra=storage.extra,

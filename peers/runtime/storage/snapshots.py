@@ -46,7 +46,9 @@ class Snapshot(NamedTuple):
 def save_snapshot(directory: Path, file: Path) -> Snapshot:
     """Write and verify a snapshot; on `BadInput` or `OSError`, an earlier file stays unchanged."""
     if not {NAME, STATE} <= {path.name for path in directory.iterdir()}:
-        raise BadInput("data_dir", f"{directory} is no data directory: it needs {NAME} and {STATE}")
+        raise BadInput(
+            "data_dir", f"{directory} is not a data directory: it needs {NAME} and {STATE}"
+        )
     file = file.resolve()
     if file.is_relative_to(directory.resolve()):
         raise BadInput("file", f"{file} is inside the data directory: save it elsewhere")

@@ -50,7 +50,7 @@ def _for_members(name: str, remedy: str) -> property:
 
     def refuse(_: object) -> NoReturn:
         raise AttributeError(
-            f"an attached program is no member of the mesh, so it has no {name}: {remedy}"
+            f"an attached program is not a member of the mesh, so it has no {name}: {remedy}"
         )
 
     return property(refuse)

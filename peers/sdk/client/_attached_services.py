@@ -445,7 +445,9 @@ class AttachedServices:
         if left:
             more = f" and {len(left) - _NAMED} more" if len(left) > _NAMED else ""
             names = ", ".join(left[:_NAMED]) + more
-            log.warning("cannot deregister %s; each stays until its lease ends: %s", names, cause)
+            log.warning(
+                "cannot deregister %s; each stays until its lease expires: %s", names, cause
+            )
         return ended
 
     def _drain(self, grace: float, timeout: float | None) -> None:

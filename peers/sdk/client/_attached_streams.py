@@ -84,7 +84,7 @@ class _Receiver(Generic[Found]):
         except BaseException as error:
             connection.close()
             if isinstance(error, _BROKEN):
-                raise Unreachable(f"the peer does not answer ({why(error)})") from None
+                raise Unreachable(f"the peer does not respond ({why(error)})") from None
             raise
         return connection
 
@@ -153,7 +153,7 @@ class _StreamWatch(AttachedFollowing[Found]):
     def wait(self, timeout: float | None = None) -> None:
         """Block until an item is unread, or the watch has ended; raises `WaitTimeout`."""
         if not self._attachment.wait(self._is_ready, seconds(timeout)):
-            raise WaitTimeout(f"nothing has come after {timeout:g} s: wait longer")
+            raise WaitTimeout(f"nothing has arrived after {timeout:g} s: wait longer")
 
     def take(self) -> Found | None:
         """Return the next item if there is one, without waiting."""

@@ -46,7 +46,7 @@ Given = ParamSpec("Given")
 _IN_LOOP = 0.25
 # For requests that wait for disks or for other peers.
 _SLOW = 30.0
-_STOPPED = Reason("stopped", "this program is no longer attached: its answers are as old as that")
+_STOPPED = Reason("stopped", "this program is no longer attached: its results are stale")
 
 
 class Wait(NamedTuple, Generic[Found]):
@@ -243,7 +243,7 @@ class Attachment:
     def ask(self, request: ApiRequest[Result]) -> Result:
         """Send a request, and return its result."""
         if request.is_personal and len(self.peers.in_order()) > 1:
-            raise BadInput("peers", "this operation is for one peer: attach to its address alone")
+            raise BadInput("peers", "this operation is for one peer: attach to only its address")
         if request.waits:
             return self.ask_aside(request)
         link = self.link
@@ -264,8 +264,8 @@ class Attachment:
                         "the peer has not confirmed it in time: wait longer"
                     ) from None
                 raise NoAnswer(
-                    f"{connection.server.written} ({why(error)}) may have made the change: read the"
-                    " present state before you repeat it"
+                    f"{connection.server.written} ({why(error)}) may have made the change: read"
+                    " the current state before you retry"
                 ) from None
         return read_reply(request, reply)
 
@@ -274,7 +274,7 @@ class Attachment:
         link = self.link
         self.wait(lambda: link.peer is not None or link.failure is not None, self.access.timeout)
         if link.peer is None or link.server is None:
-            raise Unreachable(str(link.failure or "no peer has answered in time: try again"))
+            raise Unreachable(str(link.failure or "no peer has responded in time: try again"))
         return link
 
     def connect(self, timeout: float) -> Connection:
@@ -286,7 +286,7 @@ class Attachment:
                 link.server, link.settings_for(link.server), self.access.timeout
             )
         except OSError as error:
-            raise Unreachable(f"no peer answers at {link.server.written} ({why(error)})") from None
+            raise Unreachable(f"no peer responds at {link.server.written} ({why(error)})") from None
         connection.socket.settimeout(timeout)
         return connection
 

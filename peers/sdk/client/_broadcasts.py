@@ -38,7 +38,7 @@ def broadcast(name: str, payload: bytes | str = b"") -> ApiRequest[Broadcast]:
 def stream(name: str | None, since: str | None) -> ApiRequest[None]:
     """Return the request for a stream of broadcasts; raises `BadInput`."""
     if not isinstance(since, str | None):
-        raise BadInput("since", "since must be the place of a watch, or the id of a broadcast")
+        raise BadInput("since", "since must be the position of a watch, or the id of a broadcast")
     name = None if name is None else check_broadcast_name(name)
     line = routes.broadcasts(name, since=since)
     headers = {"X-Gossamer-Repeats": "true"}
@@ -48,8 +48,7 @@ def stream(name: str | None, since: str | None) -> ApiRequest[None]:
 def _check_release(reply: Reply) -> None:
     if reply.status == 404:
         raise Unavailable(
-            "this peer is of a release before 0.11.0, which has no broadcasts: upgrade it, or ask"
-            " another",
+            "this peer is too old for broadcasts: upgrade it, or ask another",
             field="release",
         )
 

@@ -86,7 +86,7 @@ class PeerFailover(Failover):
         for each in tuple(written or ()) or (DEFAULT_HTTP,):
             if not isinstance(each, str):
                 raise BadInput(
-                    "peers", f"peers must be texts such as {DEFAULT_HTTP!r}, not {each!r}"
+                    "peers", f"peers must be strings such as {DEFAULT_HTTP!r}, not {each!r}"
                 )
             texts += split_addresses(each) or [each]
         super().__init__([_read(text) for text in texts])
@@ -95,7 +95,7 @@ class PeerFailover(Failover):
         """Yield each peer to try, and receive the outcome; return the result or raise the error."""
         if request.is_personal and len(self.configured) > 1:
             raise BadInput(
-                "peers", "this operation is for one peer: make a client with its address alone"
+                "peers", "this operation is for one peer: make a client with only its address"
             )
         try:
             return (yield from self.try_peers(request, partial(_read_or_decline, request)))
@@ -103,12 +103,12 @@ class PeerFailover(Failover):
             best = declined.reply
         except ResponseLost as peer:
             raise NoAnswer(
-                f"{peer} may have made the change, but its answer was lost: read the present state"
-                " before you repeat it"
+                f"{peer} may have made the change, but its response was lost: read the current"
+                " state before you retry"
             ) from None
         except NoPeerReached as peers:
             raise Unreachable(
-                f"no peer answers at {peers}: start one, or give the address of another"
+                f"no peer responds at {peers}: start one, or give the address of another"
             ) from None
         return read_reply(request, best)
 

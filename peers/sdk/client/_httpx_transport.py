@@ -35,5 +35,5 @@ def failure_of(error: httpx.RequestError) -> Failure:
     """Return the failure for an error of httpx."""
     never_sent = httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout
     late = isinstance(error, httpx.TimeoutException)
-    why = "no answer in time" if late else str(error) or "it closed the connection"
+    why = "no response in time" if late else str(error) or "it closed the connection"
     return Failure(why, was_sent=not isinstance(error, never_sent))

@@ -121,7 +121,9 @@ def put_all(
     """
     for key, value in values.items():
         if not isinstance(value, str | None):
-            raise BadInput("values", f"the value of {key!r} must be text: write others with put")
+            raise BadInput(
+                "values", f"the value of {key!r} must be a string: write others with put"
+            )
     securing = routes.securing(durable, replicas)
     return ApiRequest(
         routes.kv_put_all(ttl=ttl, instance=_named(instance), securing=securing),

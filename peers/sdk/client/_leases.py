@@ -354,7 +354,7 @@ def read_plan(fields: Json) -> CheckPlan | None:
     if check is None:
         if given:
             name = next(iter(given))
-            raise BadInput(name, f"{name} is for a check: give check= too, or leave it out")
+            raise BadInput(name, f"{name} is for a check: give check= too, or omit it")
         return None
     if isinstance(check, type) or not (isinstance(check, Check) or callable(check)):
         raise BadInput("check", "check must be a function, or an object such as HttpCheck()")
@@ -412,4 +412,4 @@ class LocalCheck:
             )
             self._running.start()
         self._running.join(self.plan.timeout)
-        return results[0] if results else ("critical", f"no answer in {self.plan.timeout:g} s")
+        return results[0] if results else ("critical", f"no response in {self.plan.timeout:g} s")

@@ -178,7 +178,7 @@ class PeerConnection:
             return job.result
         if job.was_sent and job.request.line.method != "GET":
             raise _lost()
-        raise self.failure or Unreachable("no peer has answered in time: try again")
+        raise self.failure or Unreachable("no peer has responded in time: try again")
 
     def close(self, *, wait: bool = True) -> None:
         """End the connection and the thread."""
@@ -497,7 +497,7 @@ def _refused(status: int, reply: Reply) -> GossamerError:
     error = refusal(status, reply.document)
     if status in {404, 405}:
         return EarlierRelease(
-            "this peer is of an earlier release: upgrade it, or use gossamer.client.Client"
+            "this peer is too old to attach to: upgrade it, or use gossamer.client.Client"
         )
     return error
 
@@ -511,6 +511,6 @@ def _describe(errors: list[tuple[Server, Exception]]) -> str:
 
 def _lost() -> NoAnswer:
     return NoAnswer(
-        "a peer may have made the change, but its answer was lost: read the present state before"
-        " you repeat it"
+        "a peer may have made the change, but its response was lost: read the current state before"
+        " you retry"
     )

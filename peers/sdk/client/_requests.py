@@ -139,7 +139,7 @@ def distances() -> ApiRequest["Distances"]:
 def without_regions() -> Unavailable:
     """Return the error for a peer that cannot answer about regions; another peer may."""
     return Unavailable(
-        "this peer is of a release before 0.10.0, which has no regions: upgrade it, or ask another",
+        "this peer is too old for regions: upgrade it, or ask another",
         field="release",
     )
 
@@ -295,7 +295,7 @@ def accept_loss(service: str | None = None, *, region: str | None = None) -> Api
     line = routes.accept_loss(service)
     if region is not None:
         if service is not None:
-            raise BadInput("service", "a region is given up as a whole: leave out the service")
+            raise BadInput("service", "a region is given up as a whole: omit the service")
         line = routes.accept_loss_of_region(check_region(read_region(region)))
     return ApiRequest(
         line,
@@ -368,7 +368,7 @@ def query(
             return QueryResult.from_json(reply.document)  # type: ignore[arg-type]
         if reply.document.get("field") == "members":
             raise NotFound(reply.document["error"], "members")
-        raise Unavailable("this peer is of a release before 0.11.0: upgrade it", "release")
+        raise Unavailable("this peer is too old for this request: upgrade it", "release")
 
     if members is not None and not members:  # the peer would ask all
         raise NotFound("no member matches an empty list: nobody was asked", "members")

@@ -174,7 +174,7 @@ class _Exchange:
     def _expire(self) -> None:
         # A response that has begun may take longer.
         if self._protocol is not None and self._body is None:
-            late = "the time of the service's traffic rules has passed"
+            late = "the timeout in the service's traffic rules has expired"
             self._protocol.set_exception(aiohttp.ServerTimeoutError(late))
 
     def _released(self) -> None:

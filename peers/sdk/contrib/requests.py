@@ -317,7 +317,7 @@ def _prepare_retry(request: PreparedRequest, attempts: Attempts, wanted: _RetryW
         wanted.response.drain_conn()
     wanted.rest.sleep(wanted.response)
     if attempts.seconds_left == 0:
-        late = "the time of the service's traffic rules has passed"
+        late = "the timeout in the service's traffic rules has expired"
         raise requests.ReadTimeout(late, request=request) from None
     if request._body_position is not None:
         requests.utils.rewind_body(request)

@@ -181,7 +181,7 @@ class ServiceCalls:
     ) -> None:
         """Raises `BadInput` that names the argument."""
         if type(retries) is not int or retries < 0:
-            raise BadInput("retries", f"retries must be a whole number from 0, not {retries!r}")
+            raise BadInput("retries", f"retries must be an integer from 0, not {retries!r}")
         self._retries = retries
         self._suffix = _read_suffix(suffix)
         self._peer = peer

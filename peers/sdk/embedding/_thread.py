@@ -105,7 +105,7 @@ class PeerThread(Generic[Held]):
         except (trio.Cancelled, trio.RunFinishedError):
             if not self.started.done():
                 raise Unavailable(
-                    f"peer {self._name} cannot start: its network has ended; open another"
+                    f"peer {self._name} cannot start: its network is closed; open another"
                 ) from None
 
     async def _serve(self) -> None:

@@ -122,7 +122,9 @@ class ThreadBridge:
             raise self._over() from None
 
     def _over(self) -> Unavailable:
-        return Unavailable(f"peer {self._name} has stopped, and its thread has ended: open another")
+        return Unavailable(
+            f"peer {self._name} has stopped, and its thread has exited: open another"
+        )
 
 
 # The caller may have cancelled the future in the same moment.

@@ -83,7 +83,9 @@ class Inbox:
             self._watched.keep(name, reader)
             return reader
         if not isinstance(since, str):
-            raise BadInput("since", "since must be the id of a broadcast, or the place of a watch")
+            raise BadInput(
+                "since", "since must be the id of a broadcast, or the position of a watch"
+            )
         place = self._place_behind(since)
         if place is None:
             return Reader(self, name, self.first, missed=1)

@@ -88,7 +88,7 @@ class Sender:
         gossip = self._gossip
         room = CROWDED_BYTES if is_crowded else ROOM.size
         if allowed < 1:
-            why = f"a peer sends {BURST} broadcasts at once, and then {RATE} a second"
+            why = f"rate limit: a peer sends a burst of {BURST} broadcasts, then {RATE} per second"
             return Unavailable(f"{why}: wait a moment", field="rate")
         if len(self._kept) >= ROOM.records or self._size + size > room:
             why = f"a peer sends {ROOM.records} broadcasts or {room >> 10} KiB in five minutes"
@@ -98,7 +98,7 @@ class Sender:
         is_full = max(self._excess(Capacity(2, size + _OVERHEAD))) > 0
         stored = gossip.stored_bytes + self._held_size + size
         if is_full or stored > gossip.config.store_bytes * _STORE_SHARE:
-            why = "the remaining room of this peer is for registrations and keys"
+            why = "the remaining capacity of this peer is for registrations and keys"
             return Unavailable(f"{why}: delete some, or use another peer", field="broadcasts")
         return None
 

@@ -60,7 +60,7 @@ class RestoredMesh:
         self._ends_at = now + gossip.config.part_for - age
         self._reason = Reason(
             "from-disk",
-            f"answers are from this peer's disk, as they were {age:.0f} s before it started",
+            f"responses are from this peer's disk, as they were {age:.0f} s before it started",
         )
         self._registry: Follower | None = None
         self._has_compared = False

@@ -181,8 +181,8 @@ def _size(event: HistoryEvent) -> int:
 ALL = EventFilter()
 _ID = re.compile(r"([0-9a-f]{1,16})-([0-9]{1,18})", re.ASCII)
 _WHY = {
-    "too-old": "some events after this place are gone, because the peer keeps only the latest ones",
-    "other-life": "this place is in the history of another peer, or of an earlier run of this one",
+    "too-old": "some events after this position are gone, because the peer keeps only the latest",
+    "other-life": "this position is in the history of another peer, or an earlier run of this one",
 }
 
 
@@ -304,5 +304,5 @@ class Reader:
             change="missed",
             why=why,
             level="warning",
-            text=f"{_WHY[why]}: fetch the present state, and continue from here",
+            text=f"{_WHY[why]}: fetch the current state, and continue from here",
         )

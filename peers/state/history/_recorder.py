@@ -79,16 +79,16 @@ _INSTANCE_BYTES, _TEXT_BYTES = 500, 64
 # The event of a larger instance is described at once, or the history would become much shorter.
 _MAX_HELD_BYTES = 1200
 _ENDS = {
-    "lease-over": "has ended: its service sent no heartbeat in time",
-    "peer-died": "has ended with its peer {owner}, which was declared dead",
-    "peer-left": "has ended with its peer {owner}, which left",
-    "peer-restarted": "has ended: its peer {owner} restarted without it",
+    "lease-over": "has expired: its service sent no heartbeat in time",
+    "peer-died": "was removed with its peer {owner}, which was declared dead",
+    "peer-left": "was removed with its peer {owner}, which left",
+    "peer-restarted": "was removed: its peer {owner} restarted without it",
 }
 _CHANGES = {
     "cleared": "is {status}: its override was cleared",
     "expired": "is {status}: its override has expired",
     "moved": "has moved to the peer {owner}",
-    "unverified": "is unverified: its peer {owner} does not answer",
+    "unverified": "is unverified: its peer {owner} does not respond",
     "verified": "is verified again: its peer {owner} answers",
 }
 
@@ -356,12 +356,12 @@ _FOUND_MOST = 16
 _RECOVERED = {
     "loss": "this peer reaches most of the members that it lists as alive",
     "isolated": "this peer reaches other members again",
-    "overloaded": "this peer answers in time again",
+    "overloaded": "this peer responds in time again",
     "unverified": "no instance is unverified any more",
     "not-joined": "this peer has joined the mesh, and has read its data",
-    "catching-up": "this peer has caught up, and no longer reads many changes",
+    "catching-up": "this peer has caught up with its backlog of changes",
     "alone": "this peer is no longer alone",
-    "from-disk": "answers no longer come from this peer's disk",
+    "from-disk": "responses no longer come from this peer's disk",
 }
 
 
@@ -479,13 +479,13 @@ class HistoryRecorder:
             return
         for code, reason in reasons.items():
             if code not in before:
-                text = f"answers may be out of date: {reason.text}"
+                text = f"responses may be out of date: {reason.text}"
                 yield _describe_reason("degraded", code, text, level="warning")
         for code, reason in before.items():
             if code not in reasons:
                 # The text without the remedy.
                 cause = reason.text.partition(": ")[0].partition("; ")[0]
-                text = _RECOVERED.get(code, f"a fault is over (it was: {cause})")
+                text = _RECOVERED.get(code, f"a fault is resolved (it was: {cause})")
                 yield _describe_reason("recovered", code, text, level="info")
 
     def note_region(

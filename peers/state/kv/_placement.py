@@ -374,7 +374,7 @@ class Placement:
         whose = f" of {', '.join(sorted(owners)[:3])}" if owners else ""
         self.doubts.set(
             "keys-without-room",
-            f"no living peer has room for {len(self._unplaced)} records of keys{whose}: start"
+            f"no live peer has capacity for {len(self._unplaced)} records of keys{whose}: start"
             " another peer, or delete keys",
         )
 

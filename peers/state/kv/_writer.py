@@ -79,9 +79,9 @@ class Writer:
         ):
             if wanted > allowed:
                 raise Unavailable(
-                    f"this mesh has room for {allowed} {limit} of values, since its other peers"
-                    " must be able to store all of them if one leaves: start another peer, or"
-                    " delete keys",
+                    f"this mesh has capacity for {allowed} {limit} of values, since its other"
+                    " peers must be able to store all of them if one leaves: start another peer,"
+                    " or delete keys",
                     field=limit,
                 )
 

@@ -312,7 +312,7 @@ class CompareAndSet:
             was_open = life in request.unanswered
             if question.change is not None:
                 request.unanswered.add(life)  # the time may end during the call
-            request.obstacle = f"peer {name} does not answer"
+            request.obstacle = f"peer {name} does not respond"
             call = self._gossip.ask(member, question.encode(), self._now + _CALL)
             yield call
             answer = None if call.answer is None else read_answer(call.answer)
@@ -321,7 +321,7 @@ class CompareAndSet:
             if question.step == Step.DECIDE and (has_compared or is_idle):
                 request.unanswered.discard(life)
         if answer is None:
-            raise _Again(f"peer {name} does not answer")
+            raise _Again(f"peer {name} does not respond")
         if answer.result == Result.REFUSED:
             raise _Again(f"peer {name} {answer.text}")
         if answer.result >= Result.WRITTEN:
@@ -346,8 +346,7 @@ def _changed(expected: Expected) -> Changed:
 def _undecided(request: Request) -> Unavailable:
     if request.written or request.unanswered:
         return Unavailable(
-            f"the write may have been made, but {request.obstacle}: read the key before you repeat"
-            " it",
+            f"the write may have been made, but {request.obstacle}: read the key before you retry",
             field="cas",
         )
     return Unavailable(

@@ -124,10 +124,12 @@ def check_growth(part: OwnerState, kind: str, growth: Capacity) -> None:
     kind = describe_kind(kind)
     if growth.records > 0 and grown.records > allowed.records:
         raise RecordTooLarge(
-            f"it has room for {allowed.records} records of {kind}: {remedy}", "records"
+            f"it has capacity for {allowed.records} records of {kind}: {remedy}", "records"
         )
     if growth.size > 0 and grown.size > allowed.size:
-        raise RecordTooLarge(f"it has room for {allowed.size} bytes of {kind}: {remedy}", "bytes")
+        raise RecordTooLarge(
+            f"it has capacity for {allowed.size} bytes of {kind}: {remedy}", "bytes"
+        )
 
 
 @contextmanager

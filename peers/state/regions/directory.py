@@ -89,8 +89,8 @@ REGIONS_MOST = 256
 _DRIFT, _DRIFT_MS = 0.2, 5
 _NO_BRIDGE = Reason(
     "no-bridge",
-    "no bridge of this peer's own region answers, so the other regions seem lost, though they may"
-    " be well: start a bridge before you give one up",
+    "no bridge of the local region responds, so the other regions seem lost, though they may be"
+    " healthy: start a bridge before you give one up",
 )
 _NO_COPY = Reason(
     "region-partial",
@@ -462,7 +462,7 @@ class Directory:
         if self._setting not in (None, self.name):
             text = (
                 f"this peer has the setting region {self._setting}, but the bridges of its mesh"
-                f" say {self.name}, and that name counts: correct the setting, or leave it out"
+                f" say {self.name}, and that name counts: correct the setting, or omit it"
             )
             problems.append(differs := Reason("region-differs", text))
             if differs not in self._problems:

@@ -162,7 +162,7 @@ class InstanceFinder:
         (service, name), address = subject, format_address(above.record.place)
         return IdTaken(
             f"another service has registered instance {name!r} of {service!r} later, at peer"
-            f" {above.owner} with {address}; this one is in reserve: give each its own id",
+            f" {above.owner} with {address}; this one is on standby: give each its own id",
             owner=above.owner,
             address=address,
         )
@@ -183,7 +183,7 @@ def check_stamp(instance: Instance | None, stamp: str | None) -> None:
     if stamp is None or (instance is not None and instance.stamp == stamp):
         return
     if instance is None:
-        raise Changed("the instance has ended since then: look it up again", field="stamp")
+        raise Changed("the instance was removed since then: look it up again", field="stamp")
     raise Changed(
         f"instance {instance.id!r} has changed since then: look it up again", field="stamp"
     )

@@ -29,10 +29,11 @@ _AFTER_PARTITION = 10.0
 _LATE = 1.0
 
 _NOT_JOINED = Reason(
-    "not-joined", "this peer has not joined the mesh yet: it still reads what it has received"
+    "not-joined", "this peer has not joined the mesh yet: it is still loading the registry"
 )
 _CATCHING_UP = Reason(
-    "catching-up", "this peer still reads many changes, and answers from the state before them"
+    "catching-up",
+    "this peer is still applying a backlog of changes, and serves the state before them",
 )
 
 

@@ -225,7 +225,7 @@ def _is_permanent(wanted: Registration) -> bool:
         raise BadInput("permanent", "permanent must be true or false")
     if wanted.permanent and wanted.ttl is not None:
         raise BadInput(
-            "permanent", "a permanent instance has no lease: leave out either ttl or permanent"
+            "permanent", "a permanent instance has no lease: omit either ttl or permanent"
         )
     return bool(wanted.permanent)
 

@@ -16,12 +16,12 @@ REGISTRY: tuple[Statistic, ...] = (
     ),
     gauge("services", "services", "Services that have an instance."),
     gauge("leases", "leases", "This peer's own instances that need heartbeats."),
-    counter("leases_expired", "leases", "Leases that ended without a heartbeat in time."),
+    counter("leases_expired", "leases", "Leases that expired without a heartbeat."),
     counter(
         "leases_forgotten",
         "leases",
-        "Ended leases whose last values this peer dropped for later ones. An owner that continues"
-        " such a lease behind a partition may keep older values.",
+        "Expired leases whose last values this peer dropped for later ones. An owner that"
+        " continues such a lease behind a partition may keep older values.",
     ),
     counter(
         "lease_stalls",
@@ -53,7 +53,7 @@ REGISTRY: tuple[Statistic, ...] = (
     counter(
         "repeats_forgotten",
         "decisions",
-        "Decisions that changed nothing, and that this peer has forgotten for later ones.",
+        "No-op decisions evicted by newer ones.",
     ),
     counter(
         "taken_over",
@@ -88,7 +88,7 @@ REGISTRY: tuple[Statistic, ...] = (
         "given_up",
         "instances",
         "Times that another peer registered or took over an instance of this peer, which then"
-        " stayed in reserve.",
+        " stayed on standby.",
         name="instances_given_up",
     ),
     counter(
@@ -122,7 +122,7 @@ REGISTRY: tuple[Statistic, ...] = (
     gauge(
         "unread_records",
         "records",
-        "Records that arrived in large numbers, and that lookups do not show yet.",
+        "Backlog of received records that lookups do not show yet.",
         name="records_unread",
     ),
     gauge(

@@ -133,7 +133,7 @@ class GrpcStream:
     def send(self, message: bytes) -> None:
         """Send a message soon; if the client has left too many unread, drop the stream instead."""
         if not self.outbox.put(message):
-            self.drop("You have not read the messages of this stream; begin another.")
+            self.drop("You have not read the messages of this stream; open another.")
 
     def drop(self, sentence: str) -> None:
         """End the stream with an error, after which clients connect anew; else some would not."""

@@ -132,7 +132,7 @@ class GrpcioServer(grpc.GenericRpcHandler):
             # Small calls go on, so that the large ones of one client do not shut out the others.
             if self._waiting_bytes > self._host.limits.waiting_bytes and len(message) > _SMALL:
                 self._count("calls_refused")
-                sentence = "Too many large calls wait for their answers; send this one again."
+                sentence = "Too many large calls wait for their responses; send this one again."
                 raise Refused("RESOURCE_EXHAUSTED", sentence)
             return await self._in_trio(partial(self._host.answer, name, call, message))
         except Refused as error:
@@ -157,7 +157,7 @@ class GrpcioServer(grpc.GenericRpcHandler):
             await service
         except TimeoutError:
             self._count("streams_dropped")
-            sentence = "You have not read the messages of this stream; begin another."
+            sentence = "You have not read the messages of this stream; open another."
             await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, sentence)
         except Refused as error:
             await context.abort(grpc.StatusCode[error.status], str(error))
@@ -233,7 +233,7 @@ class GrpcioServer(grpc.GenericRpcHandler):
                 act()
 
         async def run() -> None:
-            act = partial(outcome.set_exception, Refused("UNAVAILABLE", "The peer stops."))
+            act = partial(outcome.set_exception, Refused("UNAVAILABLE", "The peer is stopping."))
             try:
                 with scope:
                     act = partial(outcome.set_result, await function())

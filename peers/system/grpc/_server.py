@@ -79,7 +79,7 @@ class GrpcHost:
                 raise
             raise ConfigError(
                 self._name,
-                f"{self._name} needs another package: pip install 'gossamer[{self._extra}]'",
+                f"{self._name} needs an extra package: pip install 'gossamer[{self._extra}]'",
             ) from None
 
     async def serve(
@@ -157,5 +157,5 @@ class GrpcHost:
         except Exception:  # noqa: BLE001 - one client must not end a peer, whatever it sends
             self.counts["calls_failed"] += 1
             _log.exception("a call of %s failed", name)
-            sentence = "The peer failed to answer this call; see its log for the reason."
+            sentence = "The peer failed to handle this call; see its log for the reason."
             raise Refused("INTERNAL", sentence) from None

@@ -7,11 +7,11 @@ from dataclasses import replace
 from gossamer.peers.model.api import Metric, Statistic, counter, gauge
 
 SERVER: tuple[Statistic, ...] = (
-    counter("calls", "calls", "Calls with one answer that have arrived.", name="grpc_calls"),
+    counter("calls", "calls", "Unary calls received.", name="grpc_calls"),
     counter(
         "calls_failed",
         "calls",
-        "Calls and streams that ended because of an error in this peer; its log has the reason.",
+        "Calls and streams that failed because of an error in this peer; its log has the reason.",
         name="grpc_calls_failed",
     ),
     counter("calls_refused", "calls", "Calls beyond the limit.", name="grpc_calls_refused"),
@@ -21,13 +21,13 @@ SERVER: tuple[Statistic, ...] = (
         "Connections with TLS beyond the limit.",
         name="grpc_connections_refused",
     ),
-    counter("streams", "streams", "Streams that clients have begun.", name="grpc_streams"),
+    counter("streams", "streams", "Streams opened by clients.", name="grpc_streams"),
     gauge("streams_open", "streams", "Streams that are open now.", name="grpc_streams_open"),
     counter("streams_refused", "streams", "Streams beyond the limit.", name="grpc_streams_refused"),
     counter(
         "streams_dropped",
         "streams",
-        "Streams that were broken off, since the client was silent, or did not read them.",
+        "Streams aborted because the client was silent or did not read.",
         name="grpc_streams_dropped",
     ),
 )

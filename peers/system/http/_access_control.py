@@ -179,7 +179,9 @@ class Caller:
         if not key.startswith(RULE_KEYS) or means_rules(value, key):
             self.require("kv", f"write:{key}")
         elif not self.scopes.allow_own_key(key, "write"):
-            raise self.refuse(f"This value is no traffic rule; it needs the scope kv:write:{key}.")
+            raise self.refuse(
+                f"This value is not a traffic rule; it needs the scope kv:write:{key}."
+            )
 
     def refuse(self, sentence: str) -> HttpError:
         """Return the refusal of a request: 403, or 401 for a caller without a name.

@@ -298,7 +298,7 @@ class Connection:
     def _failed(self, what: str) -> Response:
         _log.exception("a %s request failed", what)
         return self._refusals.answer(
-            HttpError(500, "The peer failed to answer this request; see its log for the reason.")
+            HttpError(500, "The peer failed to handle this request; see its log for the reason.")
         )
 
     async def _wait(self, pending: Pending) -> Response | None:

@@ -103,10 +103,10 @@ def _read(request: Request, header: bytes) -> Sequence[str] | None:
 # Changes that are answered when they are safe: on disk, or at other peers
 
 SECURING = (
-    Parameter("durable", "Answer when the change is on the peer's disk.", bool),
+    Parameter("durable", "Respond when the change is on the peer's disk.", bool),
     Parameter(
         "replicas",
-        "Answer when this many other peers have the change.",
+        "Respond when this many other peers have the change.",
         Annotated[int, ("minimum", 0), ("maximum", 100)],
     ),
 )
@@ -128,7 +128,7 @@ def read_securing(securing: DurabilityWaiter, request: Request) -> Secured:
     replicas = None
     if "replicas" in query:
         if not (query["replicas"].isascii() and query["replicas"].isdigit()):
-            raise HttpError(400, "replicas must be a whole number from 0 to 100.", "replicas")
+            raise HttpError(400, "replicas must be an integer from 0 to 100.", "replicas")
         replicas = int(query["replicas"][:9])
     durable = read_flag(query, "durable") if "durable" in query else None
     wait = securing(durable=durable, replicas=replicas)

@@ -75,7 +75,7 @@ class NamespaceNames:
         if not value or namespace == ("" if value in {default, self.default} else value):
             return
         own = f"with ?{self.query[0]}=" if self.query else "in the path"
-        sentence = f"{name} is not read here; leave it out, and name the namespace {own}"
+        sentence = f"{name} is not read here; omit it, and name the namespace {own}"
         raise HttpError(400, self.only_default or sentence, name)
 
     def _read_own(self, request: Request) -> str:

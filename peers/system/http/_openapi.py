@@ -97,7 +97,7 @@ _EVERYWHERE = {
     401: "The request has no valid token.",
     403: "The token, or the origin of the request, does not allow it.",
     413: "The request is too large.",
-    415: "The body has a coding other than gzip, or a type that only web pages send.",
+    415: "The body has an encoding other than gzip, or a type that only web pages send.",
     503: "The peer cannot do this now.",
 }
 # No API here has a name with other characters.

@@ -205,7 +205,9 @@ def check_origin(
     if is_foreign and not re.fullmatch(own_hosts, host.lower()):
         why = "listens on loopback" if client.loopback else "has no TLS here"
         raise HttpError(
-            403, f"This peer {why} and does not answer to {_show(host)}; {remedy}.", "host"
+            403,
+            f"This peer {why} and does not accept the host name {_show(host)}; {remedy}.",
+            "host",
         )
     if not changes:
         return
@@ -294,7 +296,7 @@ def unpack(request: Request, refusals: RefusalWords) -> None:
         shown = b", ".join(codings)[:80].decode("latin-1")
         raise HttpError(
             415,
-            f"The body has the coding {shown}; send it with gzip, or without a coding.",
+            f"The body has the encoding {shown}; send it with gzip, or uncompressed.",
             "content-encoding",
             ((b"Accept-Encoding", b"gzip"),),
         )

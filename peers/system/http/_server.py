@@ -163,7 +163,7 @@ class HttpServer:
                 HttpError(
                     503,
                     f"All {self._limits.connections} connections that this peer may have wait for"
-                    " their answers; close some, or use another peer.",
+                    " their responses; close some, or use another peer.",
                     "connections",
                     headers=((b"Retry-After", b"1"),),
                 )

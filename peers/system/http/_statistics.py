@@ -21,13 +21,13 @@ SERVER: tuple[Statistic, ...] = (
     counter(
         "connections_refused",
         "connections",
-        "Connections beyond the limit, which were closed with status 503 or without an answer.",
+        "Connections beyond the limit, which were closed with status 503 or without a response.",
         name="http_connections_refused",
     ),
     counter(
         "connections_shed",
         "connections",
-        "Connections that were not in use, and were closed to make room for other clients.",
+        "Idle connections evicted for new clients.",
         name="http_connections_shed",
     ),
     counter(
@@ -36,25 +36,25 @@ SERVER: tuple[Statistic, ...] = (
         "Connections that had to wait, because the process had no descriptor left for them.",
         name="http_accept_errors",
     ),
-    counter("requests", "requests", "Requests whose head was read.", name="http_requests"),
+    counter("requests", "requests", "Requests whose headers were read.", name="http_requests"),
     *family(
         "gossamer_http_answers_total",
         Kind.COUNTER,
         "answers",
-        "Answers by the class of their status.",
+        "Responses by status class.",
         "class",
         {f"answers_{each}": each for each in ("2xx", "4xx", "5xx")},
     ),
     counter(
         "streams",
         "streams",
-        "Answers without an end, such as watches, that were begun.",
+        "Streaming responses started, such as watches.",
         name="http_streams",
     ),
     counter(
         "streams_dropped",
         "streams",
-        "Answers without an end that were broken off, since the client did not read them.",
+        "Streaming responses aborted because the client did not read.",
         name="http_streams_dropped",
     ),
     gauge(
@@ -66,7 +66,7 @@ SERVER: tuple[Statistic, ...] = (
     counter(
         "waits_refused",
         "answers",
-        "Long polls, event streams and joins beyond their limits, which were answered 503.",
+        "Long polls, event streams and joins rejected with 503 at their limits.",
         name="http_waits_refused",
     ),
     counter(
@@ -81,7 +81,7 @@ SERVER: tuple[Statistic, ...] = (
 _ROUTES = counter(
     "answers",
     "answers",
-    "Answers by API, route, method and status; a series begins with its first answer.",
+    "Responses by API, route, method and status; a series begins with its first response.",
     name="http_route_answers",
     in_info=False,
 )
@@ -91,7 +91,7 @@ _TIMES = Statistic(
     "gossamer_http_answer_seconds",
     Kind.HISTOGRAM,
     "seconds",
-    "Time from a complete request to its answer, by API; long polls and event streams have none.",
+    "Request latency by API, excluding long polls and event streams.",
     in_info=False,
 )
 # For cached answers, newly encoded ones, ones built in slices, and ones that wait for others.

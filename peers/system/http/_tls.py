@@ -102,7 +102,7 @@ class TlsStream(trio.abc.HalfCloseableStream):
             if opening.startswith(_HTTP_2):  # such a client cannot show the answer
                 extra = {"about": self._address, "topic": "tls"}
                 _log.warning(
-                    "no TLS with %s: it sends gRPC as plain text", self._address, extra=extra
+                    "TLS with %s failed: it sends gRPC as plain text", self._address, extra=extra
                 )
             await self.transport.send_all(_REFUSAL)
             raise trio.BrokenResourceError("the client does not speak TLS")
@@ -123,7 +123,9 @@ class TlsStream(trio.abc.HalfCloseableStream):
             if isinstance(error.__cause__, ssl.SSLError) and not has_gone:
                 extra = {"about": self._address, "topic": "tls"}
                 why = _explain(error.__cause__)
-                _log.warning("no TLS with %s: %s", self._address or "a client", why, extra=extra)
+                _log.warning(
+                    "TLS with %s failed: %s", self._address or "a client", why, extra=extra
+                )
             raise
 
 

@@ -117,7 +117,7 @@ class HttpExchange:
     async def _receive_through(self, end: re.Pattern[bytes]) -> bytes:
         while (match := end.search(self._received)) is None:
             if len(self._received) > _MAX_HEAD_BYTES:
-                raise h11.RemoteProtocolError("its headers have no end")
+                raise h11.RemoteProtocolError("its headers are incomplete")
             await self._receive_more()
         return self._take(match.end())
 

@@ -260,4 +260,4 @@ def _mark(record: logging.LogRecord, left_out: int) -> None:
     vars(record).update(sentence=sentence, left_out=left_out)
     if left_out:
         lines = "line" if left_out == 1 else "lines"
-        record.msg, record.args = f"{sentence} ({left_out} similar {lines} left out)", ()
+        record.msg, record.args = f"{sentence} ({left_out} similar {lines} suppressed)", ()

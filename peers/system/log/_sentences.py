@@ -223,7 +223,7 @@ def _own_sentence(peer: str, event: Event) -> tuple[int, str | None, str] | None
             return logging.WARNING, None, sentence
         case OwnKeyRefused(address):
             sentence = (
-                f"{format_address(address)} does not accept the key that this peer seals with:"
+                f"{format_address(address)} does not accept the key that this peer encrypts with:"
                 " compare 'gossamer keys list' at both peers"
             )
             return logging.WARNING, None, sentence
@@ -238,7 +238,10 @@ def _mesh_sentence(event: Event) -> tuple[int, str] | None:
         case Joined(members):
             return logging.INFO, f"joined the mesh ({members} members)"
         case MeshBegun():
-            return logging.INFO, "began a mesh as its first member: no other peer has appeared yet"
+            return (
+                logging.INFO,
+                "started a mesh as its first member: no other peer has appeared yet",
+            )
         case NobodyMet(seconds, failures, begins_in, alone):
             state = "is alone in its mesh" if alone else "has not joined"
             why = "; ".join(failures)
@@ -247,8 +250,8 @@ def _mesh_sentence(event: Event) -> tuple[int, str] | None:
         case MeshesMerged(address):
             other = "another mesh" if address is None else f"the mesh of {format_address(address)}"
             sentence = (
-                f"{other} and this peer's mesh are one from now on; if that is a mistake, part"
-                " them: see 'gossamer part --help'"
+                f"{other} and this peer's mesh have merged; if that is a mistake, split them: see"
+                " 'gossamer part --help'"
             )
             return logging.WARNING, sentence
         case PartingOrdered(_, members, by, _, seeds):
@@ -272,7 +275,7 @@ def _mesh_sentence(event: Event) -> tuple[int, str] | None:
 
 
 def _beginning(seconds: float) -> str:
-    return f"; it begins a mesh in {_time(seconds)} if no other peer appears"
+    return f"; it starts a mesh in {_time(seconds)} if no other peer appears"
 
 
 def _time(seconds: float) -> str:

@@ -164,7 +164,7 @@ def _explain(error: OSError) -> str:
             )
         case errno.ENFILE:
             return (
-                "this host has no file descriptor left, so connections wait: end the process that"
+                "this host has no file descriptor left, so connections wait: stop the process that"
                 " has most, or raise fs.file-max"
             )
         case errno.ENOBUFS | errno.ENOMEM:

@@ -35,7 +35,7 @@ FAILING = gauge(
 FAILURES = counter(
     "component_failures",
     "failures",
-    "Errors of a component of this peer, after which it went on or started again.",
+    "Component errors, after which it continued or restarted.",
     in_info=False,
 )
 
@@ -141,7 +141,7 @@ class Supervisor:
             pause = backoff.next_delay()
             component.fail(describe_fault(fault), start)
             _log.error(
-                "%s has failed and starts again in %g s: %s",
+                "%s has failed and restarts in %g s: %s",
                 *(name, pause, component.reason),
                 extra=self._extra,
             )

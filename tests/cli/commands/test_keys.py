@@ -80,7 +80,7 @@ def test_keygen_writes_a_key_for_its_owner_alone(tmp_path: Path) -> None:
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     again = gossamer("keygen", str(path))
     assert (again.code, again.out) == (2, "")
-    assert "is there already" in again.err
+    assert "already exists" in again.err
     assert read_key_file(path) == ring
 
     shown = gossamer("keygen", str(tmp_path / "b.key"), "--id", "7", "--plain", "--json")
@@ -206,10 +206,10 @@ def test_wrong_and_missing_keys_are_told_at_both_ends(starter: Peers, tmp_path: 
     plain = starter.start("plain", "--join", right.gossip)
 
     for peer, said in (
-        (right, "seals with a different key 1"),
+        (right, "encrypts with a different key 1"),
         (right, "sends plain text"),
-        (wrong, "seals with a different key 1"),
-        (plain, "seals with key 1, which this peer does not accept"),
+        (wrong, "encrypts with a different key 1"),
+        (plain, "encrypts with key 1, which this peer does not accept"),
     ):
         eventually(partial(_logged, peer, said), 20)
     for peer in (right, wrong, plain):

@@ -70,16 +70,16 @@ def test_a_list_may_have_keys_of_both_programs(tmp_path: Path) -> None:
     assert read(tmp_path / "kv.json", json.dumps(items)) == {"a": b"fast", "b": b""}
     with pytest.raises(UserError, match='Key 1, a, cannot be read: it needs an "encoding"'):
         read(tmp_path / "kv.json", '[{"key": "a", "value": "fast"}]')
-    with pytest.raises(UserError, match="its value must be a text"):
+    with pytest.raises(UserError, match="its value must be a string"):
         read(tmp_path / "kv.json", '[{"key": "a", "value": false, "flags": 0}]')
 
 
 @pytest.mark.parametrize(
     ("item", "said"),
     [
-        ({"key": "a", "value": 5}, "Key 2, a, cannot be read: its value must be a text"),
-        ({"key": "a", "value": ["x"]}, "its value must be a text"),
-        ({"key": "a"}, "its value must be a text"),
+        ({"key": "a", "value": 5}, "Key 2, a, cannot be read: its value must be a string"),
+        ({"key": "a", "value": ["x"]}, "its value must be a string"),
+        ({"key": "a"}, "its value must be a string"),
         ({"key": "a", "value": "eA==", "encoding": "hex"}, "its encoding must be utf-8 or base64"),
         ({"key": "a", "value": "größe", "encoding": "base64"}, "its value is not base64"),
         ({"key": "a", "value": "x", "expires_at": "soon"}, "its expires_at must be a"),
@@ -87,7 +87,7 @@ def test_a_list_may_have_keys_of_both_programs(tmp_path: Path) -> None:
         ({"key": "a", "value": "x", "expires_at": 5}, "its expires_at must be a time"),
         ({"key": "a", "value": "\ud800"}, "its value is not valid text"),
         ({"value": "x"}, "it has no key"),
-        ({"key": "a", "value": "", "flags": "5"}, "its flags must be a whole number"),
+        ({"key": "a", "value": "", "flags": "5"}, "its flags must be an integer"),
     ],
 )
 def test_what_is_no_value_is_refused_with_its_key(tmp_path: Path, item: Any, said: str) -> None:

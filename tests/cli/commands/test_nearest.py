@@ -22,7 +22,7 @@ def test_rtt_prints_milliseconds(monkeypatch):
 def test_rtt_says_that_the_asked_peer_is_too_old(monkeypatch):
     canned_peer(monkeypatch, {"/v1/rtt": NegativeAnswer("There is no such path.")})
     found = gossamer("rtt", "a")
-    assert (found.code, "before 0.11.0" in found.err) == (1, True)
+    assert (found.code, "too old" in found.err) == (1, True)
 
 
 def test_lookup_keeps_the_order_of_the_peer_and_chooses_the_nearest_with_a_weight(monkeypatch):

@@ -22,7 +22,9 @@ def test_answers_are_printed_without_control_characters(monkeypatch):
     code, out, err = gossamer("query", "load")
     assert code == 0
     assert [line.split() for line in out.splitlines()[1:]] == [["a", "\\x1b[2J"], ["a", "next"]]
-    assert err == "Failed: b (\\x1b[2J)\nNot asked: c (earlier release)\n1 of 3 members answered.\n"
+    assert (
+        err == "Failed: b (\\x1b[2J)\nNot asked: c (earlier release)\n1 of 3 members responded.\n"
+    )
 
 
 def test_a_query_without_any_answer_fails(monkeypatch):
@@ -34,7 +36,7 @@ def test_a_query_without_any_answer_fails(monkeypatch):
 
 def test_a_peer_without_queries_is_named_as_earlier(monkeypatch):
     canned_peer(monkeypatch, {"/v1/queries/load": NegativeAnswer("No such path.", {"field": None})})
-    assert "before 0.11.0" in gossamer("query", "load")[2]
+    assert "too old" in gossamer("query", "load")[2]
 
 
 def test_reachability_fails_for_living_members_only_and_explains_all(monkeypatch):
@@ -51,7 +53,7 @@ def test_reachability_fails_for_living_members_only_and_explains_all(monkeypatch
     code, shown = ask({"c": "overloaded"})
     assert (code, shown["missing"], [*shown["not_asked"]]) == (1, {"c": "overloaded"}, ["d"])
     assert shown["faults"] == {"b": "tcp blocked"}
-    assert "answers no probes" in ask({"c": "suspect"})[1]["missing"]["c"]
+    assert "does not respond to probes" in ask({"c": "suspect"})[1]["missing"]["c"]
 
 
 def test_reachability_names_a_missing_member_that_was_forgotten_meanwhile(monkeypatch):

@@ -106,7 +106,7 @@ def test_the_number_of_lines_that_were_left_out_is_shown(format: Literal["text",
     first, last = stream.getvalue().splitlines()
     if format == "text":
         assert first.endswith("a: b joined at 10.0.0.2:7940")
-        assert last.endswith("a: b joined at 10.0.0.2:7940 (3 similar lines left out)")
+        assert last.endswith("a: b joined at 10.0.0.2:7940 (3 similar lines suppressed)")
     else:
         assert "left_out" not in json.loads(first)
         assert json.loads(last)["left_out"] == 3

@@ -35,7 +35,7 @@ def answers(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
         ("peer-died", "host-5 was declared dead"),
         ("peer-left", "host-5 left the mesh"),
         ("peer-restarted", "host-5 restarted without it"),
-        ("lease-over", "its lease ran out without a heartbeat"),
+        ("lease-over", "its lease expired without a heartbeat"),
         ("deregistered", "it was deregistered at ops"),
         ("of-a-later-version", "t"),
     ],
@@ -47,7 +47,7 @@ def test_the_last_end_comes_before_a_similar_name(
     answers["/v1/events"] = {"events": [ended("peer-left", "2026-01-31T11:00:00Z"), ended(why)]}
     shown = gossamer("lookup", "seats-db")
     assert (shown.code, shown.out) == (1, "")
-    assert shown.err.endswith(f"here; its last instance ended 12 s ago: {cause}.\n")
+    assert shown.err.endswith(f"here; its last instance was removed 12 s ago: {cause}.\n")
 
 
 @pytest.mark.parametrize("command", ["lookup seats-db --json", "heartbeat seats-db one"])

@@ -86,8 +86,10 @@ FAULTS = {
     "is not issued by --tls-ca": lambda at: issue(at, NAME, OTHER, AUTHORITY),
     "is not the key of": lambda at: (at / "key").write_bytes(OTHER.pem),
     "has a password": lambda at: (at / "key").write_bytes(LOCKED),
-    "does not contain a private key": lambda at: (at / "key").write_bytes(b""),
-    "whole certificates": lambda at: (at / "ca").write_bytes(AUTHORITY.public + OTHER.public[:99]),
+    "does not contain a PEM private key": lambda at: (at / "key").write_bytes(b""),
+    "complete PEM certificates": lambda at: (at / "ca").write_bytes(
+        AUTHORITY.public + OTHER.public[:99]
+    ),
     "cannot be read": lambda at: (at / "cert").unlink(),
     "has more than": lambda at: (at / "ca").write_bytes(bytes(2**20 + 1)),
 }

@@ -29,7 +29,7 @@ def test_a_taken_port_is_refused_before_envoy_starts(flag: str) -> None:
         given = ("--port", "1", "--bind", "127.0.0.1:0", "--envoy", sys.executable, flag, at)
         refused = gossamer("sidecar", "orders", *given, "--", "true")
     assert refused.code == 2
-    assert f"Envoy cannot listen at {at}" in refused.err
+    assert f"Envoy cannot listen on {at}" in refused.err
     assert f"with {flag}." in refused.err
 
 
@@ -37,7 +37,7 @@ def test_a_taken_port_is_refused_before_envoy_starts(flag: str) -> None:
 @pytest.mark.parametrize(
     ("flags", "text"),
     [
-        ((), "has ended at its start (exit code 1)"),
+        ((), "exited during startup (exit code 1)"),
         (("--inbound", "127.0.0.1:19102", "--metrics", "127.0.0.1:19102"), "both need port"),
         (("--access-log", "/"), "/ cannot be written (Is a directory); see --access-log."),
     ],

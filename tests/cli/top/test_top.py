@@ -189,13 +189,13 @@ def test_enter_opens_an_instance(mesh: MeshView) -> None:
     assert any("two of shop" in line for line in lines)
     assert LONG in right_of(lines, "tcp is critical")
     assert right_of(lines, "team=a").startswith("team=a")
-    assert "its peer does not answer" in right_of(lines, "unverified")
+    assert "its peer does not respond" in right_of(lines, "unverified")
     low = draw(screen, height=14)
     assert len(low) <= 14
     screen.press("page-down")
     assert draw(screen, height=14) != low
     mesh.instances = [instance("one")]
-    assert any("This instance has ended" in line for line in draw(screen))
+    assert any("This instance is gone" in line for line in draw(screen))
     screen.press("escape")
     assert any("instances of shop" in line for line in draw(screen))
 

@@ -269,7 +269,7 @@ def _after(bench: Bench, reason: str) -> str:
         ("", "gives no answer over TCP or UDP"),
         ("cluster", "belongs to another cluster"),
         ("key", "uses another key"),
-        ("key refused", "does not accept the key that this peer seals with"),
+        ("key refused", "does not accept the key that this peer encrypts with"),
         ("garbage", "is not a Gossamer peer"),
         ("whatever else", "ended the conversation without a reason"),
     ],
@@ -305,11 +305,11 @@ def test_a_peer_of_another_cluster_is_told_so() -> None:
     ("own", "of_seed", "said"),
     [
         (sealer(ring(key(3))), None, "sends plain text"),
-        (None, sealer(ring(key(3))), "seals with key 3, which this peer does not accept"),
+        (None, sealer(ring(key(3))), "encrypts with key 3, which this peer does not accept"),
         (
             sealer(ring(key(3))),
             sealer(ring(key(3, "other"))),
-            "seals with a different key 3 than this peer",
+            "encrypts with a different key 3 than this peer",
         ),
     ],
 )

@@ -186,7 +186,7 @@ def test_characters_of_web_pages_are_named(text: str, said: str) -> None:
 def test_json_has_each_name_once() -> None:
     """Python's parser would silently use the last one."""
     text = '{"a": {"b": "}{", "c": 1},\n "d": [{"c": 1}, {"c": 2,\n "b\\"": 0, "\\u0063": 3}]}'
-    with pytest.raises(BadText, match=r"is not JSON: 'c' is there twice \(at line 3\)"):
+    with pytest.raises(BadText, match=r"is not JSON: 'c' appears twice \(at line 3\)"):
         parse_json(text.encode())
     assert parse_json(text.replace("u0063", "u0064").encode())["d"][1]["d"] == 3
     with pytest.raises(BadText, match=r"because of U\+201C"):

@@ -154,4 +154,4 @@ def _headers(value: object) -> dict[str, str]:
         if all(isinstance(each, str) for texts in lists.values() for each in texts):
             sent = (name for name in lists if lists[name] and name.lower() not in _FRAMING)
             return {name: ", ".join(lists[name]) for name in sent}
-    raise BadInput("checks", 'header must be names with lists of texts, as in {"Accept": ["a"]}')
+    raise BadInput("checks", 'header must be names with lists of strings, as in {"Accept": ["a"]}')

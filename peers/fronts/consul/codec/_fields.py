@@ -81,7 +81,7 @@ def check_texts(fields: Fields, *names: str) -> Fields:
     """Return the fields; raise `BadInput` if one of these is neither text nor missing."""
     for name in names:
         if not isinstance(fields.get(name, ""), str | None):
-            raise BadInput(name, f"{name} must be text, not {show_value(fields[name])}")
+            raise BadInput(name, f"{name} must be a string, not {show_value(fields[name])}")
     return fields
 
 

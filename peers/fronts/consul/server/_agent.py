@@ -254,7 +254,7 @@ class Agent:
         if found is None:
             raise HttpError(
                 500,
-                "This peer did not receive the service from a client of Consul: register it again,"
+                "This peer did not receive the service from a Consul client: register it again,"
                 " with all checks",
             )
         return found

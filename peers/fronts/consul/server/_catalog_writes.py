@@ -255,7 +255,7 @@ class CatalogWrites:
             each.name.lower() == node.lower() and each.status in {"alive", "suspect"}
             for each in self._registry.each_member()
         ):
-            raise HttpError(403, f"{shorten(node)} is a living peer: give a ServiceID", "node")
+            raise HttpError(403, f"{shorten(node)} is a live peer: give a ServiceID", "node")
         entries, found = self._index.entries(namespace, node), []
         of_peers = chain(self._nodes.instances(namespace), self._nodes.each_lost(namespace))
         for each in entries if peer is None else of_peers:

@@ -144,7 +144,9 @@ def read_service(
     if not name:
         raise HttpError(400, "Missing service name", "name")
     if "/" in name:
-        raise HttpError(400, "A service name has no slash: give the Namespace apart", "name")
+        raise HttpError(
+            400, "A service name cannot contain a slash: give the Namespace separately", "name"
+        )
     own_id = fields.get("id") or name
     address, metadata = fields.get("address") or None, fields.get("meta")
     said = metadata if isinstance(metadata, dict) else {}

@@ -91,8 +91,8 @@ _OF_MESH = (
     "/agent/reload",
 )
 _NO_ACL = "ACL support disabled: this peer has tokens in a file"
-_NO_LEAVING = "Clients of Consul cannot change the mesh: use 'gossamer join' or 'gossamer leave'"
-_NO_CONNECT = "Consul's service mesh is not here: use 'gossamer traffic' and Envoy with --xds"
+_NO_LEAVING = "Consul clients cannot change the mesh: use 'gossamer join' or 'gossamer leave'"
+_NO_CONNECT = "Consul's service mesh is not supported: use 'gossamer traffic' and Envoy with --xds"
 _EXECUTE = "/query/{name}/execute"
 _FIRE = "/event/fire/{name...}"
 _NO_QUERIES = (
@@ -128,9 +128,9 @@ _NAMES = NamespaceNames(
 )
 _OF_SERVICE = replace(_NAMES, service=("name",))
 _OF_KEYS = replace(
-    _NAMES, body=None, only_default="Keys have no namespaces: leave it out, and begin keys with it"
+    _NAMES, body=None, only_default="Keys have no namespaces: omit it, and begin keys with it"
 )
-_OF_EVENTS = replace(_OF_KEYS, only_default="Events have no namespaces: leave it out")
+_OF_EVENTS = replace(_OF_KEYS, only_default="Events have no namespaces: omit it")
 _OF_MAINTENANCE = replace(
     _NAMES,
     only_default="The maintenance of a node is for all namespaces: leave the namespace out, or use"

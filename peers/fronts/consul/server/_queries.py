@@ -24,7 +24,7 @@ def execute(registry: OwnRegistry, own: Nodes, others: Datacenters, request: Req
     try:
         limit = int(query.get("limit") or 0)
     except ValueError:
-        raise HttpError(400, "Bad limit: it must be a whole number", "limit") from None
+        raise HttpError(400, "Bad limit: it must be an integer", "limit") from None
     asked = others.other(datacenter_of(request))
     found: Sequence[Instance] = ()
     for service in (full_name(each, request.namespace) for each in (name, name.lower())):

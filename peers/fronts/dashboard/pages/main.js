@@ -22,7 +22,7 @@ function later(name) {
   return (given) => {
     const [outcome, setOutcome] = useState(null);
     useEffect(() => void (others || loadOthers().then(setOutcome, setOutcome)), []);
-    if (outcome instanceof Error) throw new Error("its files did not arrive; reload the page");
+    if (outcome instanceof Error) throw new Error("its files failed to load; reload the page");
     return others ? html`<${others[name]} ...${given} />` : html`<p class="empty" role="status">Loading …</p>`;
   };
 }
@@ -36,7 +36,7 @@ const VIEWS = [
   { view: "mesh", title: "Mesh", All: later("Mesh") },
   { view: "regions", title: "Regions", All: later("Regions"), One: later("Region") },
   { view: "events", title: "Events", All: later("Events") },
-  { view: "keys", title: "Keys", All: later("Keys"), One: later("Key") },
+  { view: "keys", title: "KV store", All: later("Keys"), One: later("Key") },
 ];
 
 function App() {
@@ -59,7 +59,7 @@ function App() {
     content.current.focus();
   };
   return html`
-    <a class="skip" href="#content" onClick=${skip}>Skip to the content</a>
+    <a class="skip" href="#content" onClick=${skip}>Skip to content</a>
     <${Header} views=${offered} shown=${shown} />
     ${"demo" in document.body.dataset && html`<${Demo} />`}
     <main id="content" tabindex="-1" ref=${content}>

@@ -67,8 +67,8 @@ class EurekaMount:
     remedies = Remedies(
         unknown_path="Eureka's interface begins at /eureka/apps",
         large_body="register an instance with less metadata",
-        foreign_host="use 127.0.0.1 or localhost, which a proxy must send as Host, or"
-        " listen at another address with the setting http",
+        foreign_host="use 127.0.0.1 or localhost, which a proxy must send as Host, or listen on"
+        " another address with the setting http",
     )
 
     def __init__(self) -> None:
@@ -142,7 +142,7 @@ class EurekaMount:
         Java's clients fail on text where they expect an instance.
         """
         if error.status == 413 and error.field == "body":  # refused before any handler could log it
-            log_refusal("a client of Eureka", error)
+            log_refusal("a Eureka client", error)
         if error.document:
             return json_response(dict(error.document), error.status)
         body = b"" if error.status == 404 else str(error).encode("utf-8", "replace")
@@ -184,5 +184,5 @@ class BesideEureka:
     def refuse(self, error: HttpError) -> Response:
         """Return an error with its sentence; the log has it too, since clients do not show it."""
         if error.status == 404:
-            log_refusal("a client of Eureka", error)
+            log_refusal("a Eureka client", error)
         return json_response({"error": str(error), "field": error.field}, error.status)

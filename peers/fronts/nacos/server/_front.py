@@ -111,8 +111,8 @@ async def _find_ports(host: str, port: int) -> Address:
     if port + _ABOVE > 65535:
         raise ConfigError(
             "nacos",
-            f"clients of Nacos also need the port {port + _ABOVE}, which cannot exist: choose one"
-            f" up to {65535 - _ABOVE} with the setting nacos",
+            f"Nacos clients also need the port {port + _ABOVE}, which cannot exist: choose one up"
+            f" to {65535 - _ABOVE} with the setting nacos",
         )
     for attempt in range(1, _ATTEMPTS + 1):
         found = await _find_free(host, port)
@@ -123,7 +123,7 @@ async def _find_ports(host: str, port: int) -> Address:
                 taken = format_address((host, port + _ABOVE))
                 raise ConfigError(
                     "nacos",
-                    f"clients of Nacos also need {taken}, which cannot be used ({error}): choose"
+                    f"Nacos clients also need {taken}, which cannot be used ({error}): choose"
                     " another port with the setting nacos",
                 ) from None
         else:

@@ -117,7 +117,7 @@ class ContainerSource(RemoteSource):
         try:
             oldest = tuple(map(int, str(said.get("MinAPIVersion") or "0").split(".")))
         except (AttributeError, ValueError) as error:
-            raise ApiUnavailable(f"its version has another shape ({error!r})") from None
+            raise ApiUnavailable(f"its version has an unexpected format ({error!r})") from None
         return "/v" + ".".join(map(str, max(oldest, _VERSION)))
 
     async def _look(self, reconciler: Reconciler) -> None:
@@ -171,7 +171,7 @@ class ContainerSource(RemoteSource):
         try:
             return [str(each["Id"]) for each in listed]
         except (KeyError, TypeError) as error:
-            raise ApiUnavailable(f"its list has another shape ({error!r})") from None
+            raise ApiUnavailable(f"its list has an unexpected format ({error!r})") from None
 
     async def _inspect(self, name: str) -> Mapping[str, Any]:
         """Return the engine's description of a container; empty if it is not usable."""
@@ -247,7 +247,7 @@ class ContainerSource(RemoteSource):
     def _concerns(self, event: Any) -> bool:
         """Whether an event changes a container, which is then read again."""
         if event is None:
-            raise ApiUnavailable("the stream of events has ended")
+            raise ApiUnavailable("the event stream was closed")
         try:
             action, name = str(event["Action"]), event["Actor"]["ID"]
         except (KeyError, TypeError):

@@ -66,7 +66,7 @@ def read_definitions(document: object, peer: str) -> Iterator[tuple[Fields, Fiel
             try:
                 of_node |= _node_check(read_fields(check, "a check"), names[""], peer)
             except BadInput as error:
-                said = "a check of the node in a file of services is left out: %s"
+                said = "a node check in a service file is left out: %s"
                 logger.warning(said, error, extra={"peer": peer, "topic": "files"})
             continue
         found = [each for each in services if wanted == (each.get("id") or each.get("name"))]
@@ -129,7 +129,7 @@ def _service(given: Fields, names: Mapping[Any, Any]) -> tuple[Fields, Fields]:
             if wan := wan_address(given, given.get("port")):
                 table["region_address"] = wan
         elif field not in _IGNORED:
-            raise BadInput(field, f"a service of Consul has no field {shorten(field)!r}")
+            raise BadInput(field, f"a Consul service has no field {shorten(field)!r}")
     if table.get("port") in (None, 0):
         table["port"] = "none"
     # Consul's default id is the name, which may exist on every host.

@@ -183,12 +183,12 @@ class FileSource:
             if isinstance(error, ConfigError):
                 self._refuse(path, file, str(error))
             else:
-                why = f"a fault in gossamer: {path} cannot be read, {describe_fault(error)}"
+                why = f"a bug in gossamer: {path} cannot be read, {describe_fault(error)}"
                 self._refuse(path, file, why)
             return False
         if file.services is not None or file.trouble:
             what = path if is_alone else f"the [[service]] tables of {path}"
-            logger.info("read %s again: %d services", what, len(services), extra=self._extra(path))
+            logger.info("reloaded %s: %d services", what, len(services), extra=self._extra(path))
         elif is_alone and not services:
             self._complain_once(f"{path} defines no service")
         file.services, file.trouble = services, None
@@ -197,7 +197,7 @@ class FileSource:
     def _refuse(self, path: Path, file: _File, why: str) -> None:
         if file.trouble != why:
             file.trouble = why
-            logger.error("%s; its services stay as they were", why, extra=self._extra(path))
+            logger.error("%s; its services are unchanged", why, extra=self._extra(path))
 
     def _extra(self, path: Path) -> dict[str, str]:
         return {"peer": self._peer, "about": str(path), "topic": "files"}
@@ -213,8 +213,8 @@ class FileSource:
                 )
             except OSError as error:
                 self._left_out = (
-                    f"{self._directory} cannot be read ({error.strerror});"
-                    " its services stay as they were"
+                    f"{self._directory} cannot be read ({error.strerror}); its services are"
+                    " unchanged"
                 )
                 self._complain_once(self._left_out)
                 return found

@@ -50,7 +50,7 @@ class KubernetesSource(RemoteSource):
     name = "kubernetes"
 
     def __init__(self, cluster: Cluster, *, peer: str) -> None:
-        super().__init__("the API of Kubernetes", peer=peer)
+        super().__init__("the Kubernetes API", peer=peer)
         self._cluster = cluster
         self._api = Api(cluster.address, tls=cluster.tls, headers=cluster.headers)
         self._scope = ""
@@ -118,7 +118,7 @@ class KubernetesSource(RemoteSource):
                 self._version = str(page["metadata"]["resourceVersion"])
                 more = page["metadata"].get("continue")
             except (AttributeError, KeyError, TypeError) as error:
-                raise ApiUnavailable(f"its list has another shape ({error!r})") from None
+                raise ApiUnavailable(f"its list has an unexpected format ({error!r})") from None
             if not more:
                 break
             rest = {"continue": more}
@@ -172,7 +172,7 @@ class KubernetesSource(RemoteSource):
                 if kind != "DELETED":
                     self._read(piece, self._slices)
         except (AttributeError, KeyError, TypeError) as error:
-            raise ApiUnavailable(f"a change has another shape ({error!r})") from None
+            raise ApiUnavailable(f"a change has an unexpected format ({error!r})") from None
         self._version = version
 
     def _read(self, piece: Any, slices: dict[str, Slice]) -> None:

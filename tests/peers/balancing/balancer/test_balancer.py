@@ -198,7 +198,7 @@ def test_bad_arguments_are_named() -> None:
         with pytest.raises(BadInput) as caught:
             Balancer(peer, "orders", **wrong)
         assert caught.value.field == field
-    with pytest.raises(BadInput, match="key must be text, not int"):
+    with pytest.raises(BadInput, match="key must be a string, not int"):
         Balancer(peer, "orders").call(key=5)  # type: ignore[arg-type]
     with pytest.raises(BadInput, match="exclude must be"):
         Balancer(peer, "orders").call(exclude="orders-1")  # type: ignore[arg-type]

@@ -241,5 +241,5 @@ async def test_a_ping_passes_only_with_http2(web: HttpService, nursery: trio.Nur
     nursery.start_soon(trio.serve_listeners, serve, [listener])
     check = {"H2PingUseTLS": False, "Interval": "1s"}
     await plan_of({**check, "H2PING": f":{listener.socket.getsockname()[1]}"}).check.run(HERE)
-    with pytest.raises(CheckFailed, match="no answer to a ping"):
+    with pytest.raises(CheckFailed, match="no response to an HTTP/2 ping"):
         await plan_of({**check, "H2PING": f":{web.port}"}).check.run(HERE)

@@ -113,7 +113,7 @@ async def test_who_may_be_somebody_else_gets_no_flood(
     with caplog.at_level(logging.WARNING, "gossamer"):
         got, sent = await received(resolver, HOST, 10_000)
     assert got <= 65_536 + sent
-    assert len([each for each in caplog.messages if f"{HOST} requests too much" in each]) == 1
+    assert len([each for each in caplog.messages if f"{HOST} exceeded the UDP" in each]) == 1
     got, sent = await received(resolver, HOST, 1000)
     assert got <= sent + 65_536 * 0.01
     # The next second has a new allowance, and other hosts have their own.

@@ -26,7 +26,7 @@ DOCUMENTS: list[tuple[dict[str, Any], str]] = [
     (instance(app="OTHERS"), "Mismatched appName, expecting ORDERS but was OTHERS"),
     (without("dataCenterInfo"), "Missing dataCenterInfo;"),
     (instance(dataCenterInfo={"@class": "x"}), "Missing dataCenterInfo Name"),
-    (instance(port={"$": 0, "@enabled": "true"}), "port must be a whole number from 1 to 65535"),
+    (instance(port={"$": 0, "@enabled": "true"}), "port must be an integer from 1 to 65535"),
     (instance(port=65_536), "port must be"),
     (instance(port="http"), "port must be"),
     (instance(port={"$": -1}), "port must be"),

@@ -22,7 +22,7 @@ from gossamer.peers.system.http import HttpFront
             "at most 1024 pairs, not 1030",
         ),
         ({"statusPageUrl": "http://" + "x" * 50_000}, "the limit is 49152"),
-        ({"port": {"$": 70_000, "@enabled": "true"}}, "a whole number from 1 to 65535"),
+        ({"port": {"$": 70_000, "@enabled": "true"}}, "an integer from 1 to 65535"),
     ],
 )
 async def test_the_log_names_the_limit_that_a_registration_breaks(

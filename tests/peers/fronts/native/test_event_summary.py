@@ -43,7 +43,7 @@ def test_a_host_that_dies_is_one_line() -> None:
     """The suspicion, the death and the ends of the instances have one cause."""
     ended = [instance(f"s{n % 8}", n, "ended", why="peer-died", at=6) for n in range(80)]
     assert lines_of(member("h1", "suspected"), member("h1", "died", at=5), *ended) == [
-        ("error", "h1 was declared dead: 80 instances of 8 services ended")
+        ("error", "h1 was declared dead: 80 instances of 8 services were removed")
     ]
 
 
@@ -76,7 +76,7 @@ def test_a_later_effect_does_not_move_the_time_of_a_death() -> None:
     ended = [instance("web", n, "ended", why="peer-died", at=60) for n in range(2)]
     assert lines_of(member("h1", "died"), *ended) == [
         ("error", "x"),
-        ("error", "2 instances of web at h1 ended with their peer"),
+        ("error", "2 instances of web at h1 were removed with their peer"),
     ]
 
 

@@ -157,7 +157,7 @@ async def test_a_foreign_host_is_told_which_setting_to_change(peer: Peer) -> Non
     async with open_peer_lab(peer) as lab:
         reply = await lab.connect().raw(b"GET /v1/info HTTP/1.1\r\nHost: evil.example\r\n\r\n")
         assert reply.status == 403
-        assert "listen at another address with the setting http" in reply.error
+        assert "listen on another address with the setting http" in reply.error
 
 
 async def test_a_peer_is_ready_once_it_has_joined(town: Town, autojump_clock: MockClock) -> None:
@@ -261,7 +261,7 @@ async def test_a_peer_is_ready_unless_one_of_its_interfaces_is_silent() -> None:
         stub.silent = ("dns",)
         reply = await wire.get("/health/ready")
         assert (reply.status, reply.json["failing"]) == (503, ["file", "dns"])
-        assert reply.json["error"].startswith("dns cannot answer")
+        assert reply.json["error"].startswith("dns cannot respond")
 
 
 @pytest.mark.parametrize("path", ["/", "/metrics", "/v1", "/v1/", "/v1//info", "/v1/info/", "//"])

@@ -123,7 +123,7 @@ async def test_a_full_name_wins_over_the_node(autojump_clock: MockClock, connect
         (MAIN, ENDPOINTS, ["orders"], STAGING, "403 .* scope read:staging/"),
         ("", ENDPOINTS, ["orders"], {}, "401 "),
         ("", ENDPOINTS, ["orders"], {"metadata": {"token": "wrong"}}, "401 "),
-        (MAIN, CLUSTER, [], {"metadata": {"namespace": 5}}, "400 .* must be text"),
+        (MAIN, CLUSTER, [], {"metadata": {"namespace": 5}}, "400 .* must be a string"),
     ],
 )
 async def test_each_name_needs_its_scope(

@@ -93,7 +93,7 @@ async def test_a_handshake_that_does_not_end_is_ended(
         gone = lab.connect()
         await gone.stream.aclose()
         await trio.sleep(1)
-    assert "no TLS" not in caplog.text
+    assert "TLS with" not in caplog.text
 
 
 async def test_clients_show_certificates(
@@ -117,7 +117,7 @@ async def test_clients_show_certificates(
         assert shown.json["override"]["by"] == "certificate orders"
         with pytest.raises(trio.BrokenResourceError):
             await encrypt(lab.connect(), server, stranger).get("/health/live")
-    assert "no TLS with a client: its certificate is not accepted" in caplog.text
+    assert "TLS with a client failed: its certificate is not accepted" in caplog.text
     tokens = tmp_path / "tokens.toml"
     tokens.write_text('[a]\ncertificate = "orders"\nscopes = ["read"]\n')
     tokens.chmod(0o600)

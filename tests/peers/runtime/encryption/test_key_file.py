@@ -71,7 +71,7 @@ def test_a_key_that_is_made_is_of_random_bytes() -> None:
 def test_a_new_file_replaces_none(path: Path) -> None:
     """An existing file may be the only copy of a key."""
     write_key_file(path, ring(ONE), replace=False)
-    with pytest.raises(ConfigError, match="is there already: choose another"):
+    with pytest.raises(ConfigError, match="already exists: choose another"):
         write_key_file(path, ring(TWO), replace=False)
 
     assert read_key_file(path) == ring(ONE)

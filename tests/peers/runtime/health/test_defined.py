@@ -269,7 +269,7 @@ async def test_a_service_that_fails_often_is_called_less_often(autojump_clock: M
         await until(lambda: not peer.lookup("orders"), 2)
         is_well = True
         await trio.sleep(5)
-        assert check(peer, "check").output == "it has failed often, so it must pass for 80 s: pong"
+        assert check(peer, "check").output == "it is flapping, so it must pass for 80 s: pong"
 
 
 async def test_a_peer_that_stood_still_asks_again(autojump_clock: MockClock) -> None:

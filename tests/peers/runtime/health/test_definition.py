@@ -101,7 +101,7 @@ def test_times_have_units_and_names_have_defaults() -> None:
         ([{"http": "/", "headers": {"Content-Length": "x"}}], "checks[0].http", "cannot be sent"),
         ([{"http": "/état"}], "checks[0].http", "write /%C3%A9tat"),
         ([{"http": "http://10.0.0.1/état"}], "checks[0].http", "write /%C3%A9tat"),
-        ([{"http": "/", "headers": ["a"]}], "checks[0].headers", "texts"),
+        ([{"http": "/", "headers": ["a"]}], "checks[0].headers", "strings"),
         ([{"http": "/", "tls": "yes"}], "checks[0].tls", "true or false"),
         ([{"http": "/", "interval": "soon"}], "checks[0].interval", "number of seconds"),
         ([{"http": "/", "interval": 0.1}], "checks[0].interval", "from 1"),
@@ -120,9 +120,9 @@ def test_times_have_units_and_names_have_defaults() -> None:
         ([{"ttl": 0}], "checks[0].ttl", "from 1"),
         ([{"alias": "a/b/c"}], "checks[0].alias", "'/'"),
         ([{"alias": 1}], "checks[0].alias", "SERVICE/ID"),
-        ([{"process": "orders.pid"}], "checks[0].process", "path from /"),
+        ([{"process": "orders.pid"}], "checks[0].process", "absolute path"),
         ([{"process": 0}], "checks[0].process", "from 1"),
-        ([{"process": True}], "checks[0].process", "whole number"),
+        ([{"process": True}], "checks[0].process", "an integer"),
     ],
 )
 def test_an_error_names_the_field_and_the_check(given: object, field: str, word: str) -> None:

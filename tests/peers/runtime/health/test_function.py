@@ -111,7 +111,7 @@ def test_a_function_that_hangs_is_never_called_twice_at_once() -> None:
         peer.wait_for("orders", timeout=LIMIT)
         free.clear()
         eventually(lambda: status(peer) == "DOWN", LIMIT)
-        assert "no answer within 0.05 s" in output(peer)
+        assert "no response within 0.05 s" in output(peer)
         # A registration with another function waits for it too.
         peer.register("orders", port=1, id="orders-1", check=partial(call, check), every=0.01)
         time.sleep(0.1)

@@ -89,7 +89,7 @@ async def test_http_fails_for_any_other_status(status: bytes) -> None:
 async def test_http_fails_for_what_is_no_answer(answer: bytes) -> None:
     """Another server may use the port, or the service may crash while it answers."""
     async with server(answer) as target:
-        assert "no valid answer" in await failure(HttpCheck("/"), target)
+        assert "no valid response" in await failure(HttpCheck("/"), target)
 
 
 @pytest.mark.sockets
@@ -200,7 +200,7 @@ async def test_tcp_can_ask_for_encryption(tmp_path: Path) -> None:
         assert "certificate" in await failure(TcpCheck(tls=True), target)
         assert await TcpCheck(tls=True, verify=False).run(target) == ""
     async with server(b"SSH-2.0-OpenSSH\r\n") as target:
-        assert "no TLS with" in await failure(TcpCheck(tls=True), target)
+        assert "TLS with" in await failure(TcpCheck(tls=True), target)
 
 
 @pytest.mark.sockets
@@ -255,7 +255,7 @@ async def test_grpc_asks_by_the_standard_protocol() -> None:
     finally:
         await trio.to_thread.run_sync(other.stop(None).wait)
     async with server(b"HTTP/1.1 400 Bad Request\r\n\r\n") as target:
-        assert "no valid answer" in await failure(GrpcCheck(), target)
+        assert "no valid response" in await failure(GrpcCheck(), target)
 
 
 @pytest.mark.processes
@@ -267,23 +267,23 @@ async def test_a_process_is_known_by_its_number_and_its_start(tmp_path: Path) ->
     check, by_file = ProcessCheck(process.pid), ProcessCheck(str(file))
     assert "No such file" in await failure(by_file, nowhere)
     file.write_text("soon")
-    assert "has no number" in await failure(by_file, nowhere)
+    assert "not contain a PID" in await failure(by_file, nowhere)
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     assert "not a file" in await failure(ProcessCheck(str(pipe)), nowhere), "it stops nobody"
     file.write_text(f"{process.pid}\n")
-    assert await check.run(nowhere) == f"process {process.pid} lives"
-    assert await by_file.run(nowhere) == f"process {process.pid} lives"
+    assert await check.run(nowhere) == f"process {process.pid} is running"
+    assert await by_file.run(nowhere) == f"process {process.pid} is running"
     earlier = ProcessCheck(process.pid, started=1)
-    assert "another one has its number" in await failure(earlier, nowhere)
+    assert "its PID was reused" in await failure(earlier, nowhere)
 
     process.kill()
     # It is a zombie for a moment.
     with trio.fail_after(LIMIT):
         await _end_of(str(process.pid))
-    assert await failure(check, nowhere) == f"process {process.pid} has ended"
+    assert await failure(check, nowhere) == f"process {process.pid} has exited"
     await process.wait()
-    assert await failure(by_file, nowhere) == f"process {process.pid} has ended"
+    assert await failure(by_file, nowhere) == f"process {process.pid} has exited"
 
 
 @pytest.mark.sockets
@@ -371,10 +371,10 @@ async def test_what_a_command_leaves_running_is_killed_too() -> None:
         (lambda: HttpCheck("/", headers={"X-Size": "größer"}), "headers", "ASCII"),
         (lambda: HttpCheck("/", headers={"Host": "a\nb"}), "headers", "ASCII"),
         (lambda: HttpCheck("/", headers={"Content-Length": "x"}), "check", "cannot be sent"),
-        (lambda: HttpCheck("/", body="\udfff"), "body", "must be text"),
-        (lambda: UdpCheck(send=b"ping"), "send", "must be text"),  # type: ignore[arg-type]
+        (lambda: HttpCheck("/", body="\udfff"), "body", "must be a string"),
+        (lambda: UdpCheck(send=b"ping"), "send", "must be a string"),  # type: ignore[arg-type]
         (lambda: CommandCheck(["echo", "a\0b"]), "command", "a program cannot get the text"),
-        (lambda: CommandCheck(["env"], environment={"A": 1}), "environment", "table of texts"),  # type: ignore[dict-item]
+        (lambda: CommandCheck(["env"], environment={"A": 1}), "environment", "table of strings"),  # type: ignore[dict-item]
         (lambda: HttpCheck(port=0), "port", "65535"),
         (lambda: TcpCheck(address="a b"), "address", "host name"),
         (lambda: CommandCheck("pg_isready -q"), "command", "/bin/sh"),

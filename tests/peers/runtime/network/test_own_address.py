@@ -130,7 +130,7 @@ async def test_where_others_see_the_peer_counts_if_it_is_an_address_of_this_host
     ("advertise", "said"),
     [
         ("nosuch:1", "does not resolve"),
-        ("web:7940", "stands for loopback on this host"),
+        ("web:7940", "resolves to loopback on this host"),
     ],
 )
 async def test_what_the_operator_gave_must_lead_somewhere(advertise: str, said: str) -> None:

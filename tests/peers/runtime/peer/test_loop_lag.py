@@ -50,7 +50,7 @@ async def test_a_lag_names_what_ran(autojump_clock: MockClock) -> None:
     assert lag.seconds == pytest.approx(0.45)
     assert lag.longest == pytest.approx(0.3)
     assert lag.cause.endswith("test_loop_lag.compute")
-    assert str(lag).startswith("this peer's event loop stood still for 0.45 s, 0.30 s of it in ")
+    assert str(lag).startswith("this peer's event loop was blocked for 0.45 s, 0.30 s of it in ")
 
 
 async def test_a_task_that_goes_on_is_named_with_its_place(autojump_clock: MockClock) -> None:
@@ -97,7 +97,7 @@ async def test_peers_of_one_loop_hear_of_the_same_lags(
         await compute(autojump_clock, 0.3)
         await trio.sleep(1)
     lines = [(each.levelname, each.getMessage()) for each in caplog.records]
-    told = [level for level, text in lines if "event loop stood still" in text]
+    told = [level for level, text in lines if "event loop was blocked" in text]
     assert told == ["INFO", "INFO", "WARNING", "WARNING"]
     assert [reasons(peer) for peer in peers] == [["overloaded"]] * 2
     assert peers[0].lookup("orders").degraded

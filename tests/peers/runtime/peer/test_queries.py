@@ -51,11 +51,11 @@ async def test_each_handler_runs_once_although_datagrams_are_lost_and_doubled(au
         (
             bytes(1025),
             (
-                "the answer has 1025 bytes, and may have 1024: write it to a key, and send the"
+                "the answer has 1025 bytes, and the limit is 1024: write it to a key, and send the"
                 " key's name"
             ),
         ),
-        (7, "answer must be bytes or text, not int"),
+        (7, "answer must be bytes or a string, not int"),
         (KeyError("x"), "KeyError: 'x'"),
         (None, "its handler did not return in time"),
     ],

@@ -16,7 +16,7 @@ TLS = {"http_cert": "cert", "http_key": "key"}
         (["127.0.0.1", "::1"], {}, None),
         (["127.0.0.1", "0.0.0.0", "10.0.0.1"], {}, "every host that reaches 0.0.0.0:80 can read"),
         (["::"], TLS, r"every host that reaches [::]:80 can read"),
-        (["10.0.0.1"], {"http_token_file": "tokens"}, "tokens travel to 10.0.0.1:80 in plain"),
+        (["10.0.0.1"], {"http_token_file": "tokens"}, "tokens are sent to 10.0.0.1:80 unencrypted"),
         (["10.0.0.1"], {"http_token_file": "tokens", **TLS}, None),
         (["10.0.0.1"], {"http_client_ca": "ca", **TLS}, None),
     ],

@@ -243,9 +243,9 @@ def test_settings_of_the_registry_replace_its_defaults() -> None:
     ("key", "value", "said"),
     [
         ("instances", 0, "at least 1"),
-        ("instances", "many", "whole number"),
-        ("instances", 1.5, "whole number"),
-        ("instances", True, "whole number"),
+        ("instances", "many", "an integer"),
+        ("instances", 1.5, "an integer"),
+        ("instances", True, "an integer"),
         ("instances", 20_001, "at most 20000"),
         ("overrides", 20_001, "at most 20000"),
         ("preserve_for", -1, "0 or more"),
@@ -376,7 +376,7 @@ def test_what_is_given_beside_a_file_wins(tmp_path: Path) -> None:
     [
         ('nmae = "a"', ["nmae", "did you mean name"]),
         ('"data-dirs" = "d"', ["data-dirs", "data_dir"]),
-        ("nonsense = 1", ["nonsense", "known are name"]),
+        ("nonsense = 1", ["nonsense", "expected one of name"]),
         ("name = 7", ["name", "text"]),
         ('join = "b:1"', ["join", "list"]),
         ("join = [1]", ["join", "list"]),
@@ -428,7 +428,7 @@ def test_a_wrong_keyword_is_told_the_right_one() -> None:
     with pytest.raises(ConfigError, match="unknown key 'zoen': did you mean zone") as caught:
         PeerConfig(**settings)  # type: ignore[arg-type]
     assert isinstance(caught.value, TypeError)
-    with pytest.raises(ConfigError, match="known are name, bind"):
+    with pytest.raises(ConfigError, match="expected one of name, bind"):
         PeerConfig(qqq=1)  # type: ignore[call-arg]
 
 
@@ -484,7 +484,7 @@ def test_times_of_dns_may_have_units(tmp_path: Path) -> None:
     (tmp_path / "peer.toml").write_text('[dns-answers]\nttl = "1m"\nttls = {orders = "90s"}\n')
     answers = PeerConfig.from_toml(tmp_path / "peer.toml").dns_config()
     assert (answers.ttl, answers.ttls) == (60, {"orders": 90})
-    with pytest.raises(ConfigError, match="ttl must be a whole number"):
+    with pytest.raises(ConfigError, match="ttl must be an integer"):
         PeerConfig(dns_answers={"ttl": "500ms"})
     typed = PeerConfig(dns_answers={"ttls": {normalize("NFD", "bücher"): "5s"}})
     assert typed.dns_config().ttls == {normalize("NFC", "bücher"): 5}

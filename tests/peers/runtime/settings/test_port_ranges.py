@@ -38,7 +38,7 @@ def test_the_order_of_ports(config: PeerConfig, ports: list[int]) -> None:
         ({"bind": "a:7940-65536"}, "from 1 to 65535"),
         ({"bind": "a:7940-"}, "must end in a port number"),
         ({"bind": "::1:7940-7960"}, "in brackets"),
-        ({"bind": "a:7940-7960", "advertise": "b:7940"}, "leave out the port"),
+        ({"bind": "a:7940-7960", "advertise": "b:7940"}, "omit the port"),
         ({"bind": "a:1-2", "http": "a:1", "dns": "a:2"}, "only ports that other settings use"),
     ],
 )

@@ -92,7 +92,7 @@ def test_a_definition_means_what_it_means_to_consul(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("document", "said"),
     [
-        ({"service": {"name": "a", "port": "80"}}, r"a.json, service 1: port must be a whole"),
+        ({"service": {"name": "a", "port": "80"}}, r"a.json, service 1: port must be an integer"),
         ({"services": [{"name": "a", "port": 1}, {"port": 2}]}, "service 2: name is missing"),
         ({"service": {"name": "a", "prot": 1}}, "a.json, service 1: .* has no field 'prot'"),
         (
@@ -156,4 +156,4 @@ def test_a_faulty_check_of_the_node_leaves_the_services(
 ) -> None:
     (found,) = read(tmp_path / "a.json", {"service": {"name": "db", "port": 1}, "check": check})
     assert found.service == "db"
-    assert "a check of the node in a file of services is left out" in caplog.text
+    assert "a node check in a service file is left out" in caplog.text

@@ -340,7 +340,7 @@ async def test_a_peer_runs_the_checks_of_a_file(autojump_clock: MockClock, tmp_p
         ("[[service]]\nname = 'a'\nport = 1\nttl = 30\n", "line 4: ttl is for services that"),
         (
             SEVERAL_LINES,
-            "line 13: port must be a whole number",
+            "line 13: port must be an integer",
         ),
         (
             "[[service]]\nname = 'a'\nport = 1\n[service.metadata]\nx = 1\n",
@@ -373,7 +373,7 @@ def test_a_mistake_behind_thousands_of_services_is_found_at_once(tmp_path: Path)
     many = "".join(f"[[service]]\nname = 's{n}'\nport = 1\n" for n in range(3000))
     (tmp_path / "a.toml").write_text(many + "\n[[service]]\nname = 'last'\nport = 1\nzone = 7\n")
     begun = time.process_time()
-    with pytest.raises(ConfigError, match="line 9005: zone must be text"):
+    with pytest.raises(ConfigError, match="line 9005: zone must be a string"):
         read_services(tmp_path / "a.toml")
     assert time.process_time() - begun < 5  # with quadratic time it would take minutes
 

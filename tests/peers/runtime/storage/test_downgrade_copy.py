@@ -78,7 +78,7 @@ async def test_following_the_offer_adds_the_dropped_records(
     peer = await host.start()
     assert (ids(peer, "orders"), ids(peer, "staging/orders")) == (["plain"], [])
     (offered,) = host.offered
-    assert f"{offered} has this peer's records from before it went back" in caplog.text
+    assert f"{offered} has this peer's records from before its rollback" in caplog.text
     named = ", ".join(f"instance staging/orders/{each}" for each in ("long", "plain", "short"))
     assert f"(5 in all: instance orders/forever, {named}, key tied)" in caplog.text
     host.register("orders", "since")

@@ -74,7 +74,7 @@ async def test_a_full_disk_stops_nothing(
 
         disk.is_full = True
         _register(peer, "b")
-        with pytest.raises(Unavailable, match="the change is made, but not on disk"):
+        with pytest.raises(Unavailable, match="the change was applied, but not on disk"):
             await peer.secure(durable=True)
         assert _has_disk_reason(peer)
         assert [reason.code for reason in peer.lookup("orders").reasons] == ["disk"]

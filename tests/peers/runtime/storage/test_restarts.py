@@ -123,7 +123,7 @@ async def test_an_answer_can_wait_for_other_peers(autojump_clock: MockClock) -> 
             wire = lab.connect()
             reply = await wire.ask("PUT", f"{_ORDERS}/a?replicas=2", {"port": 1})
             assert reply.status == 503
-            assert "the change is made" in reply.error
+            assert "the change was applied" in reply.error
             assert ids(first, "orders") == ["a"]
             third = await town.start(3)
             await until(lambda: alive(first) == 3, 10)
@@ -156,7 +156,7 @@ async def test_a_peer_that_has_ended_secures_nothing(
         _register(peer, "a", "http")
         peer.abort()
         await peer.left()
-        with pytest.raises(Unavailable, match="has ended"):
+        with pytest.raises(Unavailable, match="has stopped"):
             await peer.secure(durable=True)
 
 

@@ -134,7 +134,7 @@ def test_each_call_of_a_peer_is_there_or_says_what_to_use(peer, program):
             if name.startswith("_") or (attached is awaited and name == "close"):
                 continue
             if not hasattr(attached, name):
-                with pytest.raises(AttributeError, match=r"is no member of the mesh, .*: \w"):
+                with pytest.raises(AttributeError, match=r"is not a member of the mesh, .*: \w"):
                     getattr(attached, name)
                 refused.add(name)
             elif callable(call := getattr(member, name)) and name != "register_or_replace":
@@ -524,7 +524,7 @@ def test_a_forked_process_has_its_own_connection_and_instances(peer, program):
 
 def test_an_earlier_release_is_named(start, monkeypatch):
     monkeypatch.setattr(_attach_stream.FollowMount, "routes", lambda *_: [])
-    with pytest.raises(Unavailable, match="earlier release: upgrade it"):
+    with pytest.raises(Unavailable, match="too old to attach to: upgrade it"):
         attach(http(start()), first_wait=20)
 
 

@@ -98,12 +98,12 @@ def test_a_broadcast_whose_answer_is_lost_is_not_repeated(start):
 
 @pytest.mark.parametrize("call", ["broadcast", "broadcasts"])
 def test_a_peer_of_an_earlier_release_is_named(call):
-    raises = pytest.raises(Unavailable, match=r"before 0\.11\.0")
+    raises = pytest.raises(Unavailable, match="too old")
     with answering(_NOT_FOUND) as old, Client(old) as client, raises:
         getattr(client, call)("flush")
     with answering(_NOT_FOUND) as old:
         done = CliRunner().invoke(main, [call, "flush", "--http", old])
-    assert (done.exit_code, "before 0.11.0" in done.stderr) == (2, True)
+    assert (done.exit_code, "too old" in done.stderr) == (2, True)
 
 
 def test_the_command_sends_standard_input(start):

@@ -248,7 +248,7 @@ def test_the_next_peer_is_asked_if_one_is_gone() -> None:
         with mute() as lossy, Client([lossy, at(second)]) as client:
             assert client.register("orders", port=80, id="two").owner == "second"
         with mute() as lossy, Client([lossy, at(second)]) as client:  # noqa: SIM117
-            with pytest.raises(NoAnswer, match="read the present state"):
+            with pytest.raises(NoAnswer, match="read the current state"):
                 client.register("orders", port=81)
     finally:
         second.close()
@@ -261,7 +261,7 @@ def test_a_change_that_is_made_is_not_asked_of_the_next_peer() -> None:
     first, second = start("first"), start("second")
     try:
         with Client([at(first), at(second)]) as client:
-            with pytest.raises(Unavailable, match="the change is made") as caught:
+            with pytest.raises(Unavailable, match="the change was applied") as caught:
                 client.kv.put("key", "1", stamp="", replicas=1)
             assert caught.value.field == "replicas"
             assert (first.kv.keys(), second.kv.keys()) == (["key"], [])

@@ -31,7 +31,7 @@ def test_closing_names_the_instances_in_one_line(
 ) -> None:
     with caplog.at_level(logging.WARNING):
         detached.close()
-    (line,) = [each for each in caplog.messages if "lease ends" in each]
+    (line,) = [each for each in caplog.messages if "lease expires" in each]
     assert "i0 of o, i1 of o, i2 of o, i3 of o, i4 of o and 2 more" in line
 
 

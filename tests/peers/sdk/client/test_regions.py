@@ -121,7 +121,7 @@ def test_a_peer_without_regions_never_answers_for_another(world, monkeypatch):
     monkeypatch.setattr(_attach_stream._Session, "stream", as_before)
     monkeypatch.setattr(_attach_stream, "_read_topics", noting)
     with attach(world.http, first_wait=20) as program:
-        with pytest.raises(Unavailable, match=r"before 0\.10\.0"):
+        with pytest.raises(Unavailable, match="too old"):
             program.lookup("orders", region="us")
         assert ports(next(program.watch("orders", region=FAILOVER))) == [1]
     assert asked == ["service:orders"]

@@ -71,7 +71,7 @@ def test_a_peer_does_not_outlive_the_network_that_it_is_on() -> None:
         peer = start_peer(PeerConfig(name="web", join=mesh.seeds), network=host)
     assert not peer.is_running
     peer.close()
-    with pytest.raises(Unavailable, match="its network has ended"):
+    with pytest.raises(Unavailable, match="its network is closed"):
         start_peer(PeerConfig(name="late"), network=spare)
 
 

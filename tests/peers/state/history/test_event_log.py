@@ -85,7 +85,7 @@ def test_a_gap_is_told_in_the_place_of_what_is_gone(since: str, why: str) -> Non
     missed = reader.next()
     assert missed is not None
     assert (missed.kind, missed.why, missed.at) == ("missed", why, 1002.0)
-    assert "fetch the present state" in missed.text
+    assert "fetch the current state" in missed.text
     assert rest(reader) == [f"event {number}" for number in range(4, 13, 2)]
     assert len(rest(Reader(log, since=missed.id))) == 10
 

@@ -114,7 +114,7 @@ async def test_a_client_chooses_between_a_certificate_and_a_token(
         forged = identity("web.example", identity("authority.example"))
         with connected(port, trusting(server, forged)) as channel, pytest.raises(grpc.RpcError):
             await in_thread(ask, channel, "/a/name")
-    assert "no TLS with 127.0.0.1: its certificate is not accepted" in caplog.text
+    assert "TLS with 127.0.0.1 failed: its certificate is not accepted" in caplog.text
 
 
 async def test_the_last_message_of_a_stream_arrives_through_tls(tmp_path: Path) -> None:
@@ -148,7 +148,7 @@ async def test_encrypted_connections_have_a_limit_and_plain_ones_a_line_in_the_l
     async with serving(served) as port:
         with connected(port) as channel, pytest.raises(grpc.RpcError):
             await in_thread(ask, channel, "/a/name")
-    assert "no TLS with 127.0.0.1: it sends gRPC as plain text" in caplog.text
+    assert "TLS with 127.0.0.1 failed: it sends gRPC as plain text" in caplog.text
     served.limits = GrpcLimits(encrypted_connections=1)
     async with serving(served) as port:
         with connected(port, trusting(server)) as first, connected(port, trusting(server)) as other:

@@ -52,7 +52,7 @@ async def test_bodies_end_where_their_headers_say(autojump_clock, step):
         (CHUNKED + b"2\r\ncafe\r\n0\r\n\r\n", "no valid size"),
         (CHUNKED + b"2\r\nok0\r\n\r\n", "no valid size"),
         (CHUNKED + b"-1\r\n", "no valid size"),
-        pytest.param(CHUNKED + b"1" * 70_000, "no end", id="endless"),
+        pytest.param(CHUNKED + b"1" * 70_000, "incomplete", id="endless"),
         (OK + b"Content-Length: 2\r\nContent-Length: 4\r\n\r\nfine", "Content-Length"),
         (OK + b"Content-Length: -4\r\n\r\nfine", "Content-Length"),
         (OK + b"Transfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", "Transfer-Encoding"),

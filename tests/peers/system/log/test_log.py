@@ -179,7 +179,7 @@ async def test_a_fault_of_the_http_interface_is_logged_once_with_its_traceback(
         nursery.cancel_scope.cancel()
     first, last = log.lines()
     assert "Traceback" in first
-    assert "LookupError: a fault of the handler (598 similar lines left out)" in last
+    assert "LookupError: a fault of the handler (598 similar lines suppressed)" in last
     assert "Traceback" not in last
 
 
@@ -205,7 +205,7 @@ async def test_what_is_ordinary_is_told_in_full(autojump_clock: MockClock, log: 
         await trio.sleep(3)
         nursery.cancel_scope.cancel()
     assert len(log.records) == 91
-    assert log.lines()[-1] == "INFO n999 joined at 10.0.0.2:7940 (969 similar lines left out)"
+    assert log.lines()[-1] == "INFO n999 joined at 10.0.0.2:7940 (969 similar lines suppressed)"
     assert vars(log.records[-1])["left_out"] == 969
 
 
@@ -273,7 +273,7 @@ async def test_a_peer_that_ends_says_what_it_left_out(autojump_clock: MockClock,
                 log_event("a", MemberLeft(member("b")))
             await trio.lowlevel.checkpoint()
             nursery.cancel_scope.cancel()
-    assert log.lines() == ["INFO b left", "INFO b left (1 similar line left out)"] * 2
+    assert log.lines() == ["INFO b left", "INFO b left (1 similar line suppressed)"] * 2
 
 
 @pytest.mark.long

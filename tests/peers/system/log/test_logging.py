@@ -90,5 +90,5 @@ async def test_a_frequent_line_is_built_only_if_it_is_written(
         with trio.move_on_after(1):
             await keep_log()
     assert make_record.call_count == len(caplog.records) == 31
-    assert caplog.messages[-2:] == ["wrote %s29", "wrote %s99 (69 similar lines left out)"]
+    assert caplog.messages[-2:] == ["wrote %s29", "wrote %s99 (69 similar lines suppressed)"]
     assert caplog.records[-1].created <= ended

@@ -93,7 +93,7 @@ async def test_the_log_has_the_cause(
     sentence, traceback = caplog.records
     assert sentence.levelno == logging.ERROR
     assert sentence.getMessage().startswith(
-        "file has failed and starts again in 1 s: ValueError: ñandú (in "
+        "file has failed and restarts in 1 s: ValueError: ñandú (in "
     )
     assert traceback.levelno == logging.DEBUG
     assert traceback.exc_info

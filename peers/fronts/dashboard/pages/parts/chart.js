@@ -124,7 +124,7 @@ function describe(times, lines, unit) {
     if (!known.length) return `${name}: no values.`;
     return least === most ? `${name}: always ${last}.` : `${name}: between ${least} and ${most}, last ${last}.`;
   });
-  return `From ${moment(times[0])} to ${moment(times.at(-1))}. ${said.join(" ")} The arrow keys read single values.`;
+  return `From ${moment(times[0])} to ${moment(times.at(-1))}. ${said.join(" ")} Use the arrow keys to read values.`;
 }
 
 /** Return a function, so that each drawing takes the colour of the present theme. */

@@ -43,7 +43,7 @@ export function FoundList({ title, other, search: { found, error, isBusy }, chil
           : found.total === 0
             ? html`<p class="empty">Nothing is registered yet. Try <code>gossamer register orders --port 8080</code>.</p>`
             : found.found === 0
-              ? html`<p class="empty">No ${things} match. One instance must fit all words and filters.</p>`
+              ? html`<p class="empty">No ${things} match. One instance must match all words and filters.</p>`
               : children}
     </section>
   `;

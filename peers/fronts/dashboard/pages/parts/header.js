@@ -42,14 +42,14 @@ export function Header({ views, shown }) {
       ${!refusal &&
       html`<${QuickSearch} />
         <span class=${`status connection ${kind}`} title=${askedAt ? `Last update: ${moment(askedAt)}` : null}><span>${text}</span></span>`}
-      <button class="theme" onClick=${changeTheme} aria-label="Dark or light" title="Dark or light">
+      <button class="theme" onClick=${changeTheme} aria-label="Toggle theme" title="Toggle theme">
         <svg viewBox="0 0 16 16" aria-hidden="true"><circle cx="8" cy="8" r="6.5" /><path d="M8 1.5a6.5 6.5 0 0 1 0 13z" /></svg>
       </button>
     </div>
     <div class="broken-line" role="status">
       ${isOld &&
       html`<p>
-        <strong>${info.name} does not answer.</strong> You see the mesh as it was at ${moment(askedAt)}<span aria-hidden="true"
+        <strong>${info.name} does not respond.</strong> You see the mesh as it was at ${moment(askedAt)}<span aria-hidden="true"
           >, ${duration((now - askedAt) / 1000)} ago</span
         >.
       </p>`}

@@ -81,12 +81,12 @@ function dnsName(name) {
 }
 
 function reserved(namespace, word, system) {
-  return namespace === word && { none: `To clients of ${system}, the namespace “${word}” means the default one. They cannot find this service.` };
+  return namespace === word && { none: `To ${system} clients, the namespace “${word}” means the default one. They cannot find this service.` };
 }
 
 function notInNacos({ name, namespace }) {
-  if (/\s/.test(name)) return { none: "Clients of Nacos cannot ask for a service whose name has a space." };
-  return /[^\w.:-]/.test(namespace) && { none: "Clients of Nacos find only namespaces whose names have letters of ASCII, digits and _ . : -" };
+  if (/\s/.test(name)) return { none: "Nacos clients cannot look up a service whose name has a space." };
+  return /[^\w.:-]/.test(namespace) && { none: "Nacos clients find only namespaces whose names have ASCII letters, digits and _ . : -" };
 }
 
 /** Each way has the front that it needs, and a function that returns `{says, code}`, or why there is `none`. */
@@ -113,30 +113,30 @@ with attach(${[text(tls ? url : at), ...secrets].join(", ")}) as peer:
     };
   }],
   HTTP: ["http", (given) => ({
-    says: "The answer has the instances that are UP, as JSON.",
+    says: "The response has the instances that are UP, as JSON.",
     code: curl(given, `${given.url}/v1/services/${encodeURIComponent(given.name)}${query({ namespace: given.namespace })}`),
   })],
   DNS: ["dns", ({ at, name, namespace, interfaces }) => {
     if (namespace.includes(".")) return { none: "DNS does not find a namespace whose name has a dot." };
     const asked = dnsName(`${name}.service.${namespace && `${namespace}.ns.`}${interfaces.dns_domain}`);
-    if (!asked) return { none: "This service has no name in DNS: a part between two dots must have 1 to 63 bytes, and the whole 253 at most." };
+    if (!asked) return { none: "This service has no name in DNS: each label must have 1 to 63 bytes, and the name at most 253." };
     const { host, port } = split(at);
     const dig = shell("dig", `@${host.replace(/^\[|\]$/g, "")}`, "-p", port, asked);
     return { says: "The first line gives IPv4 addresses; the second gives ports and weights.", code: `${dig} A +short\n${dig} SRV +short` };
   }],
   Consul: ["consul", (given) => reserved(given.namespace, "default", "Consul") || {
-    says: `Give clients of Consul the address ${given.url}. They ask like this:`,
+    says: `Give Consul clients the address ${given.url}. Example request:`,
     code: curl(given, `${given.url}/v1/health/service/${encodeURIComponent(given.name)}${query({ passing: "true", ns: given.namespace })}`),
   }],
   Eureka: ["http", (given) => {
     const base = `${given.url}/eureka/${given.namespace && `ns/${encodeURIComponent(given.namespace)}/`}`;
     return {
-      says: `Give clients of Eureka the address ${base} as their server. They ask like this:`,
+      says: `Give Eureka clients the address ${base} as their server. Example request:`,
       code: curl(given, `${base}apps/${encodeURIComponent(given.name)}`, "-H", "Accept: application/json"),
     };
   }],
   Nacos: ["nacos", (given) => reserved(given.namespace, "public", "Nacos") || notInNacos(given) || {
-    says: `Give clients of Nacos the address ${given.at}. They ask like this:`,
+    says: `Give Nacos clients the address ${given.at}. Example request:`,
     code: curl(given, `${given.url}/nacos/v1/ns/instance/list${query({ serviceName: given.name, namespaceId: given.namespace })}`),
   }],
   Prometheus: ["http", ({ url, name, namespace, full, interfaces }) => ({
@@ -170,7 +170,7 @@ with attach(${[text(tls ? url : at), ...secrets].join(", ")}) as peer:
     };
   }],
   gRPC: ["xds", (given) => ({
-    says: "Programs with gRPC need no proxy: they get the instances from this peer.",
+    says: "gRPC clients need no proxy: they get the instances from this peer.",
     code: `${bootstrap(given, "grpc")}\nGRPC_XDS_BOOTSTRAP=grpc.json ${shell("./your-program", `xds:///${encodeURIComponent(given.name).replaceAll("%40", "@")}`)}`,
   })],
 };

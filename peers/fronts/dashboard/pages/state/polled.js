@@ -21,7 +21,7 @@ export function usePolled(path, period, occasion) {
       try {
         setFound(await ask(path, { signal }));
       } catch (error) {
-        // After other errors the old values stay; the frame says that the peer does not answer.
+        // After other errors the old values stay; the frame says that the peer does not respond.
         if (error instanceof Refused && error.status < 429) setFound({ error: error.message });
       }
       isAsking = false;

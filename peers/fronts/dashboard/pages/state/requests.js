@@ -69,7 +69,7 @@ async function sentenceOf(response) {
   try {
     return JSON.parse(text).error;
   } catch {
-    return text || `The peer answered ${response.status}.`;
+    return text || `The peer returned ${response.status}.`;
   }
 }
 

@@ -53,7 +53,7 @@ export function useSearch(path, parameters) {
         if (signal.aborted) return;
         shown = undefined;
         const isRefused = error instanceof Refused;
-        const sentence = isRefused ? error.message : "The peer does not answer this search.";
+        const sentence = isRefused ? error.message : "The peer did not respond to this search.";
         // The rows of this very search may stay: the frame says how old they are.
         setState((before) => (!isRefused && before.url === url ? before : { ...before, url, error: sentence }));
         if (error.status !== 400) timer = setTimeout(look, RETRY);

@@ -104,7 +104,7 @@ export function EventList({ service, member, important, most = 10, children }) {
   const query = { service, member, important: Boolean(important), last: most };
   const found = useLines(query, useMesh().askedAt);
   if (children && found?.lines?.length === 0) return children; // in place of an empty list
-  const empty = important ? "Nothing has happened that needs attention." : "There is no recent event.";
+  const empty = important ? "No event needs attention." : "No recent events.";
   return html`<${Lines} found=${found} query=${query} empty=${empty} />`;
 }
 
@@ -116,7 +116,7 @@ export function Events() {
   const query = { ...filters, last };
   const found = useLines(query, askedAt);
   const names = (things) => things.map(({ name }) => name);
-  const empty = Object.values(filters).some(Boolean) ? "No event matches these filters." : "There is no event yet.";
+  const empty = Object.values(filters).some(Boolean) ? "No event matches these filters." : "No events yet.";
   return html`
     <h1>Events</h1>
     <section class="card">

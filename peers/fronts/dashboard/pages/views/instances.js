@@ -85,7 +85,7 @@ export function addressOf({ address, port }) {
   return address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
 }
 
-/** An instance that was `UP` may be gone if its peer does not answer. */
+/** An instance that was `UP` may be gone if its peer does not respond. */
 export function statusOf({ status, verified, suspect, checks = [] }) {
   if (status === "UP" && !verified) return { value: "UP, unverified", kind: "unverified" };
   if (status === "UP" && suspect) return { value: "UP, suspect", kind: "warn" };
@@ -106,7 +106,7 @@ function why({ override, output, own_status: own, status, verified, suspect, che
     own !== status && html`<div class="quiet">it reports ${own}</div>`,
     ...failing.map((check) => html`<div>${check.name === "check" ? "its check" : `check ${check.name}`} is ${check.status}${check.output && `: ${check.output}`}</div>`),
     !failing.length && output && html`<div class="quiet">${output}</div>`,
-    !verified && html`<div class="quiet">its peer does not answer, so it may be gone</div>`,
+    !verified && html`<div class="quiet">its peer does not respond, so it may be gone</div>`,
     suspect && html`<div class="quiet">its peer is hard to reach, so it is a last resort</div>`,
   ];
 }

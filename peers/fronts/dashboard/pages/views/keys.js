@@ -62,7 +62,7 @@ export function Keys() {
   }, [all, q, folder]);
   return html`
     <div class="title">
-      <h1>Keys</h1>
+      <h1>KV store</h1>
       <p class="quiet" role="status">
         ${all && `${keys.length < all.length ? `${keys.length.toLocaleString("en")} of ` : ""}${all.length.toLocaleString("en")}`}
       </p>
@@ -88,7 +88,7 @@ export function Key({ about: name }) {
   const lost = conflicts.filter((each) => each.key === name);
   return html`
     <div class="title">
-      <a href=${link("keys")}>Keys</a><span class="quiet" aria-hidden="true">›</span>
+      <a href=${link("keys")}>KV store</a><span class="quiet" aria-hidden="true">›</span>
       <h1><bdi>${name}</bdi></h1>
       <div class="actions">
         <button onClick=${() => change(name, latest)}>Write another value</button>
@@ -132,7 +132,7 @@ function Write({ write, against, name, latest }) {
 }
 
 function Value({ write, against }) {
-  if (write.encoding !== "utf-8") return html`<p class="quiet">${bytesOf(write).length.toLocaleString("en")} bytes that are not text</p>`;
+  if (write.encoding !== "utf-8") return html`<p class="quiet">${bytesOf(write).length.toLocaleString("en")} bytes of binary data</p>`;
   const before = against?.encoding === "utf-8" ? (against.value ?? "") : "";
   const lines = against ? diff(before, write.value) : write.value.split("\n").map((line) => ({ kind: "same", line }));
   return html`<pre tabindex="0">${lines.map(

@@ -65,7 +65,7 @@ function Unknown({ name, members }) {
   return html`
     <div class="title"><${Heading} name=${name} /></div>
     <${Verdict}
-      findings=${[["off", "This peer knows no member of this name."], ["off", "Members are forgotten a day after their end, or when an operator says so."]]}
+      findings=${[["off", "This peer knows no member of this name."], ["off", "Members are forgotten a day after they die or leave, or by an operator."]]}
     />
     ${similar.length > 0 &&
     html`<p class="member-links">Did you mean: ${similar.map((each) => html`<a href=${link("members", each.name)}>${each.name}</a> `)}</p>`}
@@ -92,9 +92,9 @@ function findings(member, info, members, page) {
     : ": it has stopped, or the network to it is cut";
   const found = [
     status === "dead" && ["bad", `It has been unreachable${when}${cause}.`],
-    status === "suspect" && ["warn", `It has been suspect${when}: it does not answer, and may soon be declared dead.`],
+    status === "suspect" && ["warn", `It has been suspect${when}: it does not respond, and may soon be declared dead.`],
     status === "left" && ["off", `It left the mesh${since ? ` at ${moment(since)}` : ""}.`],
-    conflict && ["bad", `Another process, at ${conflict}, wants its name. Give each peer a name of its own.`],
+    conflict && ["bad", `Another process, at ${conflict}, claims its name. Give each peer a name of its own.`],
     maintenance && [
       "off",
       html`It has been in maintenance since ${moment(maintenance.since)}, set by ${maintenance.by}${maintenance.reason && html`: <bdi>${maintenance.reason}</bdi>`}.
@@ -105,7 +105,7 @@ function findings(member, info, members, page) {
     standing(member, info).state === "behind" && ["warn", "It was out of sync with this peer when they last compared, so lookups there may give other results."],
     !isGone(member) && member.path && ["warn", `The path between it and this peer has a fault: ${member.path}.`],
     !isGone(member) && clockFault(member) && ["warn", `Its clock is ${clockFault(member)}.`],
-    isOwn && info.reasons.length > 0 && ["warn", html`Its answers may be out of date; <a href=${link()}>the overview</a> says why.`],
+    isOwn && info.reasons.length > 0 && ["warn", html`Its responses may be out of date; <a href=${link()}>the overview</a> says why.`],
   ].filter(Boolean);
   if (!found.length) return [["good", wellSaid(page)]];
   return found.sort(([one], [other]) => KINDS.indexOf(one) - KINDS.indexOf(other));
@@ -120,7 +120,7 @@ function wellSaid(page) {
 const TROUBLES = [
   ["bad", "DOWN", ({ status }) => status === "DOWN"],
   ["warn", "UP but unverified, and may be gone", ({ status, verified }) => status === "UP" && !verified],
-  ["warn", "UP with a warning of a check", ({ status, verified, checks = [] }) => status === "UP" && verified && checks.some((check) => check.status === "warning")],
+  ["warn", "UP with a check warning", ({ status, verified, checks = [] }) => status === "UP" && verified && checks.some((check) => check.status === "warning")],
   ["warn", "STARTING", ({ status }) => status === "STARTING"],
   ["warn", "UNKNOWN", ({ status }) => status === "UNKNOWN"],
   ["off", "out of service", ({ status }, { maintenance }) => status === "OUT_OF_SERVICE" && !maintenance],
@@ -206,7 +206,7 @@ function Ended({ member: { name, status, instances: known }, shown }) {
   const columns = [
     { name: "Service", main: true, cell: (row) => html`<a href=${link("services", row.service)}>${row.service}</a>` },
     {
-      name: "Instances that ended",
+      name: "Removed instances",
       main: true,
       cell: (row) => row.ends.map((end) => html`<div>${end.instance ? html`${end.instance} <code class="quiet">${end.address}</code>` : counted(end.count, "instance")}</div>`),
     },
@@ -219,7 +219,7 @@ function Ended({ member: { name, status, instances: known }, shown }) {
       },
     },
   ];
-  const none = known ? `${counted(known, "instance")} ended with it, but the history of this peer does not reach back so far.` : "This peer knows no instance that ended with it.";
+  const none = known ? `${counted(known, "instance")} ended with it, but the history of this peer does not reach back so far.` : "This peer knows no instance that was removed with it.";
   return html`<${Card} title="What ran there">
     ${found.rows.length
       ? html`<${Table} caption="What ran there" columns=${columns} rows=${found.rows} keyOf=${(row) => row.service} size=${20} prefix="ended-" />`

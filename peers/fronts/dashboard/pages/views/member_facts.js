@@ -36,7 +36,7 @@ export function remarks(member) {
   const said = [
     maintenance && `in maintenance${maintenance.reason ? `: ${maintenance.reason}` : ""}`,
     member.path && `path: ${pathFault(member)}`,
-    conflict && `another process at ${conflict} wants its name`,
+    conflict && `another process at ${conflict} claims its name`,
     clockFault(member) && `its clock is ${clockFault(member)}`,
   ];
   return said.filter(Boolean).join("; ");
@@ -51,7 +51,7 @@ export function Maintenance({ info }) {
     ? {
         title: `End the maintenance of ${info.name}`,
         text: "Its instances get the status that their services report again.",
-        verb: "End it",
+        verb: "End maintenance",
         act: async () => {
           await end();
           return () => begin(maintenance.reason);

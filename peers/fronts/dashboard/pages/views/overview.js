@@ -136,7 +136,7 @@ function MemberFigure({ info }) {
     value=${alive}
     of=${`of ${figure(alive + suspect + dead)} alive`}
     notes=${[[dead, "unreachable", "bad"], [suspect, "suspect", "warn"], [resting, "out of service", "off"]]}
-    calm=${zones ? `in ${counted(zones, "zone")}` : "all answer"}
+    calm=${zones ? `in ${counted(zones, "zone")}` : "all responding"}
   />`;
 }
 
@@ -170,7 +170,7 @@ function InstanceFigure({ services }) {
       [having("OUT_OF_SERVICE"), "out of service", "off"],
       [having("UNKNOWN"), "UNKNOWN", "off"],
     ]}
-    calm=${services.length ? "none fails" : "none is registered yet"}
+    calm=${services.length ? "none failing" : "none is registered yet"}
   />`;
 }
 
@@ -184,8 +184,8 @@ function SyncFigure({ info, members }) {
     href=${link("mesh")}
     value=${present.length - silent - behind}
     of=${`of ${figure(present.length)} in sync`}
-    notes=${[[behind, "out of sync", "warn"], [silent, silent === 1 ? "member does not answer" : "members do not answer", "off"]]}
-    calm=${delay ? `changes arrive in ${amount(delay * 1000, "ms")} (median)` : "all see the same"}
+    notes=${[[behind, "out of sync", "warn"], [silent, silent === 1 ? "member does not respond" : "members do not respond", "off"]]}
+    calm=${delay ? `changes arrive in ${amount(delay * 1000, "ms")} (median)` : "all in sync"}
   />`;
 }
 
@@ -234,7 +234,7 @@ function Names({ view, label, names, count }) {
 
 /** What the peer has looked at, when it found nothing. */
 function Checked() {
-  const checked = ["All members answer", "No partition, no faulty path", "No wrong clock or name conflict", "No instance fails"];
+  const checked = ["All members respond", "No partition, no faulty path", "No wrong clock or name conflict", "No instance fails"];
   return html`<ul class="checked small">
     ${checked.map((text) => html`<li><span aria-hidden="true">✓</span> ${text}</li>`)}
   </ul>`;

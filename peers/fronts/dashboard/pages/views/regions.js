@@ -42,12 +42,12 @@ export function Regions() {
 function GiveUp({ name, instances }) {
   const ask = () =>
     confirm({
-      title: `Give up ${name}`,
+      title: `Drop ${name}`,
       text: `All peers of this region drop its ${instances.toLocaleString("en")} instances. If it returns, they return too.`,
-      verb: "Give it up",
+      verb: "Drop it",
       finish: (how) => send("POST", pathOf("regions", name, "accept-loss"), how),
     });
-  return html`<div class="actions"><button class="small" onClick=${ask}>Give up</button></div>`;
+  return html`<div class="actions"><button class="small" onClick=${ask}>Drop</button></div>`;
 }
 
 const SERVICE_COLUMNS = [
@@ -75,10 +75,10 @@ export function Region({ about: name }) {
     </div>
     <${Reasons} reasons=${found?.reasons ?? []} title=${DOUBT} />
     <section class="card" aria-label=${`Services of ${name}`}>
-      <${Filters}><${Search} label="Search in the names of services" /><//>
+      <${Filters}><${Search} label="Search service names" /><//>
       ${rows?.length
         ? html`<${Table} caption=${`Services of ${name}`} columns=${SERVICE_COLUMNS} rows=${rows} keyOf=${(row) => row.name} />`
-        : html`<p class="empty">${found?.error ?? (found ? "No service is found." : "Loading …")}</p>`}
+        : html`<p class="empty">${found?.error ?? (found ? "No service matches." : "Loading …")}</p>`}
     </section>`;
 }
 

@@ -92,7 +92,7 @@ function Absent({ name, meant, last }) {
   const where = otherRegions(useMesh().info).length ? " in this region" : "";
   return html`<div class=${`notice ${last ? "bad" : ""}`}>
     <strong>No instance of this service is registered${where}.</strong>${" "}
-    ${last && !last.instances ? `The last one ended at ${moment(last.at)}.` : "This peer has seen none in the last hour."}${" "}
+    ${last && !last.instances ? `The last one was removed at ${moment(last.at)}.` : "This peer has seen none in the last hour."}${" "}
     ${meant
       ? html`Did you mean <a href=${link("services", meant)}>${meant}</a>?`
       : !last && html`<a href=${link("services", "", { q: name.split("/").at(-1) })}>Search all namespaces for this name.</a>`}

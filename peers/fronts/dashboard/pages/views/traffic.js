@@ -57,9 +57,9 @@ export function Traffic({ service }) {
   }
   const end = () =>
     confirm({
-      title: `End the traffic rules of ${service}`,
-      text: "All its callers decide again by themselves, and a canary gets no share of its own any more.",
-      verb: "End them",
+      title: `Remove the traffic rules of ${service}`,
+      text: "Callers return to their own defaults, and any canary is removed.",
+      verb: "Remove rules",
       act: () => put(name, NONE, latest),
     });
   return html`<section class="card" aria-labelledby="traffic-title">
@@ -67,7 +67,7 @@ export function Traffic({ service }) {
       <h2 id="traffic-title">Traffic rules</h2>
       <div class="actions">
         <button class="small" onClick=${() => change(name, latest)}>Change them</button>
-        <button class="small" onClick=${end}>End them</button>
+        <button class="small" onClick=${end}>Remove rules</button>
       </div>
     </header>
     <pre tabindex="0" aria-label="Traffic rules">${latest.value.trim()}</pre>

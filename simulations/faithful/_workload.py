@@ -10,7 +10,7 @@ from itertools import accumulate
 from random import Random
 from typing import Literal, assert_never
 
-from gossamer.peers.model import NotFound, Registration, Unavailable
+from gossamer.peers.model import KnownStatus, NotFound, Registration, Unavailable
 from gossamer.peers.state.registry import Registry
 from gossamer.simulations.scenario import (
     NamedService,
@@ -335,7 +335,7 @@ class Workload:
         """Register an instance, or its new values, at its own peer or at another one."""
         home = self._world.peers[provider.owner]
         at = provider.owner if peer is None else peer
-        status = "UP" if provider.up else "OUT_OF_SERVICE"
+        status: KnownStatus = "UP" if provider.up else "OUT_OF_SERVICE"
 
         def register(registry: Registry, now: float) -> None:
             registry.register(

@@ -38,6 +38,7 @@ _RECHECKS_LIMIT = 4
 _RECHECK_PAUSE = 3
 # In periods, after this process was suspended.
 _RECOVERY = 3
+_SILENT_AND_UNSTABLE = Doubt.SILENT | Doubt.UNSTABLE
 
 
 @slotted
@@ -139,20 +140,30 @@ class Doubts(Component):
             return
         if row.status is Status.DEAD:
             record.misses = 0  # its path is probed again when it returns
-        self._report(name, self._judge(row, record, now))
+        confirmed_at = self._confirmed_at(row)
+        self._report(name, self._judge(record, now, is_silent=now >= confirmed_at))
         if record.misses and now >= record.recheck_at and name not in self._rechecks:
             self._waiting[name] = None
             self._start_rechecks(now)
-        if record.doubt or record.misses or row.status is Status.SUSPECT:
+        if record.misses and row.status is Status.ALIVE:
             due = now + self._interval
+        elif record.doubt and row.status is Status.DEAD:
+            due = self._next_round(record.unstable_until)
+        elif record.doubt or row.status is Status.SUSPECT:
+            due = self._next_round(now)
         elif now < record.keep_until:
-            due = record.keep_until
+            due = self._next_round(record.keep_until)
         else:
             self._forget(name)
             return
-        if now < (confirmed_at := self._confirmed_at(row)):
+        if now < confirmed_at:
             due = min(due, confirmed_at)
         record.timer = self._timers.at(due, partial(self._review, name))
+
+    def _next_round(self, after: float) -> float:
+        """Return a time that reviews share, so that a partition costs one wakeup per period."""
+        due = (after // self._interval + 1) * self._interval
+        return due if due > after else due + self._interval  # rounding
 
     def _confirmed_at(self, row: Member) -> float:
         """Return when a suspect's silence confirms the suspicion; a healthy one refutes at once."""
@@ -160,16 +171,13 @@ class Doubts(Component):
             return inf
         return row.since + max(self._config.probe_timeout, 2 * self._round_trips.patience(row))
 
-    def _judge(self, row: Member, record: _Record, now: float) -> Doubt:
-        doubt = Doubt.NONE
-        may_be_silent = Doubt.SILENT in record.doubt or self._trusts_itself(now)
-        if may_be_silent and now >= self._confirmed_at(row):
-            doubt |= Doubt.SILENT
+    def _judge(self, record: _Record, now: float, *, is_silent: bool) -> Doubt:
+        doubt = Doubt.UNSTABLE if now < record.unstable_until else Doubt.NONE
+        if is_silent and (Doubt.SILENT in record.doubt or self._trusts_itself(now)):
+            doubt = _SILENT_AND_UNSTABLE
             record.unstable_until = max(record.unstable_until, now + _HOLD * self._interval)
         if record.misses >= _MISSES:
             doubt |= Doubt.UNREACHABLE
-        if now < record.unstable_until:
-            doubt |= Doubt.UNSTABLE
         return doubt
 
     def _report(self, name: str, doubt: Doubt) -> None:

@@ -76,3 +76,18 @@ def test_ordinary_loss_raises_no_doubt(mesh):
     mesh.fabric.add(Loss(0.05))
     mesh.run_for(300)
     assert mesh.events(DoubtChanged, MemberFailed) == []
+
+
+def test_doubts_about_many_members_end_together():
+    """Reviews share their times, so a partition does not wake a peer once for each member."""
+    mesh = Mesh(1, trace=False)
+    peers = mesh.settle(16)
+    for peer in peers[10:]:
+        peer.crash(host=True)
+    mesh.run_for(25)
+    ends = [
+        time
+        for time, event in peers[0].history
+        if isinstance(event, DoubtChanged) and not event.doubt
+    ]
+    assert len(set(ends)) < len(ends) == 6

@@ -422,7 +422,10 @@ class Prober(Component):
 
     def _ask_others(self, probe: ActiveProbe, now: float) -> None:
         """Ask relays, and try a stream, because the target has not answered in time."""
-        if probe.in_turn or probe.in_suspect_zone or self._answers.is_loss:
+        # An extra probe needs relays only to back an accusation, and each costs three datagrams.
+        may_accuse = probe.in_suspect_zone or self._answers.is_loss
+        suspicions = self._membership.suspicions
+        if probe.in_turn or (may_accuse and suspicions.needs_accusation(probe.target)):
             self._ask_relays(probe, now)
         self._ask_by_stream(probe, now)
 

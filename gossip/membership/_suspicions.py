@@ -67,9 +67,13 @@ class Suspicion:
         self._k = 0
         self.refused = True
 
+    def needs(self, accuser: str) -> bool:
+        """Whether a confirmation by `accuser` would count."""
+        return accuser not in self.accusers and len(self.accusers) <= self._k
+
     def confirm(self, accuser: str) -> bool:
         """Count `accuser`; return False if it was already counted, or no more are needed."""
-        if accuser in self.accusers or len(self.accusers) > self._k:
+        if not self.needs(accuser):
             return False
         self.accusers.append(accuser)
         return True
@@ -209,6 +213,10 @@ class Suspicions(Component):
         """Return the first accuser of a suspect, or an empty string for other members."""
         found = self._under_way.get(name)
         return "" if found is None else found[0].accusers[0]
+
+    def needs_accusation(self, name: str) -> bool:
+        """Whether an accusation by this peer would start or shorten a member's suspicion."""
+        return name not in self._under_way or self._under_way[name][0].needs(self._me.name)
 
     def ends_at(self, name: str) -> float:
         """Return when a suspicion ends, with its present confirmations."""

@@ -141,8 +141,11 @@ class ProbeOutcomes:
         """The estimated share of the mesh that is alive; at least 1/8."""
         if not self._outcomes:
             return 1.0
-        answered = sum(fine for _, fine, _ in self._outcomes)
-        return max(answered / len(self._outcomes), _LEAST_SHARE)
+        return max(self._answered / len(self._outcomes), _LEAST_SHARE)
+
+    @property
+    def _answered(self) -> int:
+        return sum([fine for _, fine, _ in self._outcomes])  # a generator is slower
 
     def note(self, name: str, answered: bool, now: float) -> bool:
         """Add the outcome of a probe; return whether a loss began or ended."""
@@ -172,7 +175,7 @@ class ProbeOutcomes:
 
     def _indicates_loss(self) -> bool:
         probed = len(self._outcomes)
-        missing = probed - sum(fine for _, fine, _ in self._outcomes)
+        missing = probed - self._answered
         if missing < 2:
             return False
         if self.is_loss:

@@ -21,7 +21,7 @@ Updates about members ignore zones: they are rare, and a refutation must take ev
 """
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from math import gcd, inf
 from zlib import crc32
@@ -157,6 +157,7 @@ class Broadcaster(Component):
         self._gateways = Gateways(context, self.send, self._split)
         # Accusations from a burst. They only get the space that the classes leave.
         self.accusations = RumorQueue(limit)
+        self._queues = (*(lane.queue for lane in self._lanes), self.accusations)
         # Set while a newcomer merges the state of the mesh, which all others have already.
         self.muted = False
         self._fresh: dict[object, tuple[Lane, Rumor]] = {}
@@ -209,7 +210,7 @@ class Broadcaster(Component):
         """Return the number of waiting rumors by class, and of dropped ones."""
         waiting = {f"rumors_{lane.kind.name}": len(lane.queue) for lane in self._lanes}
         waiting[f"rumors_{MEMBERSHIP.name}"] += len(self.accusations)
-        dropped = sum(queue.dropped for queue in self._queues()) + self._gateways.dropped
+        dropped = sum(queue.dropped for queue in self._queues) + self._gateways.dropped
         return measured(RUMORS, {**waiting, "rumors_dropped": dropped})
 
     def broadcast(
@@ -325,7 +326,7 @@ class Broadcaster(Component):
 
     def quench(self, known_at: float) -> None:
         """Drop rumors that the digest covered at that time, because the others have them too."""
-        for queue in self._queues():
+        for queue in self._queues:
             queue.quench(known_at)
 
     def discard(self, key: object) -> None:
@@ -338,13 +339,16 @@ class Broadcaster(Component):
         address: Address,
         to_epoch: int,
         messages: list[Message],
-        first: Iterable[bytes] = (),
+        first: Sequence[bytes] = (),
     ) -> None:
         """Send messages, then the updates in `first`, then as many rumors as fit.
 
         If `first` is too large, the rest of it goes ahead in separate datagrams.
         """
         updates: list[bytes] = []
+        if not (first or self._waiting):  # the usual case; measuring the messages encodes them
+            self._outbox.send(address, to_epoch, messages, updates)
+            return
         space = self._free_space(messages) - self._excess(address)
         for update in first:
             cost = update_cost(update)
@@ -468,7 +472,7 @@ class Broadcaster(Component):
     def _round(self, now: float) -> None:
         self._round_waits = False
         if len(self._table.ring) < 2:
-            for queue in self._queues():
+            for queue in self._queues:
                 queue.clear()
             return
         if self.by_zones:
@@ -514,10 +518,7 @@ class Broadcaster(Component):
 
     @property
     def _waiting(self) -> bool:
-        return any(self._queues())
-
-    def _queues(self) -> list[RumorQueue]:
-        return [*(lane.queue for lane in self._lanes), self.accusations]
+        return any(self._queues)
 
 
 # About 200 bytes each. If an entry is dropped, its update can spread a second time, until each peer

@@ -23,6 +23,7 @@ has the mark `PATH_FAULT`, and the mesh spreads changes without regard to zones.
 
 from collections.abc import Callable, Iterator
 from math import inf
+from operator import attrgetter
 
 from gossamer.gossip.context import Component, Context, SequenceNumbers
 from gossamer.gossip.dissemination import Broadcaster
@@ -273,9 +274,8 @@ class PathFaults(Component):
 
     def _least_tested(self, drawn: list[str]) -> Member | None:
         """Return the least recently tested of a few members."""
-        rows = self._table.rows
-        found = (rows[name] for name in drawn if self._can_test(name))
-        return min(found, key=lambda row: row.tested, default=None)
+        rows = sorted(filter(None, map(self._table.rows.get, drawn)), key=attrgetter("tested"))
+        return next((row for row in rows if self._can_test(row.name)), None)
 
     def _can_test(self, name: str) -> bool:
         """Whether a member can be tested: it should be reachable, and is not under test."""

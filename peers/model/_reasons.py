@@ -106,7 +106,7 @@ def without_effect(reasons: Iterable[Reason], effect: Effect) -> tuple[Reason, .
 
 def has_effect(reasons: Iterable[Reason], effect: Effect) -> bool:
     """Return whether any of the reasons has an effect."""
-    return bool(with_effect(reasons, effect))
+    return any(EFFECTS.get(reason.code, Effect.NONE) & effect for reason in reasons)
 
 
 def is_starting(codes: Iterable[str]) -> bool:

@@ -14,8 +14,7 @@ applies a change in a turn of its own, after theirs (`work`).
 
 from collections import deque
 from collections.abc import Callable
-from enum import Enum
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from gossamer.simulations.network import FabricClock
 
@@ -74,20 +73,14 @@ class Processor:
 
 # Any, since each action has its own type of argument.
 Action = Callable[[Any], None]
-
-
-class _EntryKind(Enum):
-    DATAGRAM = 0
-    STREAM = 1
-    PIECE = 2
-    TIMER = 3
-    WORK = 4
+# Not an Enum, whose members are slow to read in Python 3.11.
+_EntryKind = Literal["datagram", "stream", "piece", "timer", "work"]
 
 
 class Inbox:
     """The packets and timers that wait for one process, in order of arrival.
 
-    `run` is called with an action and its argument at their turn.
+    `run` is called with the action and the argument of each input at its turn.
     `each` is the time in seconds that the process needs for a packet; 0 if it is not slow.
     """
 
@@ -141,7 +134,7 @@ class Inbox:
     @property
     def takes_time(self) -> bool:
         """Whether inputs take time, so that they have to wait here."""
-        return self.charged or self.each > 0.0
+        return self._processor is not None or self.each > 0.0
 
     @property
     def charged(self) -> bool:
@@ -162,17 +155,17 @@ class Inbox:
         """Queue the work that a command caused outside a turn."""
         if self._spent and not self._in_turn:
             spent, self._spent = self._spent, 0.0
-            self._put(_EntryKind.WORK, _compute_only, spent)
+            self._put("work", _compute_only, spent)
 
     def work(self, seconds: float) -> None:
         """Queue work for a turn of its own."""
         if seconds:
-            self._put(_EntryKind.WORK, _compute_only, seconds)
+            self._put("work", _compute_only, seconds)
 
     def when_done(self, action: Callable[[], None]) -> None:
         """Call `action` after all queued work; immediately if work takes no time."""
         if self.charged:
-            self._put(_EntryKind.WORK, lambda _: action(), 0.0)
+            self._put("work", lambda _: action(), 0.0)
         else:
             action()
 
@@ -185,7 +178,7 @@ class Inbox:
             self.overflows += 1
             return
         self.size += size
-        self._put(_EntryKind.DATAGRAM, receive, (data, sender))
+        self._put("datagram", receive, (data, sender))
 
     @property
     def backlog_full(self) -> bool:
@@ -195,17 +188,17 @@ class Inbox:
     def put_stream(self, begin: Action) -> None:
         """Queue a stream that the kernel has accepted."""
         self._streams += 1
-        self._put(_EntryKind.STREAM, begin, None)
+        self._put("stream", begin, None)
 
     def put_piece(self, action: Action, argument: object) -> None:
         """Queue an input from a stream."""
-        self._put(_EntryKind.PIECE, action, argument)
+        self._put("piece", action, argument)
 
     def put_timer(self, check: Action) -> None:
         """Let the process check its deadlines after the queued inputs; one check is enough."""
         if not self._timer_waits:
             self._timer_waits = True
-            self._put(_EntryKind.TIMER, check, None)
+            self._put("timer", check, None)
 
     # Turns
 
@@ -259,20 +252,20 @@ class Inbox:
         kind, _, argument = self._entries[0]
         wake = self.costs.wake if self._asleep else 0.0
         match kind:
-            case _EntryKind.DATAGRAM | _EntryKind.PIECE:
+            case "datagram" | "piece":
                 return wake + self.costs.received
-            case _EntryKind.STREAM:
+            case "stream":
                 return wake + self.costs.stream
-            case _EntryKind.TIMER:
+            case "timer":
                 return wake + self.costs.tick
-            case _EntryKind.WORK:
+            case "work":
                 return float(argument)
 
     # After a packet, checking the clock and calling `when_done` need no turn.
     @staticmethod
     def _is_free(entry: tuple[_EntryKind, Action, Any]) -> bool:
         kind, _, argument = entry
-        return kind is _EntryKind.TIMER or (kind is _EntryKind.WORK and not argument)
+        return kind == "timer" or (kind == "work" and not argument)
 
     # An action can stop the process, clear this inbox, or call `take_all`.
     def _turn(self, series: int) -> None:
@@ -306,16 +299,16 @@ class Inbox:
 
     def _process_next(self) -> None:
         kind, action, argument = self._entries.popleft()
-        match kind:
-            case _EntryKind.DATAGRAM:
-                self.size -= len(argument[0]) + DATAGRAM_OVERHEAD
-            case _EntryKind.STREAM:
-                self._streams -= 1
-            case _EntryKind.TIMER:
-                self._timer_waits = False
-            case _EntryKind.PIECE | _EntryKind.WORK:
-                pass
-        self._run(action, argument)
+        if kind == "datagram":
+            self.size -= len(argument[0]) + DATAGRAM_OVERHEAD
+        elif kind == "stream":
+            self._streams -= 1
+        elif kind == "timer":
+            self._timer_waits = False
+        if kind in ("timer", "work"):
+            action(argument)
+        else:
+            self._run(action, argument)
 
     def _end_series(self) -> None:
         self._series += 1

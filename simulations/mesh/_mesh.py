@@ -14,6 +14,7 @@ from struct import Struct
 from typing import Any
 
 from gossamer.gossip import (
+    DoubtChanged,
     EarlierMesh,
     Event,
     GossipConfig,
@@ -394,6 +395,8 @@ class Trace:
                 case MemberReturned(row) | MemberSuspected(row) | MemberFailed(row):
                     known = f"{row.name} {row.epoch} {row.incarnation} {int(row.status)}"
                     lines.append(f"{type(event).__name__} {known}")
+                case DoubtChanged(member, doubt):
+                    lines.append(f"DoubtChanged {member} {doubt:d}")
                 case _:
                     lines.append(repr(event))
         lines.append("")

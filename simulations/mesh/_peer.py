@@ -306,7 +306,7 @@ class SimulatedPeer:
 
     def receive(self, data: bytes, sender: Address) -> None:
         """Process a datagram, or queue it if the process is paused or busy."""
-        if self.state is ProcessState.RUNNING and not self._inbox.takes_time:
+        if not self._inbox.takes_time and self.state is ProcessState.RUNNING:
             assert self._gossip is not None
             self._gossip.receive(data, sender, self._fabric.clock.now)
             self._drain_input()
@@ -381,7 +381,7 @@ class SimulatedPeer:
         self._mesh.add_events(self, events)
         if self.follower is not None:
             self.follower(list(events))
-        if any(type(event) is LeaveCompleted for event in events):
+        if LeaveCompleted in map(type, events):
             self.at(now + self.config.drain, self._end_after_leave)
 
     def _end_after_leave(self, _: None) -> None:
@@ -398,14 +398,16 @@ class SimulatedPeer:
             self._drain_input()
 
     def _receive(self, datagram: tuple[bytes, Address]) -> None:
-        self.gossip.receive(*datagram, self._mesh.now)
+        self.gossip.receive(*datagram, self._fabric.clock.now)
 
     def _on_unreachable(self, address: Address) -> None:
         self.gossip.unreachable(address, self._mesh.now)
 
     def _check_deadline(self, _: None) -> None:
-        if self._deadline <= self._mesh.now:
+        if (deadline := self._deadline) <= self._fabric.clock.now:
             self._tick()
+        else:
+            self._set_alarm(deadline)
 
     @property
     def _deadline(self) -> float:

@@ -288,6 +288,8 @@ def main(pattern: str = "") -> int:
                     sys.stdout.write(f"{grown:7.1f} MB  {min(said):>7}  kept {title}\n")
         finally:
             peer.kill()
+    if not found and not any(re.search(pattern, f"kept {title}") for title in NAMED):
+        sys.exit(f"No request matches {pattern!r}; nothing was measured.")
     return any(seconds > LIMIT for seconds, _, _ in found)
 
 

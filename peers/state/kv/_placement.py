@@ -43,6 +43,9 @@ LEFT_FOR = 0.5
 RETURN_FOR = 5.0
 # In seconds: the extra delay of each further peer.
 STEP = 5.0
+# In seconds: how long a spare copy stays. A joining peer reads the parts one after another, and
+# would miss a record that moves from a part it has yet to read into one that it has read.
+OVERLAP = 15.0
 # In seconds, until the next attempt after there was no room.
 _FULL_FOR = 60.0
 # In seconds. After many changes of the part, the other peers need this time to fetch them; else
@@ -265,16 +268,24 @@ class Placement:
             if me in holders:
                 self._mesh.withdraw(record, now)
         elif me in living:
-            mine = self._claim_of(me, record)
-            is_held = mine[0] or (record in self._later and family_of(record) == FAMILY)
-            if not is_held and any(self._claim_of(name, record) > mine for name in living):
-                self._mesh.withdraw(record, now)
+            self._withdraw_if_spare(record, living, now, is_due=is_due)
         elif living:
             self._later.discard(record)
         elif is_due or (not holders and now < self._merged_at + RETURN_FOR):
             self._adopt(record, data, now, spare=_SPARE)
         elif record not in self._later:
             self._later.set(record, self._gone_since(holders, now) + STEP * self.place(record, now))
+
+    def _withdraw_if_spare(
+        self, record: str, holders: Iterable[str], now: float, *, is_due: bool
+    ) -> None:
+        is_needed, _ = mine = self._claim_of(self._mesh.name, record)
+        if is_needed or all(self._claim_of(name, record) <= mine for name in holders):
+            return
+        if is_due or family_of(record) == CHUNKS:  # a chunk has waited with its write
+            self._mesh.withdraw(record, now)
+        elif record not in self._later:
+            self._later.set(record, now + OVERLAP)
 
     def _claim_of(self, name: str, record: str) -> tuple[bool, bytes]:
         """Return whether a peer has a write that needs a chunk, and its weight in the order."""

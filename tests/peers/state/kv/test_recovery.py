@@ -164,3 +164,19 @@ def test_a_packed_deletion_outlasts_an_outage_and_spares_a_later_value() -> None
     mesh.run(90.0)
     for name in "bc":
         assert {each.key: each.text for each in mesh[name].kv.items()} == {"again": "new"}
+
+
+def test_a_duplicate_stays_in_both_parts_while_a_peer_may_be_reading_them() -> None:
+    mesh = InstantMesh("a", "b")
+    stamp = mesh["a"].kv.put("key", "1", now=mesh.now).stamp
+    mesh.run(1.0)
+
+    def copy_at(name):
+        records = mesh[name].gossip.parts[name].records
+        return {key: data for key, data in records.items() if stamp in key}
+
+    mesh["b"].kv.handle_all([PreviousLife(copy_at("a"), 1.0, kept=True)], mesh.now)
+    mesh.run(10.0)
+    assert len(copy_at("a")) == len(copy_at("b")) == 1
+    mesh.run(10.0)
+    assert len(copy_at("a")) + len(copy_at("b")) == 1

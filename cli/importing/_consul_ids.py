@@ -8,6 +8,8 @@ A service that moves to the mesh then replaces its own copy, and not that of ano
   had a longer one.
 - A service that has moved may have another id, so its address and port count too. A loopback
   address is another place on each node, so it counts only where nothing else could be meant.
+- A service without an address moves to `ID@PEER`, at the peer with its node's name. That peer's
+  address may differ from the node's.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 
-from gossamer.peers.fronts.consul.server import is_local, longer_id
+from gossamer.peers.fronts.consul.server import is_local, longer_id, usual_id
 from gossamer.peers.inputs import Json
 
 from ._instance_copies import is_copy
@@ -30,7 +32,7 @@ class ConsulIds:
 
     def __init__(self, peers: Iterable[str], look_up: LookUp | None) -> None:
         """`peers` are the names of the mesh's peers."""
-        self._peers = {each.lower() for each in peers}
+        self._peers = {name.lower(): name for name in peers}
         self._look_up = look_up
         self.nodes: set[str] = set()
         """The names of Consul's nodes, in small letters."""
@@ -71,9 +73,17 @@ class ConsulIds:
                 or (earlier is not None and earlier.place is None)
             )
             place = None if is_vague else entry.place
-            given[usual, longer] = entry._replace(key=(service, name), place=place)
+            given[usual, longer] = entry._replace(
+                key=(service, name), place=place, moved_id=self._moved_id(entry)
+            )
         self._given[service] = given
         return list(given.values())
+
+    def _moved_id(self, entry: ForeignEntry) -> str | None:
+        if entry.document.get("ServiceAddress"):
+            return None
+        peer = self._peers.get(_node(entry), entry.document["Node"])
+        return usual_id(entry.document["ServiceID"], peer)
 
     def _is_other(self, shown: Json | None, entry: ForeignEntry) -> bool:
         """Return whether the service of another node has registered with the mesh under this id."""

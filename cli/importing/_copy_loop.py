@@ -265,15 +265,19 @@ class ImportFollower:
     ) -> None:
         async with turns:
             found = await look_up(self._client, service)
-        own: dict[object, Json] = {
-            (each["address"], each["port"]): each for each in found.values() if not is_copy(each)
+        own_by_id: dict[str | None, Json] = {
+            name: instance for name, instance in found.items() if not is_copy(instance)
+        }
+        own_by_place: dict[object, Json] = {
+            (instance["address"], instance["port"]): instance for instance in own_by_id.values()
         }
         async with trio.open_nursery() as nursery:
             for entry in ended:
                 nursery.start_soon(self._withdraw, entry, found.get(entry.key[1]), turns)
             for entry in listed:
                 same = found.get(entry.key[1])
-                nursery.start_soon(self._keep, entry, same, own.get(entry.place), turns)
+                own = own_by_id.get(entry.moved_id) or own_by_place.get(entry.place)
+                nursery.start_soon(self._keep, entry, same, own, turns)
         # Random times spread the renewals.
         self._due[service] += _RENEWED * random.uniform(0.6, 1.4)
 
@@ -307,8 +311,8 @@ class ImportFollower:
     ) -> None:
         """Copy an instance or renew its lease, if needed.
 
-        The mesh shows `same` under its id, and `own` at its place: the registration of the service
-        itself, which may have another id.
+        The mesh shows `same` under its id. `own` is the registration of the service itself, which
+        may have another id.
         """
         if problem := _SLASH if "/" in self._service_of(entry) else entry.problem:
             self._refuse(entry, problem)

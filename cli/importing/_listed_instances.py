@@ -21,6 +21,8 @@ class ForeignEntry(NamedTuple):
     """Address and port, if the service may have another id when it registers with the mesh."""
     problem: str | None = None
     """Why it cannot be copied, if the listing already shows that."""
+    moved_id: str | None = None
+    """The id that the service gets when it registers with the mesh, if that is known to differ."""
 
 
 def unreadable(service: str, why: object) -> ForeignEntry:

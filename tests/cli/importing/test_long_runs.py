@@ -214,6 +214,7 @@ class Consul:
         self.index = 10
         self.nodes = {"n1": "192.0.2.1"}
         """The address of the service `shop` at each node."""
+        self.node_address = "192.0.2.9"
         self.checks: list[dict[str, str]] = []
         self.keys = {"a": (3, "MQ=="), "b": (4, "MQ==")}
         self.failure: RegistryUnavailable | None = None
@@ -230,7 +231,7 @@ class Consul:
             "catalog/nodes": [{"ID": "", "Node": each} for each in self.nodes],
             "catalog/services": {"consul": [], "shop": []},
             "catalog/service/shop": [
-                {**service, "Node": node, "Address": "192.0.2.9", "ServiceAddress": address}
+                {**service, "Node": node, "Address": self.node_address, "ServiceAddress": address}
                 | {"ServicePort": 80 if address == "localhost" else 80 + int(node[1:])}
                 for node, address in self.nodes.items()
             ],
@@ -273,6 +274,24 @@ async def test_a_service_that_has_moved_does_not_stand_for_that_of_another_node(
     registry = ConsulRegistry(consul, ["n1", "n2"], partial(look_up, mesh))
     await mesh.follower(registry, UntimedCopies()).copy()
     assert [(each.what, each.id) for each in mesh.events] == [("copied", "shop@localhost@n2")]
+
+
+@pytest.mark.parametrize("node_address", ["127.0.0.1", "192.0.2.9"])
+@pytest.mark.parametrize("peer", ["n1", "N1"])
+async def test_a_service_without_an_address_replaces_its_copy(mesh, node_address, peer):
+    """Its peer has another address than its node; the copy from another node stays."""
+    consul = Consul()
+    consul.nodes, consul.node_address = {"n1": "", "n2": ""}, node_address
+    registry = ConsulRegistry(consul, [peer, "n2"], partial(look_up, mesh))
+    follower = mesh.follower(registry, UntimedCopies())
+    await follower.copy()
+    own = {"id": f"shop@{peer}", "address": "198.51.100.1", "port": 81, "owner": peer}
+    mesh.instances["/v1/services/shop/instances/own"] = own
+    consul.check("warning")  # a change, so that the import does not wait for the next renewal
+    await follower.copy()
+    ids = {instance["id"] for instance in mesh.instances.values()}
+    assert ids == {own["id"], f"shop@{node_address}@n2"}
+    assert mesh.told("moved") == ["shop"]
 
 
 async def test_a_refused_instance_is_named_once(mesh: Mesh) -> None:

@@ -43,6 +43,8 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.system.http import HttpError, current_caller, shorten
 
+from ._registry_ids import usual_id
+
 Document = Mapping[str, Any]
 
 DATACENTER = "dc1"
@@ -178,7 +180,7 @@ def read_service(
     registration = Registration(
         service=name,
         namespace=namespace or None,
-        id=f"{own_id}@{address or place}".replace("/", ":").strip(),
+        id=usual_id(own_id, address or place),
         port=_read_port(fields),
         address=host,
         tags=tags,

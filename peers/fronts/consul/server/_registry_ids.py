@@ -13,6 +13,11 @@ from gossamer.peers.model import is_loopback
 _PLAIN = re.compile(r"[\w.-]+", re.ASCII)
 
 
+def usual_id(id: str, host: str) -> str:
+    """Return the id of a service; `host` is its address, or its peer's name if it has none."""
+    return f"{id}@{host}".replace("/", ":").strip()
+
+
 def longer_id(usual: str, node: str, id: str) -> str:
     """Return the id of a service whose `usual` one is taken; no other node and id lead to it."""
     longer = f"{usual}@{node.lower()}"

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import atexit
-import gc
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -306,8 +304,6 @@ def _report(
             _prepare(out)
             if choose_model(scenario, model)[0] == "faithful":
                 events = EventLog()
-        # At exit, the garbage collector would search a large mesh for seconds.
-        atexit.register(gc.freeze)
         with ProgressBar(scenario.name, hidden=quiet) as bar:
             report = simulate(scenario, model=model, progress=bar.show, events=events)
         try:

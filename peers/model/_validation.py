@@ -167,7 +167,8 @@ def clean_address(value: object) -> str:
 
 def check_address(value: object) -> str:
     """Return an IP address or a host name that consumers may be able to connect to."""
-    return _check_address(check_text("address", value, ADDRESS_LENGTH))
+    text = value if type(value) is str else check_text("address", value, ADDRESS_LENGTH)
+    return _check_address(text)
 
 
 def check_ip(value: object) -> str:
@@ -191,6 +192,7 @@ _USUAL_ADDRESS = re.compile(
 def _check_address(address: str) -> str:
     if _USUAL_ADDRESS.fullmatch(address):
         return address
+    check_text("address", address, ADDRESS_LENGTH)
     try:
         parsed = ip_address(address)
     except ValueError:

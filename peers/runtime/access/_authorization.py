@@ -95,7 +95,8 @@ class Guarded:
         def enter(args: tuple[Any, ...], changes: dict[str, Any]) -> dict[str, Any]:
             given = {**defaults, **dict(zip(parameters, args, strict=False)), **changes}
             caller = current_caller()
-            self._require(caller, row.scope or "", given)
+            if caller.scopes is not EVERYTHING:
+                self._require(caller, row.scope or "", given)
             if "by" in parameters:
                 changes["by"] = caller.name
             return given

@@ -123,7 +123,7 @@ class InstanceActions:
         theirs = None if entry is None else entry.records.get(shown.owner)
         if theirs is None or (theirs.place != record.place and not wanted.is_change):
             return record  # another service takes the id
-        if wanted.zone is None:
+        if wanted.zone is None and record.zone != theirs.zone:
             record = replace(record, zone=theirs.zone)
         if wanted.is_change and wanted.foreign is None:
             record = replace(record, tail=whole_tail(record.tail, foreign=theirs.foreign))

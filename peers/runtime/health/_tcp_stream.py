@@ -53,4 +53,6 @@ class TcpStream(trio.abc.Stream):
                 raise trio.BrokenResourceError from error
 
     async def aclose(self) -> None:
-        self._socket.close()
+        if self._socket.fileno() >= 0:
+            trio.lowlevel.notify_closing(self._socket)
+            self._socket.close()

@@ -17,6 +17,7 @@ from ._base import CheckFailed
 _BODY_MOST = 4096
 _BODY_TIME = 0.5
 _REDIRECTS = (301, 302, 303, 307, 308)
+_MAX_CACHED_LENGTH = 1024
 _ANY_HOST = "host.invalid"
 
 
@@ -47,14 +48,18 @@ def request_bytes(
     method: str, path: str, host: str, headers: Mapping[str, str], body: str
 ) -> bytes:
     """Return the encoded request for one host."""
-    template = _template(method, path, tuple(headers.items()), body)
-    return template.replace(f"host: {_ANY_HOST}".encode(), f"host: {host}".encode("ascii"), 1)
+    size = len("".join([path, body, *headers, *headers.values()]))
+    encode = _cached_template if size <= _MAX_CACHED_LENGTH else _template
+    template = encode(method, path, tuple(headers.items()), body)
+    return template.replace(f"host: {_ANY_HOST}".encode(), f"host: {host}".encode(), 1)
+
+
+def _template(method: str, path: str, headers: tuple[tuple[str, str], ...], body: str) -> bytes:
+    return encode_request(make_request(method, path, dict(headers), body), body.encode())
 
 
 # Cached without the host, since all instances of a service get the same request.
-@lru_cache(maxsize=1024)
-def _template(method: str, path: str, headers: tuple[tuple[str, str], ...], body: str) -> bytes:
-    return encode_request(make_request(method, path, dict(headers), body), body.encode())
+_cached_template = lru_cache(maxsize=1024)(_template)
 
 
 async def send_request(stream: trio.abc.Stream, request: bytes) -> CheckAnswer:

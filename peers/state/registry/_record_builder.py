@@ -53,6 +53,9 @@ from gossamer.peers.state.records import (
 
 from ._overrides import dated_override
 
+_MAX_SHARED_LENGTH = 1024
+_first_of_equal = lru_cache(maxsize=1024)(tuple)
+
 
 def read_registration(
     wanted: Registration,
@@ -127,10 +130,9 @@ def _read(
     return subject, record
 
 
-@lru_cache(maxsize=1024)
 def _shared(values: tuple[Any, ...]) -> tuple[Any, ...]:
     """Return one object for equal tags or metadata, which the instances of a service share."""
-    return values
+    return _first_of_equal(values) if len(repr(values)) <= _MAX_SHARED_LENGTH else values
 
 
 def _read_port(value: object) -> int:

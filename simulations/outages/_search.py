@@ -63,6 +63,8 @@ class OutageSearch:
         self._watcher = watcher
         self.directory = directory or default_directory(plan_of(file, ()), "outages")
         self._verdicts: list[Verdict] = []
+        # Services that have a finding already; longer runs would only add another cause.
+        self._down: set[str] = set()
         self._not_tried: list[str] = []
 
     def run(self, pair_budget: float | None = None) -> OutageReport:
@@ -96,12 +98,15 @@ class OutageSearch:
         """Run the trials, and extend undecided ones; return how many the deadline left out."""
         trials = [trial for trial in trials if trial.callers or self._planner.has_writes]
         verdicts = self._run(store, trials, deadline)
-        undecided = [verdict for verdict in verdicts if verdict.undecided]
-        longer = [self._planner.extend(verdict.trial, verdict.undecided) for verdict in undecided]
-        for verdict in undecided:
-            verdict.undecided = {}
-        superseded = {id(verdict) for verdict in undecided if verdict.status != "harmful"}
-        self._verdicts += [verdict for verdict in verdicts if id(verdict) not in superseded]
+        self._down.update(service for verdict in verdicts for service in verdict.outages)
+        longer = []
+        for verdict in verdicts:
+            if verdict.undecided.keys() - self._down:
+                longer.append(self._planner.extend(verdict.trial, verdict.undecided))
+                verdict.undecided = {}
+                if verdict.status != "harmful":
+                    continue
+            self._verdicts.append(verdict)
         self._verdicts += self._run(store, longer, inf)
         return len(trials) - len(verdicts)
 
@@ -150,7 +155,8 @@ class OutageSearch:
             if verdict.error:
                 yield f"if {verdict.trial.text}: the run failed: {verdict.error}"
             for service, reason in verdict.undecided.items():
-                yield f"{service} if {verdict.trial.text}: {reason}"
+                if service not in self._down:
+                    yield f"{service} if {verdict.trial.text}: {reason}"
 
     def _blind_spots(self, singles: Sequence[Trial]) -> Iterator[str]:
         planner, mesh = self._planner, self._planner.mesh
@@ -167,8 +173,6 @@ class OutageSearch:
                 yield text.format(listed(names))
         if not planner.has_writes:
             yield "lost writes: the mesh has no keys or permanent instances"
-        elif planner.lacks_seed_with_disk():
-            yield "a restart in which the seeds return first; none of them has a disk"
         if any(0 < len(trial.callers) < len(planner.called) for trial in singles):
             yield "in each run, most services that have no instance at the fault"
         yield "more than one caller in each zone; slow hosts, lost disks, one-way links"

@@ -41,6 +41,7 @@ class Trial:
     document: Mapping[str, Any]
     callers: Mapping[str, Mapping[str, int]]
     """By service and zone: the calling peers outside the faulty hosts that the run stands for."""
+    extended: bool = False
 
     @property
     def text(self) -> str:
@@ -94,13 +95,6 @@ class TrialPlanner:
         has_keys = mesh.workload.stored_keys or mesh.workload.writes
         self.has_writes = bool(has_keys) or any(item.permanent for item in mesh.services)
 
-    def lacks_seed_with_disk(self) -> bool:
-        """Return whether the mesh has disks, but none at its known seeds."""
-        if not (self.mesh.disks and self.layout.seeds):
-            return False
-        disks = self.layout.select(self.mesh.disks, Random(f"{self.mesh.seed} disks"))
-        return self.layout.seeds.isdisjoint(disks)
-
     def plan(self, faults: Faults) -> Trial:
         """Return the shortest trial that can show an outage."""
         touched = {peer for fault in faults for peer in fault.peers}
@@ -115,7 +109,8 @@ class TrialPlanner:
     def extend(self, trial: Trial, services: Collection[str]) -> Trial:
         """Return a longer trial, in which only `services` are called."""
         called = [name for name in trial.callers if name in services]
-        return self._trial(trial.faults, called, _EXTENSION * self._seconds())
+        longer = self._trial(trial.faults, called, _EXTENSION * self._seconds())
+        return replace(longer, extended=True)
 
     def redundant_placements(self, faults: Sequence[Fault]) -> set[frozenset[int]]:
         """Return the owners of each service that none of these faults covers alone."""

@@ -47,6 +47,8 @@ class Verdict:
 def judge(trial: Trial, result: Mapping[str, Any], max_outage: float) -> Verdict:
     """Return the verdict for the JSON report of a trial."""
     verdict = Verdict(trial)
+    # Under packet loss, short outages come and go, so one may be open at the end of any run.
+    may_end_open = trial.extended and any(fault.gray for fault in trial.faults)
     reach = {(row["service"], row["zone"]): row for row in result["reach"]}
     for service, callers in trial.callers.items():
         rows = [reach[service, zone] for zone in callers if (service, zone) in reach]
@@ -60,13 +62,13 @@ def judge(trial: Trial, result: Mapping[str, Any], max_outage: float) -> Verdict
             )
         elif len(rows) < len(callers):
             verdict.undecided[service] = "no call was measured"
-        elif any(map(_is_ongoing, rows)):
+        elif any(map(_is_ongoing, rows)) and not may_end_open:
             verdict.undecided[service] = "calls were still failing when the run ended"
     if writes := result["writes"]:
         has_restarted = any(fault.scope == "restart" for fault in trial.faults)
         is_restored = result["converged"] and not writes["offline"]
         if has_restarted and not (is_restored or writes["lost_safe"]):
-            verdict.undecided[_WRITES] = "not all peers had them again; give the seeds disks"
+            verdict.undecided[_WRITES] = "not all peers had them again when the run ended"
         safe = [loss for loss in writes["losses"] if loss["replicated"] or loss["on_disk"]]
         verdict.lost = dict(Counter(loss["kind"] for loss in safe))
         if unlisted := writes["lost_safe"] - len(safe):

@@ -124,7 +124,7 @@ def over_time(report: SimulationReport, width: int, *, coloured: bool) -> list[T
     total = [one + other for one, other in zip(series.bytes, series.stream_bytes, strict=True)]
     for label, values, style, peak in (
         ("different digests", series.roots, "green", f"{max(series.roots):,}"),
-        ("wrong answers", series.wrong, "yellow", f"{max(series.wrong):,}"),
+        ("wrong lookups", series.wrong, "yellow", f"{max(series.wrong):,}"),
         ("datagrams/peer", datagrams, "cyan", f"{digits(_rough(max(datagrams)))}/s"),
         (
             "bytes/peer",

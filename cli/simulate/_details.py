@@ -167,7 +167,7 @@ def _times(report: SimulationReport) -> None:
         _waits("all peers agreed again after healing", report.healing.all_times()),
     ]
     if report.lookups is not None:
-        rows.append(_spread("a wrong answer was right again", report.lookups.wrong_for))
+        rows.append(_spread("a wrong lookup was right again", report.lookups.wrong_for))
     rows = [row for row in rows if row["count"] != "0"]
     if rows:
         show_heading("Times")
@@ -272,7 +272,7 @@ def _some_alarms(suspicions: int, deaths: int) -> str:
 
 def _lookups(found: LookupTotals) -> list[tuple[str, str]]:
     if not found.wrong:
-        pairs = [("lookups", f"{found.made:,}, and no answer was wrong")]
+        pairs = [("lookups", f"{found.made:,}, and no result was wrong")]
     else:
         longest = duration(found.wrong_for.max)
         pairs = [
@@ -280,10 +280,10 @@ def _lookups(found: LookupTotals) -> list[tuple[str, str]]:
             ("wrong", f"{found.wrong:,} ({percent(found.rate)}), for {longest} at most"),
         ]
     kinds = (
-        ("missing", found.missing, "missed a living instance that the caller could reach"),
-        ("dead", found.dead_verified, "had an ended instance as verified"),
-        ("unverified", found.dead_marked, "had an ended instance, marked as unverified"),
-        ("behind-cut", found.dead_behind_cut, "had an instance that ended behind a partition"),
+        ("missing", found.missing, "missed a live instance that the caller could reach"),
+        ("dead", found.dead_verified, "had a dead instance as verified"),
+        ("unverified", found.dead_marked, "had a dead instance, marked as unverified"),
+        ("behind-cut", found.dead_behind_cut, "had an instance that died behind a partition"),
         ("partitioned", found.missing_behind_cut, "missed only instances behind a partition"),
     )
     return pairs + [(name, f"{count:,} {what}") for name, count, what in kinds if count]

@@ -190,7 +190,7 @@ def _run(plan: SweepPlan, directory: Path, backend: Backend, *, quiet: bool) -> 
         write_plots(table, directory)
     except MissingExtra as error:
         if not quiet:
-            note(f"No picture was made: {error}.")
+            note(f"No plot was written: {error}.")
     return table
 
 

@@ -371,7 +371,7 @@ def remark(
     if any(
         isinstance(event.action, CrashAction) and not event.action.host for event in scenario.events
     ):
-        parts.append("a crash is found by silence alone, not by errors from its host")
+        parts.append("a crash is detected only by timeouts, not by errors from its host")
     if drawn < made:
         parts.append(f"{drawn} of {made} changes are computed, since they are alike")
     if found < crashed:

@@ -178,7 +178,7 @@ def _crash(situation: Situation, victims: Numbers, at: float, config: GossipConf
     if len(victims) > config.queue_limit:
         raise ScenarioError(
             f"the fast model does not cover {len(victims)} crashes at the same moment: a peer's "
-            f"queue has room for {config.queue_limit} rumors, so let fewer crash"
+            f"queue holds {config.queue_limit} rumors, so let fewer crash"
         )
     situation.crashed_at[victims] = at
     situation.happenings.append(Happening(at=at, what=f"{len(victims)} peers crashed"))

@@ -65,7 +65,7 @@ class Costs:
     def as_toml(self) -> str:
         """Return the text of a file for `read`."""
         lines = [
-            "# Processor time of one peer, in microseconds, for `gossamer simulate --cost FILE`.",
+            "# CPU time of one peer, in microseconds, for `gossamer simulate --cost FILE`.",
             "# `gossamer bench cost > FILE` measures it on another machine.",
             f'measured = "{self.measured}"',
             "",

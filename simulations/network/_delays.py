@@ -170,7 +170,7 @@ SEGMENT: Final = LARGEST_PACKET - TCP_HEADERS
 class Bandwidth(Rule):
     """Each sending host has a link of its own, with `rate` bits per second and a queue.
 
-    The queue has room for `queue` bytes, including the packet that the link is sending; a packet
+    The queue holds `queue` bytes, including the packet that the link is sending; a packet
     that finds no room is lost.
     A piece of a stream needs room for its first segment only, since TCP waits with the next ones
     until there is room again.
@@ -196,7 +196,7 @@ class Bandwidth(Rule):
             )
         if not LARGEST_PACKET <= queue < inf:
             raise ValueError(
-                f"queue must have room for one packet, {LARGEST_PACKET} bytes, not {queue}"
+                f"queue must hold at least one packet, {LARGEST_PACKET} bytes, not {queue}"
             )
         self._hosts = hosts_of(hosts)
         self._shared = shared

@@ -68,7 +68,7 @@ def draw_overview(report: SimulationReport) -> Figure | None:
         return None
     panels = [
         count_panel(report, series.roots, "Different digests among running peers", CURVE, GREEN),
-        wrong_panel(report, "Wrong answers (peer, instance)", CURVE),
+        wrong_panel(report, "Wrong lookups (peer, instance)", CURVE),
     ]
     said = outcome(report)
     return _over_time(report, f"{report.scenario}: {said[:1].lower()}{said[1:]}", panels)

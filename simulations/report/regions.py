@@ -16,7 +16,7 @@ def failover_findings(found: RegionTotals, most: int) -> list[str]:
     """Return a sentence for each of the first `most` times in which calls went to other regions."""
     said = [_failover(each) for each in found.failovers[:most]]
     if rest := found.failovers[most:]:
-        said.append(f"and {many(len(rest), 'more fail-over')}; --json shows all")
+        said.append(f"and {many(len(rest), 'more failover')}; --json shows all")
     return said
 
 
@@ -89,7 +89,7 @@ def _loss(group: Sequence[RegionLoss]) -> str:
     said = f"{listed(sorted(observers))} saw {listed(sorted(lost))} as lost"
     said += f" from second {first.at:,.0f}"
     if after := [each.after for each in group if each.after is not None]:
-        said += f", {_about(after)} after contact had ended"
+        said += f", {_about(after)} after contact was lost"
     else:
         said += ", although their bridges could reach each other"
     if first.until is None:

@@ -109,7 +109,7 @@ def read_events(document: Table, mesh: PlannedMesh) -> tuple[Event, ...]:
         joins = [table.at("join") for table in tables if "join" in table]
         raise document.source.error(
             f"with the peers that join there are {mesh.peers + joined:,}, and at most "
-            f"{PEER_LIMIT:,} are possible",
+            f"{PEER_LIMIT:,} are allowed",
             joins[-1],
             ("peers",),
         )
@@ -131,7 +131,7 @@ def _event(table: Table, mesh: PlannedMesh) -> Event:
             raise table.error(option, f"belongs to {' and '.join(owners)}, not to {key}: remove it")
     table.allow((*MOMENTS, key, *ACTIONS[key]))
     if "at" not in table:
-        raise table.error("at", "is missing: say at which second this happens")
+        raise table.error("at", "is missing: give the time of this event")
     at = table.seconds("at", 0, most=DAY)
     if at >= mesh.duration:
         raise table.error(
@@ -174,7 +174,7 @@ def _repetition(table: Table, at: float, lasts: float | None, duration: float) -
     if "every" not in table:
         times = table.whole("times", 1, least=1, most=TIMES_LIMIT)
         if times > 1:
-            raise table.error("times", "needs every: say how many seconds lie between two times")
+            raise table.error("times", "needs every: give the interval in seconds")
         return 1, 0.0
     every = table.seconds("every", 0, most=DAY, open=True)
     if "times" not in table:
@@ -278,7 +278,7 @@ def _fault(table: Table, key: str) -> Action:
     who = _who(table, key)
     needed = {"slow": "each_ms", "block": "transport", "skew": "seconds"}.get(key)
     if needed is not None and needed not in table:
-        raise table.error(key, f"needs {needed} beside it")
+        raise table.error(key, f"needs {needed} as well")
     match key:
         case "slow":
             return SlowAction(
@@ -297,7 +297,7 @@ def _fault(table: Table, key: str) -> Action:
 
 def _disturb(table: Table, _: PlannedMesh) -> DisturbAction:
     if not any(option in table for option in _DISTURBANCES):
-        raise table.error("disturb", f"needs one of {', '.join(_DISTURBANCES)} beside it")
+        raise table.error("disturb", f"needs one of {', '.join(_DISTURBANCES)} as well")
     if table.flag("one_way") and "to" not in table:
         raise table.error("one_way", 'needs the other end of the link, such as to = "rest"')
     return DisturbAction(

@@ -71,10 +71,12 @@ def own_parameters(document: Mapping[str, Any], source: ValueSource) -> dict[str
     """Return the parameters under `[parameters]`."""
     table = Table(source, (), document).table("parameters")
     if len(table.values) > OWN_LIMIT:
-        raise source.error(f"at most {OWN_LIMIT} are possible", table.path)
+        raise source.error(f"at most {OWN_LIMIT} are allowed", table.path)
     for name, value in table.values.items():
         if not _NAME.fullmatch(name):
-            raise table.error(name, "a parameter's name has small letters, digits and _ alone")
+            raise table.error(
+                name, "a parameter's name may contain only lowercase letters, digits and _"
+            )
         if name in _PATHS:
             raise table.error(name, "every scenario has a parameter of this name: choose another")
         match value:

@@ -243,7 +243,7 @@ def _hosts(top: Table, peers: int, zones: tuple[Zone, ...]) -> int:
             f"{len(zones)} zones cannot share {hosts}: give at least {len(zones)}, or no [[zone]]",
         )
     if peers > hosts * PEERS_PER_HOST:
-        raise top.error("hosts", f"one host has room for {PEERS_PER_HOST:,} peers", ("peers",))
+        raise top.error("hosts", f"one host can have at most {PEERS_PER_HOST:,} peers", ("peers",))
     blocks = host_blocks(peers, hosts)
     for kind in ("zone", "region"):
         for table in top.tables(kind, limit=ZONE_LIMIT):
@@ -295,7 +295,7 @@ def _latency(table: Table) -> Latency:
     low = table.milliseconds("low_ms", default.low_ms, most=MINUTE_MS)
     if kind == "constant":
         if "high_ms" in table:
-            raise table.error("high_ms", "a constant latency has low_ms alone: remove it")
+            raise table.error("high_ms", "a constant latency takes only low_ms: remove it")
         return Latency(kind="constant", low_ms=low, high_ms=low)
     high = table.milliseconds("high_ms", default.high_ms, most=MINUTE_MS)
     if high < low:

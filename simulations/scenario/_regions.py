@@ -113,7 +113,7 @@ def check_effects(top: Table, scenario: Scenario) -> None:
         one, other = (region_of[zone] for zone in path.zones)
         if one != other:
             raise top.source.error(
-                f"a path lies inside one region: give {one} and {other} a [[link]]",
+                f"a path must be within one region: give {one} and {other} a [[link]]",
                 ("network", "path", number, "zones"),
             )
 
@@ -149,7 +149,9 @@ def _known(
 ) -> None:
     for name in names:
         if name in words:
-            raise table.error(key, f'"{name}" cannot stand beside regions: give only one of them')
+            raise table.error(
+                key, f'"{name}" cannot be combined with regions: give only one of them'
+            )
         if name not in regions:
             near = suggestion(name, [*regions, *words]) if regions else "add one with this name"
             raise table.error(key, f"there is no [[region]] named {shown(name)}; {near}")

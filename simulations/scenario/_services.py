@@ -56,7 +56,7 @@ def read_services(top: Table, mesh: PlannedMesh) -> tuple[NamedService, ...]:
     for table in top.tables("service", limit=_TABLE_LIMIT):
         table.allow(SERVICE)
         if "name" not in table:
-            raise table.error("name", "is missing: say how callers name the service")
+            raise table.error("name", "is missing: give the name of the service")
         name = _name(table)
         lease = None
         if "lease" in table:
@@ -79,7 +79,7 @@ def read_services(top: Table, mesh: PlannedMesh) -> tuple[NamedService, ...]:
             instances = table.whole("instances", 1, least=1, most=INSTANCE_LIMIT)
         kinds[service] = [replace(service, instances=instances, peers=_peers(table, mesh))]
     if len(rules) > SERVICE_LIMIT:
-        raise top.error("service", f"at most {SERVICE_LIMIT:,} are possible, not {len(rules):,}")
+        raise top.error("service", f"at most {SERVICE_LIMIT:,} are allowed, not {len(rules):,}")
     return tuple(chain.from_iterable(kinds.values()))
 
 
@@ -88,7 +88,7 @@ def _with_state(table: Table, service: NamedService) -> NamedService:
     if permanent and service.lease is not None:
         raise table.error("lease", "a permanent instance has no lease: remove one of the two")
     if external and not (permanent or service.lease):
-        raise table.error("external", "needs permanent = true or a lease beside it")
+        raise table.error("external", "needs permanent = true or a lease as well")
     status = table.choice("status", "UP", ("UP", "DOWN"))
     version = table.text("version", "", limit=_TEXT_LENGTH)
     return replace(service, version=version, permanent=permanent, external=external, status=status)
@@ -118,7 +118,7 @@ def read_callers(
     for table in top.tables("caller", limit=SERVICE_LIMIT):
         table.allow(CALLER)
         if "service" not in table:
-            raise table.error("service", "is missing: say which [[service]] is looked up")
+            raise table.error("service", "is missing: name the [[service]] to call")
         found.append(
             ServiceCaller(
                 service=read_service_name(table, names),

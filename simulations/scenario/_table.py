@@ -269,7 +269,7 @@ class Table:
         if type(value) is not list:
             raise self.error(key, f"must be written as [[{header}]], not as {shown(value)}")
         if len(value) > limit:
-            raise self.error(key, f"at most {limit:,} are possible, not {len(value):,}")
+            raise self.error(key, f"at most {limit:,} are allowed, not {len(value):,}")
         found = []
         for place, item in enumerate(value):
             path = (*self.at(key), place)

@@ -93,7 +93,8 @@ def _connect(distributed: Any, address: str, limit: float) -> Client:
             return distributed.Client(address, timeout=limit, set_as_default=False)
         except (OSError, ValueError) as error:
             raise SchedulerUnreachable(
-                f"no Dask scheduler answers at {address} within {limit:g} s ({_first_words(error)})"
+                f"no Dask scheduler responds at {address} within {limit:g} s"
+                f" ({_first_words(error)})"
             ) from None
 
 

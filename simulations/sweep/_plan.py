@@ -192,8 +192,8 @@ def _check(vary: Mapping[str, Sequence[str]], changes: Mapping[str, str], seeds:
     for name, values in vary.items():
         if name == "seed":
             raise SweepError(
-                "seed cannot be varied beside the seeds of the sweep:"
-                " say how many with --seeds, and the first with --set seed=S"
+                "seed cannot be varied with --vary:"
+                " set the number with --seeds, and the first with --set seed=S"
             )
         if name in changes:
             raise SweepError(f"{name} is both set and varied: do only one of the two")

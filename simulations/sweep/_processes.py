@@ -118,8 +118,8 @@ class _RunProcess:
             )
         if code is not None and code < 0:
             hint = " (is there enough memory?)" if -code == signal.SIGKILL else ""
-            return f"its process was ended by {signal.Signals(-code).name}{hint}"
-        return f"its process ended with exit code {code}"
+            return f"its process was killed by {signal.Signals(-code).name}{hint}"
+        return f"its process exited with code {code}"
 
     def _clear(self) -> None:
         self.process.join()

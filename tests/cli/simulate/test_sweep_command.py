@@ -193,7 +193,7 @@ def test_a_scheduler_that_does_not_answer_is_exit_code_3(
         *("--out", str(tmp_path)),
     )
     assert (ended.code, ended.out, ended.err.count("\n")) == (3, "", 1)
-    assert "No Dask scheduler answers at tcp://127.0.0.1:9" in ended.err
+    assert "No Dask scheduler responds at tcp://127.0.0.1:9" in ended.err
 
 
 @pytest.mark.long
@@ -214,7 +214,7 @@ def test_a_run_that_dies_is_told_with_its_parameters(tmp_path: Path) -> None:
         process.communicate()
     assert process.returncode == 1
     assert "-" in out.splitlines()[2].split()
-    assert "1 of 2 runs failed (duration=20000 seed=1: its process was ended by SIGKILL" in err
+    assert "1 of 2 runs failed (duration=20000 seed=1: its process was killed by SIGKILL" in err
     assert ["failed" in line for line in lines(tmp_path)[1:]] == [False, True]
 
 

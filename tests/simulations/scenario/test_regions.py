@@ -91,7 +91,7 @@ def test_region_loss_takes_the_regions_of_a_file_by_their_places(tmp_path: Path)
         (TWO + 'link = [{ regions = ["eu", "ap"] }]', "there is no [[region]] named 'ap'"),
         (TWO + "link = [{ loss = 0.1 }, { loss = 0.2 }]", "a link without regions already"),
         (TWO + 'service = [{ name = "a", failover = "nearst" }]', "did you mean nearest?"),
-        (TWO + 'service = [{ name = "a", failover = ["us", "nearest"] }]', "cannot stand beside"),
+        (TWO + 'service = [{ name = "a", failover = ["us", "nearest"] }]', "cannot be combined"),
         ('service = [{ name = "a", failover = "nearest" }]', "needs other regions"),
         (TWO + 'event = [{ at = 1, crash = "eu.brigdes" }]', "did you mean eu.bridges?"),
         (TWO + 'event = [{ at = 1, cut = ["eu", "eu.bridge"] }]', "both have p31"),

@@ -120,7 +120,7 @@ def test_a_scheduler_without_workers_or_with_wrong_ones_is_told(plan: SweepPlan)
 
 def test_a_scheduler_that_does_not_answer_is_told(plan: SweepPlan) -> None:
     """The error comes within the time limit, and Dask prints nothing."""
-    with pytest.raises(SchedulerUnreachable, match=r"no Dask scheduler answers at tcp://127\.0"):
+    with pytest.raises(SchedulerUnreachable, match=r"no Dask scheduler responds at tcp://127\.0"):
         list(on_cluster(plan.runs, "tcp://127.0.0.1:9", reach_limit=0.3))
 
 

@@ -123,7 +123,7 @@ def test_a_document_tells_rows_runs_and_failures(plan: SweepPlan, results: dict[
     """The JSON document omits a report's long parts, and has the common parameters once."""
     missing, *_ = results
     kept = {name: result for name, result in results.items() if name != missing}
-    failed = Failed(plan.runs[0], "its process ended with exit code 1")
+    failed = Failed(plan.runs[0], "its process exited with code 1")
     table = tabulate(plan, kept, [failed])
     document = json.loads(json.dumps(table.as_json(), allow_nan=False))
     assert [row["values"] for row in document["rows"]] == [{"loss": 0}, {"loss": 0.1}]

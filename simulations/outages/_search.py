@@ -161,9 +161,11 @@ class OutageSearch:
     def _blind_spots(self, singles: Sequence[Trial]) -> Iterator[str]:
         planner, mesh = self._planner, self._planner.mesh
         external = dict.fromkeys(service.name for service in mesh.services if service.external)
-        unjudged = [trial.text for trial in singles if not trial.callers]
+        unjudged = [
+            trial.text for trial in singles if not trial.callers and not trial.faults[0].gray
+        ]
         for text, names in (
-            ("calls if {}: no caller is outside the fault", unjudged),
+            ("calls in faults that hit every caller ({})", unjudged),
             ("calls of {}: no [[caller]]", planner.uncalled),
             ("faults of the hosts that run external instances of {}", list(external)),
             ("single hosts in {}: no [[member]] there", guessed_regions(mesh, planner.layout)),

@@ -394,7 +394,13 @@ def _complete(*arguments: str, incomplete: str) -> set[str]:
 
 def test_scenarios_and_their_parameters_complete() -> None:
     """`simulate` suggests scenarios and commands; `--set` suggests parameters."""
-    assert _complete("simulate", incomplete="") == {*NAMES, "from-mesh", "list", "sweep"}
+    assert _complete("simulate", incomplete="") == {
+        *NAMES,
+        "find-outages",
+        "from-mesh",
+        "list",
+        "sweep",
+    }
     assert _complete("simulate", incomplete="par") == {"partition", "partial-partition"}
     assert {"--peers", "--set"} <= _complete("simulate", "partition", incomplete="--")
     assert "cut_for=" in _complete("simulate", "partition", "--set", incomplete="cut")

@@ -10,6 +10,7 @@ The parameters are memberlist's: the minimum is multiplier * max(1, log10 n) * p
 maximum is six times that, and k is multiplier - 2.
 If the mesh has too few members to confirm, or the maximum equals the minimum, k is 0: that is
 SWIM's fixed timeout.
+The minimum also applies once all members that are not suspects themselves have confirmed.
 
 A peer that is isolated, or has lost its name, declares no member dead: it extends each suspicion by
 one probe interval at a time.
@@ -70,6 +71,10 @@ class Suspicion:
     def needs(self, accuser: str) -> bool:
         """Whether a confirmation by `accuser` would count."""
         return accuser not in self.accusers and len(self.accusers) <= self._k
+
+    def expect_no_more(self) -> None:
+        """End as early as with all confirmations, because nobody is left to confirm."""
+        self._k = 0
 
     def confirm(self, accuser: str) -> bool:
         """Count `accuser`; return False if it was already counted, or no more are needed."""
@@ -252,6 +257,7 @@ class Suspicions(Component):
         if found is None or not accuser or not found[0].confirm(accuser):
             return
         suspicion, timer = found
+        self._check_unanimity(suspicion)
         if suspicion.ends_at < timer.when:
             timer.cancel()
             self._arm(name, suspicion, now)
@@ -259,6 +265,13 @@ class Suspicions(Component):
         self._broadcaster.broadcast(
             MEMBERSHIP, key, payload, accuser, "", now, urgent=self.are_few, in_digest=False
         )
+
+    def _check_unanimity(self, suspicion: Suspicion) -> None:
+        witnesses = self._table.living - len(self._under_way)
+        accusers = sum(name not in self._under_way for name in suspicion.accusers)
+        # A minority that suspects all others is more likely cut off itself.
+        if accusers >= witnesses >= len(self._under_way):
+            suspicion.expect_no_more()
 
     def shorten(self, name: str, now: float) -> None:
         """Shorten a suspicion as if all confirmations had arrived."""
@@ -295,6 +308,7 @@ class Suspicions(Component):
     def _conclude(self, name: str, now: float) -> None:
         """Declare a suspect dead if its time is over and this peer is not cut off."""
         suspicion, _ = self._under_way[name]
+        self._check_unanimity(suspicion)
         is_cut_off = self._isolation.isolated or self._me.aside
         if is_cut_off and now >= suspicion.ends_at:
             # A refutation could not have arrived here: wait for another period.

@@ -318,6 +318,10 @@ class Gossip:
         """The parts that could not be fetched for 30 s or more, up to a limit."""
         return self._components.missing.overdue
 
+    def ping(self, name: str) -> None:
+        """Ping a member outside of probes; its ack updates `heard`, and maybe `agreed_at`."""
+        self._components.contacts.contact(self.members[name], [])
+
     def missing_since(self, owner: str) -> float | None:
         """Return since when the replica of a live owner is known to be behind, if it is."""
         return self._components.missing.since(owner)

@@ -121,6 +121,8 @@ class Member:
     """Whether this peer knows the member only from others, and received nothing from it."""
     differences: int = 0
     """How many of its digests in a row differed from this peer's, up to a limit."""
+    agreed_at: float = float("-inf")
+    """When its digest last equalled this peer's, so that both had the same records."""
     coordinate: bytes = b""
     """Its network coordinate, packed (membership/_coordinates.py); empty if it is unknown."""
     located: float = float("-inf")

@@ -213,6 +213,7 @@ class AntiEntropy(Component):
         far = row.zone != self._me.zone
         if digest == self._digest.value:
             row.digest, row.agrees, row.differences = digest, True, 0
+            row.agreed_at = now
             self._rechecks.agreed(row)
             self._counters.add("roots_equal")
             self._patient_since = now

@@ -16,7 +16,7 @@ class RegionInfo:
     rtt: float | None = None
     """Seconds for a round trip between its bridges and ours; 0 for the own region."""
     age: float | None = None
-    """Seconds since its copy was last known to be current; 0 unless it is stale or lost."""
+    """Seconds since its copy was last confirmed current; 0 while confirmations arrive on time."""
     services: int = 0
     instances: int = 0
     bridges: tuple[str, ...] = ()

@@ -9,11 +9,11 @@
 
     in the mesh of bridges
     gh                   [1, region, peer, mesh ids, since, complete, settings, left out, count,
-                          reasons, alone, incarnation, heartbeat]
+                          reasons, alone, incarnation, heartbeat, behind]
     gp \\n REGION \\n N    as above: a pack of exports
 
 These items are frozen, as are those of a row and of its body; add new ones behind them.
-Older bridges omit the last three of `gr`, and the last one of `gh`.
+Older bridges omit the last three of `gr`, and the last two of `gh`.
 
 A *row* is `[id, version, state, body]`: one instance, or one key in the service `KEYS`.
 A *pack* has some rows of one service, and usually fits into a datagram. Its number means nothing:
@@ -124,7 +124,7 @@ class RegionState(NamedTuple):
     reasons: tuple[Reason, ...] = ()
     """Why all answers about the region are degraded, besides `lost` and `left_out`."""
     behind: int = 0
-    """The moment since which this copy lacks updates of live bridges; 0 while it is current."""
+    """The moment at which this copy was last confirmed current; 0 while confirmations arrive."""
     indirect: bool = False
     """Whether this bridge reaches the region only through other bridges."""
     faults: tuple[Reason, ...] = ()
@@ -157,6 +157,8 @@ class Header(NamedTuple):
     incarnation: int = 0
     heartbeat: int = 0
     """Never read: its changes reveal lost updates (_links.py)."""
+    behind: int = 0
+    """The moment since which it lacks updates of its own mesh, or 0."""
 
     def encode(self) -> bytes:
         """Return its record."""
@@ -264,11 +266,12 @@ def read_header(value: bytes) -> Header:
     """Return the record of the family `HEADER`."""
     *items, alone, incarnation = _items(value, 11)
     region, peer, ids, since, complete, settings, left_out, count, reasons = items
+    behind = _moment((read_list(decode(value))[13:] or [0])[0])
     return Header(
         _region(region), _typed(peer, str),
         tuple(read_whole(each, _WHOLE_MOST) for each in read_list(ids)), _moment(since),
         _typed(complete, bool), _moment(settings), _texts(left_out), _moment(count),
-        _reasons(reasons), _typed(alone, bool), _typed(incarnation, int),
+        _reasons(reasons), _typed(alone, bool), _typed(incarnation, int), behind=behind,
     )  # fmt: skip
 
 

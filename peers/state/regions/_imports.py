@@ -18,7 +18,7 @@ from gossamer.gossip import Capacity, Gossip, Member, Status
 from gossamer.peers.state.records import quota_limit, used_quota
 
 from ._format import NAMED_MOST, PACK, REGION, TOGETHER, Header, RegionState, counted, region_key
-from ._links import behind_since, is_indirect, path_faults, stale_reason
+from ._links import Links, path_faults, stale_reason
 from ._packs import Copies, Packer, Source, take, unpack
 
 REGIONS_MOST = 256
@@ -63,8 +63,8 @@ class Exporter(NamedTuple):
 class ImportedRegion:
     """One other region at this bridge."""
 
-    def __init__(self, name: str, inner: Gossip, outer: Gossip) -> None:
-        self._name, self._inner, self._outer = name, inner, outer
+    def __init__(self, name: str, inner: Gossip, outer: Gossip, links: Links) -> None:
+        self._name, self._inner, self._outer, self._links = name, inner, outer, links
         self.key = region_key(REGION, name)
         self.copies = Copies(name)
         self.packer = Packer(name)
@@ -156,7 +156,8 @@ class ImportedRegion:
         return found
 
     def _follow_exporters(self, usable: Sequence[Exporter], now: float) -> None:
-        newest, behind = self._newest(usable, now)
+        current = [bridge for bridge in usable if not self._links.is_stale(bridge.member.name, now)]
+        newest = current or self._newest(usable, now)
         best = [bridge for bridge in newest if not bridge.header.reasons] or newest
         sources = {
             x.member.name: Source(self._outer.parts[x.member.name].records, True) for x in best
@@ -182,7 +183,7 @@ class ImportedRegion:
         self._copied_at = -inf
         header = min((each.header for each in best), key=lambda x: (x.left_out_count, x.peer))
         names = [bridge.member.name for bridge in usable]
-        stale = (stale_reason(self._name),) if behind else ()
+        stale = () if current else (stale_reason(self._name),)
         self._next = RegionState(
             complete=True,
             rtt=self._round_trip(usable),
@@ -190,24 +191,35 @@ class ImportedRegion:
             left_out=header.left_out,
             left_out_count=header.left_out_count,
             reasons=header.reasons + stale,
-            behind=behind,
-            indirect=is_indirect(self._outer, names, self._up_since, now),
+            behind=self._behind(newest, header, now, is_stale=not current),
+            indirect=self._links.is_indirect(names, self._up_since, now),
             faults=path_faults(self._outer, names),
         )
 
-    def _newest(self, usable: Sequence[Exporter], now: float) -> tuple[list[Exporter], int]:
-        """Return the bridges with the newest replicas, and since when these are behind, or 0."""
-        as_of = {}
-        for bridge in usable:
-            since = behind_since(self._outer, bridge.member.name, now)
-            as_of[bridge.member.name] = inf if since is None else self._moment(since, now)
-        latest = max(as_of.values())
-        newest = [bridge for bridge in usable if as_of[bridge.member.name] + TOGETHER >= latest]
-        if latest == inf:
-            return newest, 0
+    def _newest(self, stale: Sequence[Exporter], now: float) -> list[Exporter]:
+        """Return the bridges whose replicas were confirmed last."""
+        names = [bridge.member.name for bridge in stale]
+        since = self._links.confirmed_at(names, now) - TOGETHER / 1000
+        return [
+            bridge
+            for bridge in stale
+            if self._links.confirmed_at([bridge.member.name], now) >= since
+        ]
+
+    def _behind(
+        self, bridges: Sequence[Exporter], header: Header, now: float, *, is_stale: bool
+    ) -> int:
+        """Return the moment at which the copy was last confirmed; 0 while confirmations arrive."""
+        names = [bridge.member.name for bridge in bridges]
+        moments = []
+        if is_stale or self._links.is_unconfirmed(names, now):
+            moments.append(self._moment(self._links.confirmed_at(names, now), now))
+        if header.behind:
+            age = self._outer.clock.time(now) - header.behind
+            moments.append(self._moment(now - age / 1000, now))
         # Small corrections of the mesh's clock must not cause new records.
-        published = self._coming.behind
-        return newest, published if abs(latest - published) < TOGETHER else int(latest)
+        behind, published = min(moments, default=0), self._coming.behind
+        return published if abs(behind - published) < TOGETHER else behind
 
     def _round_trip(self, usable: Sequence[Exporter]) -> int | None:
         """Return the milliseconds to publish, which change only if the round trip changes much."""

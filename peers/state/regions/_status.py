@@ -118,7 +118,7 @@ def rate_link(
 
 def as_received(region: str, state: RegionState, missing_since: int | None) -> RegionState:
     """Return a bridge's state, marked stale if this peer cannot fetch that bridge's updates."""
-    if missing_since is None or state.behind or state.lost:
+    if missing_since is None or state.lost or stale_reason(region) in state.reasons:
         return state
     return state._replace(behind=missing_since, reasons=(*state.reasons, stale_reason(region)))
 

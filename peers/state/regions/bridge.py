@@ -49,7 +49,7 @@ from ._format import (
     region_in,
 )
 from ._imports import REGIONS_MOST, Exporter, ImportedRegion, share_room, sibling_source
-from ._links import heartbeat, path_faults, stale_reason
+from ._links import Links, path_faults, stale_reason
 from ._packs import Source
 
 __all__ = ["Bridge", "BridgeSettings", "bridge_config"]
@@ -82,7 +82,7 @@ def bridge_config(inner: GossipConfig, region: str) -> GossipConfig:
     if len(data := name.encode()) > NAME_LIMIT:
         name = f"{data[: NAME_LIMIT - 9].decode(errors='ignore')}~{crc32(data):08x}"
     # A region that is cut off must notice that soon, though most of its probes fail.
-    # `is_indirect` relies on round-robin probes, which reach every bridge within two rounds.
+    # Round-robin probes ignore zones, so most of them test the links between regions.
     return GossipConfig(
         name=name, cluster=BRIDGE_CLUSTER, zone=region, isolation_limit=0.0, awareness_limit=2,
         stream_timeout=30.0, packet_limit=inner.packet_limit, probe_schedule=False,
@@ -147,7 +147,7 @@ class Bridge:
         report: Callable[[Reason], object] = lambda _: None,
     ) -> None:
         self._inner, self._outer, self._settings = inner, outer, settings
-        self._registry = registry
+        self._registry, self._links = registry, Links(outer)
         self._flush, self._report = flush, report
         self.inner_follower: Follower = _Side(self, self._on_inner)
         self.outer_follower: Follower = _Side(self, self._on_outer)
@@ -244,7 +244,7 @@ class Bridge:
         self._wake()
 
     def _add(self, name: str) -> ImportedRegion:
-        region = self._regions[name] = ImportedRegion(name, self._inner, self._outer)
+        region = self._regions[name] = ImportedRegion(name, self._inner, self._outer, self._links)
         return region
 
     # Work
@@ -258,6 +258,7 @@ class Bridge:
         if now > self._resumed_at + _SYNCED_AFTER:
             self._incarnation = self._inner.incarnation
         self.deadline, self._rested = now + _REVIEW_EVERY, now + _NEXT_SLICE
+        self._links.tick(now)
         effects = effects_of(reason.code for reason in self._registry.reasons)
         is_joined = self._registry.readiness.joined and not self._inner.aside
         is_ready = is_joined and not effects & Effect.WITHOUT_MESH
@@ -374,10 +375,18 @@ class Bridge:
         header = Header(
             region, inner.name, inner.mesh_ids, self._mesh.since, self._is_complete,
             self._settings.checksum, *exports.packer.left_out, reasons, self._alone_at > -inf,
-            self._outer.incarnation, heartbeat(self._outer, now),
+            self._outer.incarnation, self._links.heartbeat(now), self._behind(now),
         )  # fmt: skip
         self._publish(self._outer, {**exports.packer.take_changes(), HEADER: header.encode()}, now)
         return is_done
+
+    def _behind(self, now: float) -> int:
+        """Return since when this peer lacks updates of its own mesh, in the bridges' time; or 0."""
+        if not self._inner.missing:
+            return 0
+        clock = self._outer.clock
+        offset = round(clock.time(now) - clock.wall(now), -3)  # jitter must not change the header
+        return min(part.since for part in self._inner.missing) * 1000 + offset
 
     def _publish_state(
         self, exporters: Sequence[Exporter], siblings: Mapping[str, BridgeState],

@@ -1,12 +1,12 @@
 """Faulty links between live bridges: stale copies, and regions without a direct path."""
 
-from random import Random
-
 import pytest
+from campaigns.gray_matrix import LARGE_METADATA
 from virtual.regions import Regions
 
 from gossamer.peers import Registration
 from gossamer.peers.state.regions._exports import GONE_FOR
+from gossamer.peers.state.regions._links import Links
 from gossamer.simulations.network import Block, Loss
 
 pytestmark = pytest.mark.long
@@ -33,7 +33,7 @@ def register_large(world, peer, metadata):
 
 
 def replace_after_a_large_change(world, peer):
-    register_large(world, peer, {key: Random(key).randbytes(250).hex() for key in "abcdefg"})
+    register_large(world, peer, LARGE_METADATA)
     world.mesh.run_for(0.1)
     world.deregister(peer, "orders", "old")
     world.register(peer, "orders", "new")
@@ -52,7 +52,7 @@ def test_a_frozen_copy_is_degraded_and_ages_until_the_link_is_fixed(above):
     assert world.codes(eu[2], "us") == {"region-stale"}
     world.mesh.run_for(52)
     region = info(world, eu[2], "us")
-    assert (region.status, region.age) == ("up", pytest.approx(60, abs=2))
+    assert (region.status, region.age) == ("up", pytest.approx(62, abs=3))
     assert {reason.code for reason in region.reasons} == {"region-stale", "bridge-path"}
     for rule in rules:
         rule.remove()
@@ -80,7 +80,30 @@ def test_a_lost_update_is_noticed_although_no_other_follows():
     world.settle()
     block(world, [world.outer[eu]], above=600)
     register_large(world, us, {"key": "x" * 500})
-    world.mesh.run_until(lambda: world.codes(eu, "us") == {"region-stale"}, 60, 1)
+    world.mesh.run_until(lambda: world.codes(eu, "us") == {"region-stale"}, 15, 1)
+    assert info(world, eu, "us").age > 10
+
+
+def test_a_copy_ages_without_confirmations_although_no_gap_is_known(monkeypatch):
+    monkeypatch.setattr(Links, "heartbeat", lambda *_: 0)  # as in older bridges
+    world = Regions()
+    (eu,), (us,) = world.add("eu", 1, 1), world.add("us", 1, 1)
+    world.settle()
+    block(world, [world.outer[eu]], above=600)
+    block(world, [world.outer[eu]])
+    register_large(world, us, {"key": "x" * 500})
+    world.mesh.run_for(20)
+    assert info(world, eu, "us").age == pytest.approx(20, abs=2)
+
+
+def test_a_copy_ages_while_its_exporter_lags_in_its_own_mesh():
+    world = Regions()
+    (eu,), us = world.add("eu", 1, 1), world.add("us", 2, 1)
+    world.settle()
+    block(world, [us[0]])
+    register_large(world, us[1], LARGE_METADATA)
+    world.mesh.run_for(40)
+    assert info(world, eu, "us").age == pytest.approx(40, abs=3)
 
 
 def test_packet_loss_makes_no_copy_stale():
@@ -89,7 +112,8 @@ def test_packet_loss_makes_no_copy_stale():
     for number in range(30):
         world.register(us[2], "orders", str(number))
         world.mesh.run_for(1)
-        assert not info(world, eu[2], "us").reasons
+        region = info(world, eu[2], "us")
+        assert (region.reasons, region.age) == ((), 0)
 
 
 def test_a_region_without_a_direct_path_comes_later():
@@ -103,7 +127,7 @@ def test_a_region_without_a_direct_path_comes_later():
 
     assert order() == ["ap", "us"]
     world.mesh.cut(*([world.outer[peer] for peer in peers] for peers in (eu, ap)))
-    world.mesh.run_until(lambda: info(world, eu[0], "ap").rtt is None, 12, 1)
+    world.mesh.run_until(lambda: info(world, eu[0], "ap").rtt is None, 8, 1)
     region = info(world, eu[0], "ap")
     assert (order(), region.status) == (["us", "ap"], "up")
     assert "no direct path" in region.reasons[0].text

@@ -55,6 +55,8 @@ tests:
       - {series: 'gossamer_refused_total{instance="stranger", reason="key"}', values: "0+9x30"}
       - {series: 'gossamer_http_answers_total{instance="fails", class="5xx"}', values: "0+60x30"}
       - {series: 'gossamer_components_failing{instance="fails"}', values: "1x30"}
+      - {series: 'gossamer_tls_expiring{instance="expires"}', values: "1x30"}
+      - {series: 'gossamer_tls_expiring{instance="renewed"}', values: "1x9 0x20"}
       - {series: 'process_open_fds{job="gossamer", instance="full"}', values: "1000x30"}
       - {series: 'process_max_fds{job="gossamer", instance="full"}', values: "1024x30"}
     promql_expr_test:
@@ -67,6 +69,7 @@ tests:
           - {labels: '{alertname="GossamerDegraded"}', value: 1}
           - {labels: '{alertname="GossamerRegionLost"}', value: 1}
           - {labels: '{alertname="GossamerRegionProblem"}', value: 1}
+          - {labels: '{alertname="GossamerCertificateExpiring"}', value: 1}
           - {labels: '{alertname="GossamerNotConverging"}', value: 1}
           - {labels: '{alertname="GossamerSlowRegistrations"}', value: 1}
           - {labels: '{alertname="GossamerSuspected"}', value: 1}

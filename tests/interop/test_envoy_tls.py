@@ -260,3 +260,19 @@ def test_an_optional_sidecar_serves_plain_calls_while_its_issuer_is_expired(mesh
     assert "TLS" in orders.call("web")[1]
     mesh.files("orders")
     eventually(lambda: not is_plain() and web.call("orders")[0] == 200, LIMIT)
+
+
+@outside_ci
+def test_a_required_caller_avoids_an_optional_instance_that_has_expired(mesh: Mesh) -> None:
+    files = issue(mesh.folder / "valid", "orders.service.gossamer", AUTHORITY)
+    valid = Sidecar(mesh, "orders", *files)
+    expiring, web = mesh.secure("orders", "--tls", "optional"), mesh.secure("web")
+    mesh.hub.ask("POST", "/v1/kv", {"values": {"gossamer/traffic/orders": "retries = 0"}})
+    eventually(lambda: web.call("orders") and valid.got and expiring.got, LIMIT)
+    issuer = identity("issuer", AUTHORITY, seconds=6)
+    mesh.files("orders", issuer, AUTHORITY)
+    with (mesh.folder / "orders" / "cert").open("ab") as chain:
+        chain.write(issuer.public)
+    eventually(lambda: "optional" not in str(mesh.hub.ask("GET", "/v1/services/orders")), LIMIT)
+    time.sleep(1)  # for the update to reach Envoy; trial calls would trigger outlier detection
+    assert {web.call("orders")[0] for _ in range(20)} == {200}

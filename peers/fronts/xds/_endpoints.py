@@ -54,7 +54,9 @@ def _add_locality(
 
 
 def _choose_transport(endpoint: Any, instance: Instance) -> None:
-    """Add the metadata that the transports of the cluster match."""
+    """Add the metadata that the transports and the subset of the cluster match."""
+    if TLS_MARK in instance.metadata or instance.scheme in _WITH_TLS:
+        endpoint.metadata.filter_metadata["envoy.lb"][TLS_MARK] = True
     if TLS_MARK in instance.metadata:
         endpoint.metadata.filter_metadata[TRANSPORT][TLS_MARK] = True
     if instance.scheme in _WITH_TLS:

@@ -2,6 +2,7 @@
 
 The name that a certificate must have comes from the name of the cluster alone.
 With `required`, TLS is the cluster's only transport, so no endpoint can choose another one.
+Endpoints that do not offer TLS, as after an expiry, then get calls only if no other one does.
 With `optional`, the endpoints choose it whose instances have `TLS_MARK`.
 Keys never pass the peer: Envoy reads them from the sidecar's folder (`cli/envoy/mutual_tls.py`).
 """
@@ -54,6 +55,10 @@ def secure(plain: bytes, service: str, tls: MutualTls) -> bytes:
     cluster.ClearField("transport_socket_matches")
     if tls.is_required:
         transport = cluster.transport_socket
+        subsets = cluster.lb_subset_config
+        subsets.subset_selectors.add(keys=[TLS_MARK])
+        subsets.default_subset[TLS_MARK] = True
+        subsets.fallback_policy, subsets.panic_mode_any = subsets.DEFAULT_SUBSET, True
     else:
         # The first one that matches counts.
         first = cluster.transport_socket_matches.add(name=TLS_MARK)

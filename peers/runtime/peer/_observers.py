@@ -11,6 +11,8 @@ import trio
 
 from gossamer.gossip import (
     Capability,
+    Doubt,
+    DoubtChanged,
     Event,
     Gossip,
     MemberFailed,
@@ -43,18 +45,37 @@ if TYPE_CHECKING:
 # The most names that one line of the log lists.
 _LISTED = 20
 _OF_MEMBERS = MemberJoined, MemberReturned, MemberUpdated, MemberFailed, MemberLeft
+_DOUBTS = {
+    Doubt.SILENT: "it is suspected and does not respond",
+    Doubt.UNREACHABLE: "this peer cannot reach it directly",
+    Doubt.UNSTABLE: "several peers keep suspecting it",
+}
 
 
 def event_log(gossip: Gossip) -> Observer:
     """Return a follower that logs changes of the membership."""
+    doubted: set[str] = set()
 
     def handle(events: Sequence[Event], _: float) -> None:
         for event in events:
             log_event(gossip.name, event)
             if isinstance(event, NameTaken):
                 _log_withdrawn(gossip.name, gossip.parts[gossip.name].records)
+            elif isinstance(event, DoubtChanged) and bool(event.doubt) != (event.name in doubted):
+                doubted.symmetric_difference_update([event.name])
+                _log_doubt(gossip, event)
 
     return Observer(handle)
+
+
+def _log_doubt(gossip: Gossip, event: DoubtChanged) -> None:
+    """Log the start of a doubt, and its end unless the member is gone."""
+    name, member = event.name, gossip.members.get(event.name)
+    extra = {"peer": gossip.name, "event": "DoubtChanged", "member": name, "about": name}
+    if event.doubt:
+        logger.info("calls avoid %s: %s", name, _DOUBTS[max(event.doubt)], extra=extra)
+    elif member is not None and member.status.living:
+        logger.info("calls no longer avoid %s", name, extra=extra)
 
 
 def report_region(

@@ -18,9 +18,11 @@ def best_rank(instances: Iterable[Instance]) -> int:
 
 
 def regions_of_rule(everywhere: Lookup, rule: tuple[str, ...]) -> list[str]:
-    """Return the regions in a lookup of all regions that a rule allows, in the rule's order."""
+    """Return the regions in a lookup of all regions that a rule allows, the preferred first."""
     regions = dict.fromkeys(instance.region for instance in everywhere if instance.region)
-    return list(regions) if rule == NEAREST else [name for name in rule if name in regions]
+    allowed = list(regions) if rule == NEAREST else [name for name in rule if name in regions]
+    links = everywhere.links or {}
+    return sorted(allowed, key=lambda name: links.get(name, 0))
 
 
 def fail_over_subset(

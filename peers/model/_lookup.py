@@ -188,7 +188,7 @@ class Lookup(Sequence[Instance]):
     Tests may build one: `Lookup("orders", [make_instance()])`.
     """
 
-    __slots__ = ("_instances", "filter", "index", "meant", "reasons", "service")
+    __slots__ = ("_instances", "filter", "index", "links", "meant", "reasons", "service")
 
     service: str
     reasons: tuple[Reason, ...]
@@ -200,6 +200,8 @@ class Lookup(Sequence[Instance]):
     """The filter of the lookup, which all instances here match."""
     meant: str | None
     """A service with a similar name, if there is none of this name."""
+    links: Mapping[str, int] | None
+    """Internal, in a lookup of all regions: the rank of each region's link; lower is better."""
 
     def __init__(
         self,
@@ -211,6 +213,7 @@ class Lookup(Sequence[Instance]):
         filter: Filter = UNFILTERED,
         meant: str | None = None,
         degraded: bool = False,
+        links: Mapping[str, int] | None = None,
     ) -> None:
         """Make an answer; with `degraded` it has a reason to doubt it, even if you give none."""
         self.service = service
@@ -218,6 +221,7 @@ class Lookup(Sequence[Instance]):
         self.index = index
         self.filter = filter
         self.meant = meant
+        self.links = links
         self._instances = tuple(instances)
 
     @property
@@ -254,6 +258,12 @@ class Lookup(Sequence[Instance]):
     def __getstate__(self) -> object:
         return super().__getstate__()
 
+    def __setstate__(self, state: tuple[dict[str, object] | None, dict[str, object]]) -> None:
+        attributes, slots = state
+        self.links = None  # older pickles lack it
+        for name, value in ((attributes or {}) | slots).items():
+            setattr(self, name, value)
+
     def __repr__(self) -> str:
         state = ", degraded" if self.degraded else ""
         return f"<Lookup of {self.service}: {len(self)} instances{state}>"
@@ -269,6 +279,7 @@ class Lookup(Sequence[Instance]):
             index=self.index,
             filter=self.filter,
             meant=self.meant,
+            links=self.links,
         )
 
     def doubt(self, reason: Reason) -> "Lookup":
@@ -280,6 +291,7 @@ class Lookup(Sequence[Instance]):
             index=self.index,
             filter=self.filter,
             meant=self.meant,
+            links=self.links,
         )
 
     @classmethod

@@ -13,7 +13,7 @@ from math import inf
 from typing import Final
 
 from gossamer.peers.balancing.policies import by_region
-from gossamer.peers.model import FAILOVER_KEYS, Lookup, Traffic
+from gossamer.peers.model import ALL_REGIONS, FAILOVER_KEYS, Lookup, Traffic
 from gossamer.peers.state.regions.bridge import Bridge, BridgeSettings, bridge_config
 from gossamer.simulations import (
     Carrier,
@@ -210,8 +210,8 @@ class RegionWorld(World):
             return ()
         state, registry = self.states[peer], self.registries[peer]
         assert registry is not None
-        abroad = [x for each in state.regions.start().others for x in each.lookup(service)]
-        return [registry.lookup(service), *by_region(Lookup(service, abroad), self._rules[service])]
+        everywhere = state.regions.start().answers(ALL_REGIONS).lookup(service)
+        return [registry.lookup(service), *by_region(everywhere, self._rules[service])]
 
     def called(self, peer: int, service: str, owner: int) -> None:
         here, there = self._region_of[peer], self._region_of[owner]

@@ -17,6 +17,7 @@ The stream has one JSON object a line. A topic comes whole at first, and then on
 
 **Regions.** A second line in a topic `service:` or `namespace:` is a value of `?region=`. With `*`,
 a removed instance is named by the lines REGION and ID, and `regions` of a service is their order.
+Its `links` ranks the link to each of them, for failover.
 The topic `regions:` has the list of `/v1/regions` in its first line, anew with each sign of life.
 
 **One connection.** Any byte from the client, such as an empty line, ends the stream in order. The
@@ -566,6 +567,7 @@ class _Session:
             "whole": before is None,
             "removed": list(known),
             **({"regions": list(dict.fromkeys(each.region for each in found))} if is_mixed else {}),
+            **({"links": found.links} if found.links else {}),
         }
         for instance in changed:
             try:

@@ -62,6 +62,7 @@ class Service:
         "instances",
         "keeps_rules",
         "kept",
+        "links",
         "meant",
         "reasons",
         "regions",
@@ -77,6 +78,7 @@ class Service:
         """By id; in a topic of all regions, by region and id."""
         self.regions: dict[str | None, int] = {}
         """The place of each region in its answers."""
+        self.links: dict[str, int] | None = None
         self.reasons: tuple[Reason, ...] = ()
         self.meant: str | None = None
         self.rules: Traffic | None = None
@@ -351,6 +353,7 @@ class Replica:
                 service.instances = {each: service.instances[each] for each in service.kept}
             service.reasons, service.meant = _reasons(line["reasons"]), line["meant"]
             service.regions = {each: at for at, each in enumerate(line.get("regions", ()))}
+            service.links = line.get("links")
             if rules is not None or not service.keeps_rules:
                 service.rules = None if rules is None else Traffic.read(rules.encode())
                 service.keeps_rules = False
@@ -366,6 +369,7 @@ class Replica:
             reasons = service.reasons if doubt is None else (*service.reasons, doubt)
             topic.index = next(self._indexes)
             same: Json = {"reasons": reasons, "index": topic.index, "meant": service.meant}
+            same["links"] = service.links
             service.every = Lookup(name, every, **same)
             service.up = Lookup(name, [each for each in every if each.status == "UP"], **same)
             if topic.is_plain:

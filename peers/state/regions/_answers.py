@@ -367,6 +367,7 @@ class AllRegions:
             index=self._index([each.index for each in parts]),
             filter=wanted,
             meant=None if any(parts) else next(filter(None, (each.meant for each in parts)), None),
+            links={region.name: int(region.link) for region in self.others},
         )
 
     def peek(self, service: str, wanted: Wanted = None) -> Iterator[Instance]:

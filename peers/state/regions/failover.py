@@ -157,8 +157,7 @@ class Failover:
                 answers = self._directory.answers(region) if region else None
                 return (answers or self._registry).lookup(service, all=all, portless=portless)
 
-            order = tuple(region.name for region in self._candidates(state.rule))
-            best = fail_over_subset(found, wanted.select, order, lookup_in)
+            best = fail_over_subset(found, wanted.select, state.rule, lookup_in)
             if best is not found:
                 found, is_home = best, best is lookup_in(None)
         # A zone of another region is not near, even if it has the name of the caller's.

@@ -15,11 +15,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence, Set as AbstractSet
 from dataclasses import replace
+from functools import partial
 from typing import Unpack
 
 from gossamer.gossip import BoundedMap
 from gossamer.peers.inputs.ranking import keep_best, tier_of
 from gossamer.peers.model import (
+    ALL_REGIONS,
     FAILOVER,
     Effect,
     Filter,
@@ -27,6 +29,8 @@ from gossamer.peers.model import (
     Instance,
     Lookup,
     Reason,
+    Traffic,
+    fail_over_subset,
     full_name,
     has_effect,
     may_lack,
@@ -102,7 +106,8 @@ def _usable(found: Lookup) -> Lookup:
     The peer itself keeps the instances of a lost region, until an operator gives them up.
     """
     reasons = without_effect(found.reasons, Effect.OTHER_REGION)
-    return Lookup(found.service, [each for each in found if each.routed], reasons=reasons)
+    routed = [instance for instance in found if instance.routed]
+    return Lookup(found.service, routed, reasons=reasons, links=found.links)
 
 
 class Pools:
@@ -120,6 +125,7 @@ class Pools:
         self._empty = BoundedMap[str, Lookup](_REMEMBERED)
         self.remembered = BoundedMap[LookupQuery, Lookup](_REMEMBERED)
         """The last result of each lookup, for degraded answers."""
+        self._failover_rules = BoundedMap[str, tuple[str, ...]](_REMEMBERED)
         self._is_whole = False
         self.open: set[str] = set()
         """Services to poll, since event streams do not report their next change."""
@@ -162,7 +168,16 @@ class Pools:
             self.open.discard(service)
         else:
             self.open.add(service)
-        return found != before
+        return before is None or (found, found.links) != (before, before.links)
+
+    def store_rules(self, lookup: Lookup, rules: Traffic | None) -> bool:
+        """Store the traffic rules that came with a lookup; return whether `failover` changed."""
+        before = self._failover_rules.get(lookup.service)
+        if rules is not None and rules.failover:
+            self._failover_rules.keep(lookup.service, rules.failover)
+        elif not is_newcomer(lookup):
+            self._failover_rules.pop(lookup.service, None)
+        return self._failover_rules.get(lookup.service) != before
 
     def list(self, names: AbstractSet[str]) -> bool:
         """Store the names of all services; return whether each of them has an answer."""
@@ -189,13 +204,27 @@ class Pools:
             return self.of(region)._pool(service, wanted, all)
         return (self if wanted.zone is None else self.at_home(service))._pool(service, wanted, all)
 
-    def _pool(self, service: str, wanted: Filter, all: bool) -> Lookup:
+    def _stored(self, service: str) -> Lookup:
         found = self._answers.get(service, self._empty.get(service))
         if found is None:  # the template may spell the name in another way than the peer
             name = one_name(service)
             found = self._answers.get(name, self._empty.get(name))
         if found is None:
             raise PoolUnknown(service, self._region)
+        return found
+
+    def _stored_in(self, service: str, region: str | None) -> Lookup:
+        if region in {None, ALL_REGIONS}:
+            return self.of(region)._stored(service)
+        everywhere = self.of(ALL_REGIONS)._stored(service)
+        instances = [instance for instance in everywhere if instance.region == region]
+        return Lookup(service, instances, reasons=everywhere.reasons)
+
+    def _pool(self, service: str, wanted: Filter, all: bool) -> Lookup:
+        found = self._stored(service)
+        rule = self._failover_rules.get(found.service)
+        if rule and wanted.is_subset and wanted.zone is None:
+            found = fail_over_subset(found, wanted.select, rule, partial(self._stored_in, service))
         question = service, self._region, wanted, all
         chosen = wanted.select(tuple([each for each in found if all or each.status == "UP"]))
         chosen = chosen if all else _without_last_resorts(chosen)

@@ -16,7 +16,6 @@ import math
 import random
 from base64 import b64decode
 from collections.abc import Awaitable, Callable, Sequence
-from functools import partial
 from typing import Any, TypeVar, cast
 
 import click
@@ -26,7 +25,15 @@ from gossamer.cli.common.client import PeerAt, PeerClient, says_starting
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.peers.api_client import Failover
 from gossamer.peers.inputs import Json, routes
-from gossamer.peers.model import FAILOVER, RESTART_GRACE, KeyValue, Lookup, LookupJson
+from gossamer.peers.model import (
+    ALL_REGIONS,
+    FAILOVER,
+    RESTART_GRACE,
+    KeyValue,
+    Lookup,
+    LookupJson,
+    Traffic,
+)
 from gossamer.peers.sdk.client.follower import Follower
 
 from ._pools import Pools, PoolUnknown, UnknownKey, is_newcomer
@@ -109,12 +116,18 @@ class ServiceWatch:
         """Follow a service from now on, or all with None; raises `UserError` above the limit."""
         if (service, region) in self._streams:
             return
-        # A stream of the own region alone is only ever the second one of its service.
-        if region and sum(each is not None for _, each in self._streams) >= STREAMS:
+        if self._counts((service, region)) and sum(map(self._counts, self._streams)) >= STREAMS:
             raise UserError(f"You can follow at most {STREAMS} services by name; follow fewer.")
         assert self._nursery is not None
         self._streams.add((service, region))
         self._nursery.start_soon(self._follow, self._follow_service, service, region)
+
+    def _counts(self, topic: _Topic) -> bool:
+        """Whether the limit applies; it must not refuse the extra topics that a failover needs."""
+        service, region = topic
+        if region == ALL_REGIONS:
+            return self._streams.isdisjoint([(service, FAILOVER), (None, FAILOVER)])
+        return region is not None
 
     def need_value(self, key: str, region: str | None = FAILOVER) -> None:
         """Follow the value of a key from now on; raises `UserError` above the limit."""
@@ -164,7 +177,11 @@ class ServiceWatch:
     async def _follow_service(
         self, client: PeerClient, follower: Follower, service: str | None, region: str | None
     ) -> None:
-        receive = partial(self._receive, client, region=region)
+        def receive(lookup: Lookup, rules: Traffic | None) -> None:
+            if region == FAILOVER and self.pools.store_rules(lookup, rules):
+                self._note_change()
+            self._receive(client, lookup, region)
+
         if await follower.services(client.full_name(service or ""), region, receive):
             raise _lost(client)
         await self._in_thread(_check_ready, client, self.pools.is_trusting)

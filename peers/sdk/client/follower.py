@@ -10,7 +10,7 @@ import trio
 
 from gossamer.peers.api_client import ConnectionSettings
 from gossamer.peers.inputs import Server
-from gossamer.peers.model import ID_LENGTH, BadInput, KeyValue, Lookup, one_name
+from gossamer.peers.model import ID_LENGTH, BadInput, KeyValue, Lookup, Traffic, one_name
 
 from ._attached_services import topic_text
 from ._attachment_state import is_name
@@ -35,9 +35,9 @@ class Follower:
         self._link.start()
 
     async def services(
-        self, name: str, region: str | None, receive: Callable[[Lookup], object]
+        self, name: str, region: str | None, receive: Callable[[Lookup, Traffic | None], object]
     ) -> bool:
-        """Pass on each state of a service, or of all in a namespace such as `staging/`."""
+        """Pass on the instances and rules of a service, or of all in a namespace (`staging/`)."""
         try:
             text = topic_text(name, region)
         except BadInput:
@@ -45,7 +45,8 @@ class Follower:
 
         def deliver(topic: Topic, services: Iterable[str]) -> None:
             for service in services:
-                receive(self._replica.lookup(topic, service, all=True))
+                rules = topic.services[service].rules if service in topic.services else None
+                receive(self._replica.lookup(topic, service, all=True), rules)
 
         return is_name(name, ID_LENGTH) and await self._follow(text, deliver)
 

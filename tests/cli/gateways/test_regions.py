@@ -14,7 +14,7 @@ from real.two_regions import start_regions
 from gossamer.cli.gateways._haproxy import answer
 from gossamer.cli.gateways._pools import Pools, PoolUnknown
 from gossamer.cli.gateways._template_renderer import Template
-from gossamer.peers.model import Lookup, Reason
+from gossamer.peers.model import Lookup, Reason, Traffic
 from gossamer.testing import make_instance
 
 HOME = make_instance(id="a", address="10.1.0.1", port=80, zone="z1")
@@ -33,6 +33,20 @@ def failed_over() -> Pools:
 def test_a_zone_is_one_of_the_own_region(failed_over: Pools) -> None:
     assert list(failed_over.lookup("orders")) == [ABROAD]
     assert not failed_over.lookup("orders", zone="z1")
+
+
+def test_a_tag_fails_over_on_its_own_by_rule_and_link() -> None:
+    pools, local = Pools(), Lookup("orders", [HOME])
+    us, ap = (replace(ABROAD, region=region, tags=("primary",)) for region in ("us", "ap"))
+    pools.store_lookup(local)
+    assert not pools.lookup("orders", tag="primary")
+    assert pools.store_rules(local, Traffic(failover=("us", "ap")))
+    pools.of(None).store_lookup(local)
+    for links, expected in ({"ap": 1, "us": 1}, us), ({"ap": 1, "us": 3}, ap):
+        assert pools.of("*").store_lookup(Lookup("orders", [HOME, ap, us], links=links))
+        assert list(pools.lookup("orders", tag="primary")) == [expected]
+    assert not pools.lookup("orders", tag="primary", zone="z1")
+    assert list(pools.lookup("orders")) == [HOME]
 
 
 def test_an_agent_check_knows_another_region_only_by_address(failed_over: Pools) -> None:

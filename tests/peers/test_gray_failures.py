@@ -1,9 +1,13 @@
 """Calls reach a healthy instance whenever there is one: faults against the ways to find one."""
 
 from contextlib import asynccontextmanager
+from itertools import product
+from math import inf
+from random import Random
 
 import pytest
 import trio
+from campaigns.gray_matrix import CALLER, LARGE_METADATA, RULES, SCENARIOS, Call, outages, region_of
 from vendors.consul import open_client
 from virtual.resolvers import open_resolver
 from virtual.whole_peers import until, vanish
@@ -13,7 +17,7 @@ from gossamer.balance import Balancer
 from gossamer.cli.commands.lookup import choose
 from gossamer.cli.gateways._pools import Pools
 from gossamer.peers.model import FAILOVER, Lookup
-from gossamer.simulations import Loss
+from gossamer.simulations.network import DROP, PacketKind, Rule
 from gossamer.testing import memory_mesh
 
 pytestmark = [pytest.mark.extras, pytest.mark.long]
@@ -76,34 +80,90 @@ def all_go_to(destinations, *peers):
     assert destinations == dict.fromkeys(destinations, frozenset(map(ip, peers)))
 
 
-# What happens to peer 1, and within how many seconds the callers at peer 0 avoid it.
-FAULTS = {
-    "killed": (lambda mesh: mesh.crash(1), 1.5),
-    "silent": (lambda mesh: vanish(mesh.network, mesh.peers[1]), 3),
-    "lossy": (lambda mesh: mesh.network.fabric.add(Loss(0.8, [ip(mesh.peers[1])])), 10),
-    "one-way": (
-        lambda mesh: mesh.network.fabric.cut_one_way([ip(mesh.peers[1])], [ip(mesh.peers[0])]),
-        10,
-    ),
-    "partial-partition": (lambda mesh: mesh.cut([0], [1]), 10),
-}
+class VirtualSite(Rule):
+    """A `Site` on the in-memory network, where a call fails if it could lose a packet."""
+
+    def __init__(self, world, peers, seed):
+        self._world, self._peers, self._rng = world, peers, Random(seed)
+        self._names = {ip(peer): name for name, peer in peers.items()}
+        self._losses, self._mtus, self._stopped = {}, {}, set()
+        world.network.fabric.add(self)
+
+    def kill(self, host):
+        self._world.crash(self._peers[host])
+        self._stopped.add(host)
+
+    def drop(self, source, target, share=1.0):
+        self._losses[source, target] = share
+
+    def throttle(self, one, other, mtu):
+        self._mtus[one, other] = self._mtus[other, one] = mtu
+
+    def retire(self, host):
+        self._peers[host].register("large", port=80, metadata=LARGE_METADATA)
+        self._peers[host].deregister("db", host)
+        self._stopped.add(host)
+
+    def _loss(self, source, target):
+        return max(self._losses.get(path, 0) for path in product([source, None], [target, None]))
+
+    def judge(self, packet, fabric):
+        path = self._names.get(packet.source[0]), self._names.get(packet.destination[0])
+        mtu = self._mtus.get(path, inf)
+        is_blocked = packet.size > mtu if mtu else packet.kind is PacketKind.STREAM
+        return DROP if is_blocked or self._rng.random() < self._loss(*path) else None
+
+    def call(self, address):
+        host = self._names.get(address)
+        fails = host in self._stopped or self._loss(CALLER, host) or self._loss(host, CALLER)
+        return None if fails else host
 
 
-@pytest.mark.parametrize("fault", FAULTS)
-async def test_all_callers_avoid_a_faulty_host(autojump_clock, fault):
-    inject, limit = FAULTS[fault]
-    async with memory_mesh(8, seed=1) as mesh:
-        caller, faulty, healthy, *_ = mesh.peers
-        for owner in faulty, healthy:
-            owner.register("db", port=80)
-        await trio.sleep(3)
-        async with open_callers(caller) as destinations:
-            all_go_to(await destinations(), faulty, healthy)
-            inject(mesh)
-            await trio.sleep(limit)
-            for _ in range(6):
-                all_go_to(await destinations(), healthy)
-                await trio.sleep(5)
+async def measure(scenario, seed):
+    async with open_regions(seed=seed) as world:
+        peers = {
+            host: await world.start(
+                region_of(host), is_bridge=host in scenario.bridges, zone=scenario.zones.get(host)
+            )
+            for host in scenario.hosts
+        }
+        for host in scenario.servers:
+            peers[host].register("db", id=host, port=80)
+        for key, rule in RULES.items():
+            peers[CALLER].kv.put(key, rule)
+        await trio.sleep(10)
+        site, calls = VirtualSite(world, peers, seed), []
+        async with open_callers(peers[CALLER]) as destinations:
+
+            async def call_all():
+                return [
+                    Call(caller, trio.current_time(), site.call(address))
+                    for caller, addresses in (await destinations()).items()
+                    for address in addresses or [None]
+                    if not (scenario.bridges and caller == "passing")  # it never fails over
+                ]
+
+            assert {call.server for call in await call_all()} == scenario.preferred
+            fault_at = trio.current_time()
+            scenario.inject(site)
+            for pause in [0.5] * 20 + [5] * 5:
+                calls += await call_all()
+                await trio.sleep(pause)
+        assert not all(call.server for call in calls)
+        return outages(calls, fault_at, trio.current_time())
+
+
+@pytest.mark.parametrize("fault", SCENARIOS)
+async def test_calls_stop_failing_within_seconds(autojump_clock, fault):
+    seconds = await measure(SCENARIOS[fault], seed=1)
+    assert max(seconds.values()) < {"killed-process": 1.5, "silent-host": 3}.get(fault, 10), seconds
+
+
+def test_only_calls_that_succeed_end_an_outage():
+    calls = [Call("flaps", second, None if second in {1, 4} else "a") for second in range(12)]
+    calls += [Call("fails", second, "a" if second % 2 else None) for second in range(12)]
+    calls += [Call("hangs", 0, "a")]
+    assert outages(calls, 1, 12) == {"flaps": 3, "fails": inf, "hangs": inf}
 
 
 async def test_a_dead_zone_does_not_block_the_failover(autojump_clock):
@@ -118,8 +178,8 @@ async def test_a_dead_zone_does_not_block_the_failover(autojump_clock):
             all_go_to(await destinations(), *zone)
             for owner in zone:
                 vanish(world.network, owner)
-            # Only half can be suspect, and with a single witness a death takes 11 s more.
-            await trio.sleep(16)
+            # Only half can be suspect, so the failover waits for a death.
+            await trio.sleep(10)
             now = await destinations()
             assert now.pop("passing") <= set(map(ip, zone))
             all_go_to(now, abroad)
@@ -129,7 +189,8 @@ async def test_a_dead_zone_does_not_block_the_failover(autojump_clock):
             assert "alive and reachable" not in str(await consul.read("health/service/db"))
 
 
-async def test_a_suspect_instance_is_listed_last_and_returns(autojump_clock):
+async def test_a_suspect_instance_is_listed_last_and_returns(autojump_clock, caplog):
+    caplog.set_level("INFO", "gossamer")
     async with memory_mesh(5, seed=1) as mesh:
         caller, far, near, bystander, _ = mesh.peers
         far.register("db", id="a", port=80)
@@ -145,6 +206,10 @@ async def test_a_suspect_instance_is_listed_last_and_returns(autojump_clock):
         assert caller.choose("db").id == "a"
         mesh.heal()
         assert await until(lambda: not suspects(caller), 15) > 2
+        assert [line for line in caplog.messages if f"avoid {far.name}" in line] == [
+            f"calls avoid {far.name}: this peer cannot reach it directly",
+            f"calls no longer avoid {far.name}",
+        ]
 
 
 async def test_at_most_half_are_demoted_the_worst_first(autojump_clock):
@@ -198,3 +263,19 @@ async def test_a_tag_fails_over_on_its_own(autojump_clock):
             for name in "primary.db.query.consul", "_db._primary.service.gossamer":
                 assert list(map(str, (await resolver.ask(name)).answer[0])) == [address]
             assert eu.choose("db").region == "eu"
+
+
+async def test_retries_and_tags_prefer_a_region_with_a_direct_path(autojump_clock):
+    async with open_regions(eu=1, us=1, ap=1) as world:
+        (eu,) = world["eu"]
+        eu.register("db", port=80)
+        for region in "us", "ap":
+            world[region][0].register("db", port=80, tags=["primary"])
+        eu.kv.put(RULE[0], 'failover = "us,ap"')
+        for expected in "us", "ap":
+            await trio.sleep(8)
+            with Balancer(eu, "db").call(exclude=eu.lookup("db")) as retried:
+                assert retried.region == expected
+            assert balanced(Balancer(eu, "db", tag="primary")) == ip(world[expected][0])
+            assert eu.choose("db", tag="primary").region == expected
+            world.cut("eu", "us")

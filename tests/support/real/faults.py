@@ -26,6 +26,7 @@ class Fault:
     transport: Transport | None
     above: int | None
     refuse: bool
+    share: float
 
     def end(self) -> None:
         """Let the packets pass again."""
@@ -60,6 +61,8 @@ class Fault:
             words.append(f"meta l4proto {self.transport}")
         if self.above is not None:
             words.append(f"meta length > {self.above}")
+        if self.share < 1:
+            words.append(f"numgen random mod 1000 < {round(1000 * self.share)}")
         if not self.refuse:
             words.append("drop")
         elif self.transport == "tcp":

@@ -282,13 +282,16 @@ class NetworkLab:
         transport: Transport | None = None,
         above: int | None = None,
         refuse: bool = False,
+        share: float = 1.0,
     ) -> Fault:
         """Drop packets from one host to another; None means any host.
 
         `above` drops only packets with more than this many bytes. `refuse` notifies the sender, as
-        REJECT does.
+        REJECT does. `share` drops only that share of the packets, at random.
         """
-        return self.firewall.add(Fault(self.firewall, source, target, transport, above, refuse))
+        return self.firewall.add(
+            Fault(self.firewall, source, target, transport, above, refuse, share)
+        )
 
     def cut(self, *groups: list[Host]) -> None:
         """Drop all packets between hosts of different groups, until `heal`."""

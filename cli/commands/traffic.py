@@ -259,6 +259,7 @@ def _describe(value: str) -> str:
 def _show(peer: PeerAt, service: str | None, *, as_json: bool) -> None:
     from gossamer.peers.model import (
         ALL_NAMESPACES,
+        default_for,
         full_name,
         means_rules,
         ruled_service,
@@ -277,7 +278,9 @@ def _show(peer: PeerAt, service: str | None, *, as_json: bool) -> None:
         if means_rules(str(each.get("value")).encode(), each["key"])
     ]
     if wanted is not None:
-        rows = [each for each in rows if each["service"] == wanted]
+        has_failover = any(row["key"] == _FAILOVER_KEYS + wanted for row in rows)
+        inherited = None if has_failover else _FAILOVER_KEYS + default_for(wanted)
+        rows = [row for row in rows if row["service"] == wanted or row["key"] == inherited]
     elif peer.namespace != ALL_NAMESPACES:
         rows = [each for each in rows if split_name(each["service"])[0] == peer.namespace]
     if as_json:

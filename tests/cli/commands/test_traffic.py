@@ -110,3 +110,11 @@ def test_commands_have_a_namespace_of_their_own(peer: RunningPeer) -> None:
 def test_rules_are_for_one_namespace(peer: RunningPeer) -> None:
     refused = gossamer("traffic", "orders", "--namespace", "*", http=peer.http)
     assert refused.err.startswith("Error: The namespace '*' stands for all")
+
+
+def test_a_service_shows_the_default_failover_unless_it_is_exempt(peer: RunningPeer) -> None:
+    gossamer("traffic", "stage/*", "--failover", "us", http=peer.http)
+    assert 'failover = "us"' in gossamer("traffic", "stage/db", http=peer.http).out
+    assert gossamer("traffic", "other/db", http=peer.http).code == 1
+    gossamer("traffic", "stage/db", "--failover", "none", http=peer.http)
+    assert gossamer("traffic", "stage/db", http=peer.http).code == 1

@@ -91,8 +91,7 @@ class ServiceReader:
             self._gaps["weights"].append(name)
         canary = rules.canary.version if rules.canary else ""
         counts = defaultdict[Kind, Counter[str]](Counter)
-        for instance in up:
-            member, external = self._place(name, instance)
+        for instance, (member, external) in zip(up, self._place_all(name, up), strict=True):
             if member not in self._members:
                 self._gaps["instances of members that are gone"].append(name)
                 continue
@@ -110,9 +109,32 @@ class ServiceReader:
             counts[kind][member] += 1
         return counts
 
+    def _place_all(self, name: str, instances: Sequence[Json]) -> list[tuple[str, bool]]:
+        """Return the result of `_place` for each instance, or its host if that is less redundant.
+
+        An instance without a lease fails with its owner and with its host, but a scenario can tie
+        it to only one of them.
+        """
+        places = [self._place(name, instance) for instance in instances]
+        at_hosts = []
+        for instance, (member, external) in zip(instances, places, strict=True):
+            ip = _ip(instance)
+            host = member if ip == self._ips.get(member) else self._member_at.get(ip, member)
+            at_hosts.append((host, external))
+        ips = {_ip(instance) for instance in instances}
+        if len(ips) == 1 and ips.isdisjoint(self._member_at) and not is_local(*ips):
+            gap = "a single point of failure: all instances are on one host without a member"
+            self._gaps[gap].append(name)
+        return min(places, at_hosts, key=self._redundancy)
+
+    def _redundancy(self, places: Sequence[tuple[str, bool]]) -> tuple[int, int]:
+        members = {member for member, _ in places if member in self._members}
+        zones = {self._members[member]["zone"] for member in members}
+        return len(zones), len({self._ips[member] for member in members})
+
     def _place(self, name: str, instance: Json) -> tuple[str, bool]:
         """Return the member of an instance, and whether it runs on no member's host."""
-        owner, ip = instance["owner"], instance.get("ip") or instance["address"]
+        owner, ip = instance["owner"], _ip(instance)
         neighbor = self._member_at.get(ip)
         if ip == self._ips.get(owner) or (neighbor is None and is_local(ip)):
             return owner, False
@@ -120,7 +142,8 @@ class ServiceReader:
         if outlives_owner and neighbor is not None:
             self._gaps["the owners of instances on another member's host"].append(name)
             return neighbor, False
-        self._gaps["the hosts of instances that are not at their owner's address"].append(name)
+        missing = "hosts" if neighbor is None else "owners or hosts"
+        self._gaps[f"the {missing} of instances that are not at their owner's address"].append(name)
         return owner, outlives_owner
 
     def _elsewhere(self, name: str, rules: Traffic) -> Mapping[str, int]:
@@ -149,7 +172,11 @@ class ServiceReader:
     def _rules(self, name: str) -> Traffic:
         default = self._failover.get(default_for(name), Traffic())
         failover = self._failover.get(name, default).failover
-        return replace(self._traffic.get(name, Traffic()), failover=failover)
+        rules = replace(self._traffic.get(name, Traffic()), failover=failover)
+        if rules.canary and rules.canary.version.startswith("$"):
+            self._gaps["canaries whose version looks like a $parameter"].append(name)
+            return replace(rules, canary=None)
+        return rules
 
     def _read_rules(self, prefix: str) -> dict[str, Traffic]:
         rules = {}
@@ -158,6 +185,10 @@ class ServiceReader:
                 value = str(item.get("value") or "").encode()
                 rules[item["key"].removeprefix(prefix)] = Traffic.read(value, key=item["key"])
         return rules
+
+
+def _ip(instance: Json) -> str:
+    return str(instance.get("ip") or instance["address"])
 
 
 def _is_routed(instance: Json) -> bool:

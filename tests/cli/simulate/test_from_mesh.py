@@ -151,6 +151,27 @@ def test_an_instance_is_placed_where_a_fault_would_end_it(described, instance, m
     assert ("(db)" in scenario.left_out) == bool(instance)
 
 
+@pytest.mark.parametrize(
+    ("owners", "hosts", "members"), [("ac", "22", "c"), ("aa", "12", "a"), ("ac", "12", "ac")]
+)
+def test_a_shared_owner_or_host_stays_a_single_point_of_failure(described, owners, hosts, members):
+    pairs = zip(owners, hosts, strict=True)
+    scenario = described([{"owner": owner, "address": f"10.0.0.{host}"} for owner, host in pairs])
+    assert [item.peers for item in scenario.services] == [(member,) for member in members]
+
+
+@pytest.mark.parametrize(("hosts", "is_named"), [("88", True), ("89", False), ("11", False)])
+def test_a_single_host_outside_the_mesh_is_named(described, hosts, is_named):
+    scenario = described([{"address": f"10.0.0.{host}", "ttl": 30} for host in hosts])
+    assert ("single point of failure" in scenario.left_out) == is_named
+
+
+def test_a_canary_is_not_read_as_a_parameter(described):
+    rule = {"key": "gossamer/traffic/db", "value": 'canary = "$v2 5%"'}
+    responses = {routes.kv_items("gossamer/traffic/").path: {"items": [rule]}}
+    assert "canaries" in described([{"tags": ["$v2"]}], responses).left_out
+
+
 def test_hosts_are_kept_and_unknowns_are_named(described):
     scenario = described([{}, {"status": "DOWN"}])
     assert Layout(scenario).on_host == {"10.0.0.1": [0, 1], "10.0.0.2": [2]}

@@ -99,10 +99,12 @@ class WriteLedger:
         for (mesh, _), history in self._histories.items():
             running = [state for peer, state in states.items() if self._meshes[peer] == mesh]
             for write in _expected(history):
-                if any(map(write.is_applied, running)):
+                # A later write can have a lower stamp, if its peer never saw this one.
+                candidates = history[history.index(write) :] if write.stamp else [write]
+                if any(later.is_applied(state) for later in candidates for state in running):
                     kept += 1
                     break
-                if write in stored:
+                if not stored.isdisjoint(candidates):
                     offline += 1
                     break
                 lost.append(write)

@@ -199,3 +199,14 @@ def test_self_preservation_follows_the_settings_of_the_registry():
 def test_what_cannot_happen_is_refused(event, db, message):
     with pytest.raises(ScenarioError, match=message):
         run(event, db=db)
+
+
+def test_a_later_write_replaces_one_from_a_fast_clock():
+    report = run(
+        'at = 1, for = 3, skew = "all", seconds = 500',
+        "at = 1, for = 10, burst = { writes = 5 }",
+        'at = 5, for = 1, crash = "all"',
+    )
+
+    lost = {loss.name for loss in report.writes.losses if loss.kind == "key"}
+    assert lost == {f"key-{index}" for index in range(1, 8)}

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
+from gossamer.peers.state import kv
 from gossamer.peers.state.records import INSTANCES, KEY_VALUES, OF_REGIONS, family_of, names_in
 from gossamer.simulations._event_log import EventLog
 from gossamer.simulations.scenario import Scenario
@@ -86,6 +87,8 @@ class Recorder:
             return (
                 f"{'deregister' if value is None else 'publish'} {'/'.join(names_in(key, value))}"
             )
+        if family == kv.FAMILY:
+            return f"update the key {kv.split_record_key(key)[0]}"
         if family in KEY_VALUES:
             return "update the KV store"
         return "update region data" if family in OF_REGIONS else "write an internal record"

@@ -86,3 +86,10 @@ def test_a_log_that_would_be_empty_or_mixed_is_refused(recorded):
 def test_a_report_has_a_short_repr(recorded):
     expected = "<SimulationReport 'partition' (peers=6, duration=35, seed=1, faithful): WARNING>"
     assert repr(recorded[0]) == expected
+
+
+def test_a_change_names_its_key():
+    log = EventLog()
+    workload = replace(PARTITION.workload, writes=5, keys=1)
+    simulate(replace(PARTITION, duration=2, events=(), workload=workload), events=log)
+    assert "update the key key-0" in {event["description"] for event in of_kind(log, "change")}

@@ -27,5 +27,6 @@ from ._record_format import (
     FAMILY as FAMILY,
     record_key as record_key,
     records_tied_to_namespace as records_tied_to_namespace,
+    split_record_key as split_record_key,
 )
 from ._store import KeyValueStore as KeyValueStore

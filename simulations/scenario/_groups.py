@@ -199,7 +199,7 @@ def named_groups(
 ) -> dict[str, Sequence[int]]:
     """Return `region_groups`, plus the members and their hosts."""
     groups = region_groups(peers, zones, regions)
-    bridges = [member.number for member in members if member.bridge]
+    bridges = sorted({member.number for member in members if member.bridge})
     for region in regions:
         if own := [peer for peer in bridges if peer in groups[region.name]]:
             groups[region.name + BRIDGES], groups[region.name + BRIDGE] = own, own[:1]

@@ -24,7 +24,7 @@ class Layout:
         self.names = [f"{name}-new" if name in self.groups else name for name in ids]
         for member in scenario.members:
             self.names[member.number] = member.name
-            if member.host:
+            if member.host and not scenario.hosts:
                 self.shared_hosts[ids[member.number]] = member.host
         self.hosts = list(map(self.shared_hosts.get, ids, self.names))
         """A host without a name has that of its peer."""

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import cycle
 from typing import Final
 
 from gossamer.gossip import NAME_LIMIT, SettingError, check_name
@@ -27,7 +28,8 @@ def members_by_zone(top: Table, zones: Collection[str]) -> dict[str, list[Table]
             near = suggestion(zone, zones)
             raise table.error("zone", f"there is no [[zone]] named {shown(zone)}; {near}")
         tables.setdefault(zone, []).append(table)
-    if tables and top.values.get("hosts"):
+    is_overridden = ("hosts",) in top.source.given or ("member",) in top.source.others
+    if tables and top.values.get("hosts") and not is_overridden:
         raise top.error("hosts", "cannot be combined with [[member]]: give each member a host")
     return tables
 
@@ -38,14 +40,14 @@ def read_members(
     zones: Sequence[Zone],
     regions: Sequence[Region],
 ) -> tuple[NamedMember, ...]:
-    """Return the members in the order of their peers."""
+    """Return the members in the order of their peers; they share peers if `--peers` is too low."""
     blocks = zone_blocks(peers, zones) or {"": range(peers)}
     # They all are words in groups.
     meanings = dict.fromkeys([*blocks, *region_groups(peers, zones, regions)], "a zone or region")
     members = []
     for zone, block in blocks.items():
         inside = tables.get(zone, ())
-        if len(inside) > len(block):
+        if len(inside) > len(block) and ("peers",) not in inside[0].source.given:
             where = f"zone {zone!r}" if zone else "the mesh"
             raise inside[-1].source.error(
                 f"{where} has {len(inside):,} members but only {len(block):,} peers:"
@@ -53,7 +55,7 @@ def read_members(
                 inside[-1].path,
                 ("peers",),
             )
-        for number, table in zip(block, inside, strict=False):
+        for number, table in zip(cycle(block), inside):
             bridge, seed = table.flag("bridge"), table.flag("seed")
             if bridge and not regions:
                 raise table.error("bridge", "needs regions: add [[region]] tables")
@@ -62,7 +64,15 @@ def read_members(
             members.append(
                 NamedMember(name=name, number=number, host=host, bridge=bridge, seed=seed)
             )
-    return tuple(members)
+    return tuple(sorted(members, key=lambda member: member.number))
+
+
+def members_left_out(members: Sequence[NamedMember], hosts: int) -> Iterator[str]:
+    """Yield what the members have lost to overrides of `peers` and `hosts`."""
+    if merged := len(members) - len({member.number for member in members}):
+        yield f"{merged:,} of {len(members):,} members, merged into others of their zone"
+    if members and hosts:
+        yield "the real hosts of the members"
 
 
 def _read_name(table: Table, meanings: dict[str, str]) -> str:

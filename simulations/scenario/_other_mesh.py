@@ -46,8 +46,6 @@ def take_mesh(
             places[str(each.values.get("name"))] = services[0]["name"]
     for key in _REPLACED:
         document.pop(key, None)
-    if "member" in mesh:
-        document.pop("hosts", None)
     for key in (*_REPLACED, *_MERGED):
         if key in mesh:
             _copy_values(document, source, mesh, file, (key,))

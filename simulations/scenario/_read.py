@@ -17,7 +17,7 @@ from gossamer.simulations._shared import read_file
 from ._events import DAY, EVENT_LIMIT, MINUTE_MS, PlannedMesh, read_events
 from ._expectations import read_expectations
 from ._groups import PEER_LIMIT, ZONE_LIMIT, host_blocks, is_group_word, named_groups, zone_blocks
-from ._members import members_by_zone, read_members
+from ._members import members_by_zone, members_left_out, read_members
 from ._model import (
     Latency,
     NetworkSettings,
@@ -112,10 +112,11 @@ def _read(
     mesh.services = list(dict.fromkeys(service.name for service in services))
     callers = read_callers(top, mesh, services)
     events = read_events(top, mesh)
+    left_out = [top.text("left_out", "", limit=LEFT_OUT_LIMIT), *members_left_out(members, hosts)]
     read = Scenario(
         name=top.text("name", name, limit=NAME_LIMIT),
         summary=top.text("summary", "", limit=500),
-        left_out=top.text("left_out", "", limit=LEFT_OUT_LIMIT),
+        left_out="; ".join(filter(None, left_out)),
         peers=peers,
         duration=duration,
         seed=top.whole("seed", 1, least=0, most=2**63 - 1),

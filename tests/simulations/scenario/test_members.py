@@ -4,7 +4,7 @@ import tomllib
 
 import pytest
 
-from gossamer.simulations import ScenarioError, simulate
+from gossamer.simulations import ScenarioError, load_scenario, simulate
 from gossamer.simulations.scenario import Layout, from_document, toml_lines
 
 MESH = """
@@ -45,6 +45,23 @@ def test_the_disk_of_a_seed_restores_the_mesh():
     }
     report = simulate(from_document(document, "test"))
     assert (report.converged, report.writes.lost, report.writes.offline) == (True, 0, 0)
+
+
+def test_fewer_peers_merge_members_and_keep_their_instances(tmp_path):
+    file = tmp_path / "mine.toml"
+    file.write_text(MESH + 'service = [{ name = "db", instances = { db-1 = 1, db-2 = 1 } }]')
+    scenario = load_scenario(file, {"peers": "2"})
+    assert [Layout(scenario).owners(service) for service in scenario.services] == [[1], [1]]
+    assert simulate(scenario).left_out.startswith("1 of 3 members")
+
+
+@pytest.mark.parametrize(("name", "changes"), [("one-host", {}), ("crash", {"hosts": "1"})])
+def test_a_number_of_hosts_replaces_those_of_the_members(tmp_path, name, changes):
+    file = tmp_path / "mine.toml"
+    file.write_text('member = [{ name = "a", host = "x" }, { name = "b", host = "y" }]')
+    scenario = load_scenario(name, changes, file)
+    assert Layout(scenario).on_host == {"h0": [0, 1]}
+    assert scenario.left_out == "the real hosts of the members"
 
 
 def test_a_name_wins_over_a_number():

@@ -11,6 +11,13 @@ from gossamer.simulations.scenario import CrashAction, RestartAction, Scenario
 def fast_model_warning(scenario: Scenario, config: GossipConfig) -> str:
     """Return the warning for a report of the fast model."""
     ignored = [*_ignored_by_both(scenario, config), "calls and false positives (not measured)"]
+    for part, is_given in (
+        ("the hosts of members", any(member.host for member in scenario.members)),
+        ("disks and stored keys", scenario.disks or scenario.workload.stored_keys),
+        ("[registry]", scenario.registry),
+    ):
+        if is_given:
+            ignored.append(part)
     return f"The fast model ignores {listed(ignored, whole=True)}"
 
 

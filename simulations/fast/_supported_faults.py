@@ -16,6 +16,7 @@ from gossamer.simulations.scenario import (
     Scenario,
     ScenarioError,
     event_name,
+    named_groups,
     peer_zones,
     resolve,
 )
@@ -93,16 +94,17 @@ def read_situation(scenario: Scenario, config: GossipConfig) -> Situation:
     place_of = np.empty(n, dtype=np.int64)
     place_of[order] = np.arange(n)
     rng = Random(f"{scenario.seed} events")
+    members = named_groups(n, scenario.zones, (), scenario.members)
     for at, event in _happenings(scenario):
         running = situation.running(at)
         present = [f"p{number}" for number in np.flatnonzero(running[place_of]).tolist()]
         zone_of = {name: of_peer[int(name[1:])] for name in present}
         match event.action:
             case CrashAction(who=who):
-                [chosen] = resolve([who], present, zone_of, rng)
+                [chosen] = resolve([who], present, zone_of, rng, regions=members)
                 _crash(situation, _places(chosen, place_of), at, config)
             case CutAction(groups=groups):
-                sides = resolve(groups, present, zone_of, rng)
+                sides = resolve(groups, present, zone_of, rng, regions=members)
                 _partition(situation, [_places(side, place_of) for side in sides], at, len(present))
                 shortest = config.suspicion_multiplier * max(1.0, log10(n))
                 situation.parted_at = at + (_UNTIL_SUSPECTED + shortest) * config.probe_interval
@@ -124,11 +126,7 @@ def _refuse(scenario: Scenario, config: GossipConfig) -> None:
     for key, given in (
         ("[[expect]]", scenario.expectations),
         ("[[service]]", scenario.services),
-        ("[[member]]", scenario.members),
         ("hosts", scenario.hosts),
-        ("disks", scenario.disks),
-        ("[registry]", scenario.registry),
-        ("workload.stored_keys", scenario.workload.stored_keys),
     ):
         if given:
             raise ScenarioError(f"the fast model does not cover {key}: {_INSTEAD}")

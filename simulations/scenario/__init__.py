@@ -14,6 +14,7 @@ from ._groups import (
     can_name_member as can_name_member,
     can_name_zone as can_name_zone,
     is_group_word as is_group_word,
+    named_groups as named_groups,
     peer_zones as peer_zones,
     place_later_peers as place_later_peers,
     region_groups as region_groups,

@@ -248,7 +248,7 @@ class ServiceWatch:
         if is_newcomer(found) and len(self._clients) > 1:
             raise NoPeer(f"The peer at {client.authority} has not joined its mesh yet.")
         if self._failures >= len(self._clients):
-            self._report(f"The peer at {client.authority} answers.")
+            self._report(f"The peer at {client.authority} responds.")
         self._failures = 0
         self._has_begun = True
 
@@ -292,7 +292,7 @@ class ServiceWatch:
 
 
 def _lost(client: PeerClient) -> NoPeer:
-    return NoPeer(f"The peer at {client.authority} ended the stream; check whether it still runs.")
+    return NoPeer(f"The peer at {client.authority} closed the stream; check whether it still runs.")
 
 
 def _check_ready(client: PeerClient, is_trusting: bool) -> None:

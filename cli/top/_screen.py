@@ -16,7 +16,7 @@ from rich.text import Text
 from gossamer.cli.commands.lookup import PLACE, address, remark, sort_failing_first
 from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.mesh_problems import unavailable_services
-from gossamer.cli.common.output import age, moment
+from gossamer.cli.common.output import age, moment, number
 from gossamer.peers.inputs import Json
 
 from ._screen_data import MeshView
@@ -84,9 +84,9 @@ def _pairs(pairs: Sequence[tuple[str, str]], width: int) -> list[Text]:
     margin = max(len(name) for name, _ in pairs) + 2
     lines = []
     for name, value in pairs:
-        for number, part in enumerate(folded(value, width - margin)):
+        for index, part in enumerate(folded(value, width - margin)):
             line = Text(no_wrap=True, overflow="ellipsis")
-            line.append(("" if number else name).ljust(margin), "bold")
+            line.append(("" if index else name).ljust(margin), "bold")
             lines.append(line.append(part))
     return lines
 
@@ -221,7 +221,8 @@ class Screen:
         for status in ("suspect", "dead"):
             if by_status[status]:
                 line.append(" ").append(f" {by_status[status]} {status} ", _STYLES[status])
-        line.append(f" · {info['services']} services, {info['instances']} instances")
+        line.append(f" · {number(info['services'], 'service')}")
+        line.append(f", {number(info['instances'], 'instance')}")
         lines = [line]
         age = monotonic() - mesh.asked_at
         if mesh.trouble is not None:
@@ -318,8 +319,8 @@ class Screen:
         for size in widths:
             table.add_column(no_wrap=True, overflow="ellipsis", width=size)
         shown = _fold_last(cells[first : first + height], widths[-1], height)
-        for number, row in enumerate(shown, first):
-            if number == chosen:
+        for index, row in enumerate(shown, first):
+            if index == chosen:
                 table.add_row(*(each.plain for each in row), style="reverse")
             else:
                 table.add_row(*row)

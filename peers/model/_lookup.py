@@ -36,12 +36,8 @@ class FilterFields(TypedDict, total=False):
     ]
     zone: Annotated[str | None, "Return instances of this zone alone."]
     near: Annotated[str | None, "Return instances of this zone first, then the others."]
-    namespace: Annotated[
-        str | None, "The namespace of the service; the default one if you leave it out."
-    ]
-    region: Annotated[
-        str | None, "The name of a region, or `*` for all; the own one if you leave it out."
-    ]
+    namespace: Annotated[str | None, "The namespace of the service; the default one if omitted."]
+    region: Annotated[str | None, "The name of a region, or `*` for all; the local one if omitted."]
 
 
 class LookupFields(FilterFields, total=False):
@@ -142,7 +138,7 @@ def _read_tag(value: object) -> tuple[str, bool]:
 
 def _read_metadata(value: object) -> tuple[tuple[str, str, bool], ...]:
     if not isinstance(value, Mapping):
-        raise BadInput("metadata", f"metadata must be pairs of texts, not {type(value).__name__}")
+        raise BadInput("metadata", f"metadata must be pairs of strings, not {type(value).__name__}")
     found = [(key, *_split("metadata", f"metadata {key}", each)) for key, each in value.items()]
     pairs = [(*check_pair(key, text), wanted) for key, text, wanted in found]
     return tuple((one_name(key), one_name(text), wanted) for key, text, wanted in pairs)
@@ -179,7 +175,7 @@ def left_out(records: int) -> Reason:
     )
 
 
-_UNEXPLAINED = Reason("degraded", "this answer was made as a degraded one")
+_UNEXPLAINED = Reason("degraded", "this response was made as a degraded one")
 
 
 class Lookup(Sequence[Instance]):

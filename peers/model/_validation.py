@@ -291,7 +291,7 @@ def check_metadata(value: object) -> tuple[tuple[str, str], ...]:
     if value is None:
         return ()
     if not isinstance(value, Mapping):
-        raise BadInput("metadata", f"metadata must be pairs of texts, not {_kind(value)}")
+        raise BadInput("metadata", f"metadata must be pairs of strings, not {_kind(value)}")
     if len(value) > METADATA_PAIRS:
         raise BadInput(
             "metadata",

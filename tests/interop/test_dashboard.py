@@ -98,7 +98,7 @@ def test_a_refused_value_stays_in_its_field(browser: Browser, demo: str) -> None
     send(f"{demo}/v1/kv", "POST", {"values": {RULES: CANARY}})
     page = browser.new_page()
     page.goto(f"{demo}/#/services/orders")
-    page.get_by_role("button", name="Change them").click()
+    page.get_by_role("button", name="Edit rules").click()
     dialog = page.get_by_role("dialog")
     dialog.get_by_label("Value").fill('canary = "v2"')
     dialog.get_by_role("button", name="Write it").click()

@@ -186,7 +186,7 @@ def test_traffic_rules_are_changed(page: Page, peer: RunningPeer) -> None:
     """Undo writes the rules before."""
     write(peer, RULES, CANARY)
     visit(page, peer, "services/orders")
-    act(page, "Change them", "Write it", Value='canary = "v2 7%"')
+    act(page, "Edit rules", "Write it", Value='canary = "v2 7%"')
     becomes(lambda: value(peer, RULES), 'canary = "v2 7%"')
     undo(page)
     assert value(peer, RULES) == CANARY

@@ -207,7 +207,7 @@ def _withdrawal(change: OwnChange) -> tuple[int, str]:
     what = f"instance {change.id} of {change.service}"
     match change:
         case Lapsed(ttl=ttl):
-            return logging.INFO, f"{what} has ended: its service sent no heartbeat for {ttl:g} s"
+            return logging.INFO, f"{what} has expired: its service sent no heartbeat for {ttl:g} s"
         case Outdated():
             return logging.WARNING, (
                 f"this peer withdraws {what} from its disk, because the mesh has a later copy of"
@@ -215,20 +215,20 @@ def _withdrawal(change: OwnChange) -> tuple[int, str]:
             )
         case NotRestored():
             return logging.WARNING, (
-                f"{what} ended with the earlier peer of this name, since this peer has no data"
+                f"{what} was lost with the previous peer of this name, since this peer has no data"
                 " directory with it; register it again if it still runs"
             )
         case Withdrawn(replaced=True):
             return logging.INFO, f"{what} was registered at {change.by} later than at this peer"
         case Withdrawn():
-            sentence = f"this peer withdraws {what}, as {change.by} says that it has ended"
+            sentence = f"this peer withdraws {what}, as {change.by} says that it was removed"
             return logging.INFO, sentence
         case Contested():
             if change.shown:
-                which = f"the one of {change.by} at {change.address} is in reserve"
+                which = f"the one of {change.by} at {change.address} is on standby"
             else:
                 which = (
-                    f"this peer's is in reserve, because {change.by} registered one at"
+                    f"this peer's is on standby, because {change.by} registered one at"
                     f" {change.address} later"
                 )
             return (
@@ -278,12 +278,12 @@ def _log_for(peer: str) -> Callable[[SetAside, Exception], None]:
         extra = {"peer": peer, "event": "SetAside", "member": found.owner or None}
         if _is_bad_foreign(error):
             logger.warning(
-                "%s leaves out %s until its client registers it anew: %s",
+                "%s leaves out %s until its client registers it again: %s",
                 found.by, _name(found), error, extra=extra,
             )  # fmt: skip
         else:
             logger.error(
-                "a fault in gossamer: %s fails on %s, which is set aside until it changes (%s);"
+                "a bug in gossamer: %s fails on %s, which is set aside until it changes (%s);"
                 " please report it",
                 found.by, _name(found), found.reason, exc_info=error, extra=extra,
             )  # fmt: skip

@@ -43,8 +43,8 @@ from ._requests import without_regions
 TOPICS_MOST = 4096
 """As many as a peer accepts from one client."""
 
-CONNECTING = Reason("detached", "no peer has answered yet")
-_KEPT = Reason("detached", "a part of this answer is from before: the peer does not have it yet")
+CONNECTING = Reason("detached", "no peer has responded yet")
+_KEPT = Reason("detached", "part of this result is stale: the peer does not have it yet")
 
 
 class Listener(Protocol):

@@ -71,7 +71,7 @@ _TWO_NAMESAKES = "give the later one its own --region, or else its own --name an
 _PARTIAL = Reason(
     "region-partial",
     "some services or keys of this region are too many or too large to export, so other regions"
-    " have degraded answers about it: 'gossamer regions' there names them",
+    " have degraded responses about it: 'gossamer regions' there names them",
 )
 _T = TypeVar("_T")
 

@@ -351,10 +351,10 @@ class Failover:
             text = f"{service} has no {lacking} here: calls go to the region {state.region}"
             self._report(state.region, "failed-over", "warning", text, service)
         elif not self._configured(service) or self._registry.lookup(service, portless=True):
-            text = f"calls of {service} come back from the region {before}"
+            text = f"calls to {service} fail back from the region {before}"
             self._report(before, "failed-back", "info", text, service)
         else:
-            text = f"{service} has no instance UP here, and none in the regions of its fail-over"
+            text = f"{service} has no instance UP here, and none in its failover regions"
             self._report(before, "failed-back", "warning", text, service)
 
 

@@ -135,7 +135,7 @@ _FEW = 4
 
 _UNVERIFIED = Reason(
     "unverified",
-    "some instances may be gone, since their peers do not answer; see the field 'verified'",
+    "some instances may be gone, since their peers do not respond; see the field 'verified'",
 )
 
 

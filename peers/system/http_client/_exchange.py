@@ -55,7 +55,7 @@ class HttpExchange:
                 if not piece:
                     raise h11.RemoteProtocolError("it closed the connection")
                 if len(self._received) > _MAX_HEAD_BYTES:
-                    raise h11.RemoteProtocolError("its headers have no end")
+                    raise h11.RemoteProtocolError("its headers are incomplete")
                 self._received += piece
             self._head, self._received = self._received[: end.end()], self._received[end.end() :]
             status = _STATUS.match(self._head)

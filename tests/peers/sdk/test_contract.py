@@ -328,7 +328,7 @@ def test_a_first_choice_at_a_paused_peer_names_the_cause(peer, address):
     with attach(address, first_wait=0) as program:
         program.joined(20)
         peer._bridge.post(lambda: resume.wait(20))
-        with pytest.raises(NoInstanceError, match="no peer has answered yet"):
+        with pytest.raises(NoInstanceError, match="no peer has responded yet"):
             program.choose("orders")
         resume.set()
 

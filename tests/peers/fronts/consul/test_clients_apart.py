@@ -287,6 +287,6 @@ async def test_a_broken_field_of_a_client_is_no_fault_of_the_peer(
     async with open_client(peer) as client:
         assert await client.read("health/service/db") == []
     assert "consul leaves out record db/bad of p1" in caplog.text
-    assert "in gossamer" not in caplog.text
+    assert "a bug in gossamer" not in caplog.text
     info = peer.info()
     assert (len(info.set_aside), info.failing) == (1, ())

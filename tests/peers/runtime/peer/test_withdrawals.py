@@ -21,5 +21,5 @@ def test_a_withdrawal_names_the_instance_and_who_decided(said: pytest.LogCapture
     log(Withdrawn("orders", "o-1", by="b"), 0.0)
     log(Withdrawn("orders", "o-2", by="c", replaced=True), 0.0)
     first, second = said.messages
-    assert "withdraws instance o-1 of orders, as b says that it has ended" in first
+    assert "withdraws instance o-1 of orders, as b says that it was removed" in first
     assert "instance o-2 of orders was registered at c later" in second

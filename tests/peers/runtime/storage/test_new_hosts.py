@@ -53,7 +53,7 @@ async def test_only_leases_keys_and_overrides_continue(
             found = [(each.id, each.verified) for each in peer.lookup("orders", all=True)]
             assert found == [("leased", True)]
             assert peer.kv.keys() == ["key"]
-        assert caplog.text.count("instance plain of orders ended with the earlier peer") == 1
+        assert caplog.text.count("instance plain of orders was lost with the previous peer") == 1
         new.register_or_replace(PLAIN)
         assert new.find("orders", "plain").status == "OUT_OF_SERVICE"
 

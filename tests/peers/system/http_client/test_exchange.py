@@ -48,7 +48,7 @@ async def test_bodies_end_where_their_headers_say(autojump_clock, step):
     [
         (OK + b"Content-Length: 9\r\n\r\nfine", "closed"),
         (CHUNKED + b"4\r\nfine\r\n", "closed"),
-        pytest.param(OK + b"x" * 90_000, "no end", id="endless"),
+        pytest.param(OK + b"x" * 90_000, "incomplete", id="endless"),
         (OK + b"Content-Length: 2\r\nContent-Length: 4\r\n\r\nfine", "Content-Length"),
         (OK + b"Content-Length: -4\r\n\r\nfine", "Content-Length"),
         (OK + b"Transfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", "Transfer-Encoding"),

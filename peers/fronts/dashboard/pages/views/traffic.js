@@ -66,7 +66,7 @@ export function Traffic({ service }) {
     <header>
       <h2 id="traffic-title">Traffic rules</h2>
       <div class="actions">
-        <button class="small" onClick=${() => change(name, latest)}>Change them</button>
+        <button class="small" onClick=${() => change(name, latest)}>Edit rules</button>
         <button class="small" onClick=${end}>Remove rules</button>
       </div>
     </header>

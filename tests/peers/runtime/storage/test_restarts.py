@@ -203,5 +203,8 @@ async def test_a_departed_seed_beside_a_strange_one_does_not_lead_back(
 
 def test_the_disk_keeps_the_256_members_that_departed_last() -> None:
     """Hosts that come and go do not fill it."""
-    gone = [SimpleNamespace(status=Status.LEFT, since=-n, address=("h", n)) for n in range(1, 301)]
-    assert departed(gone) == {f"h:{n}" for n in range(1, 257)}
+    gone = [
+        SimpleNamespace(name="a", status=Status.LEFT, since=-n, address=("h", n), has_parted=n == 1)
+        for n in range(1, 301)
+    ]
+    assert departed(gone) == {"h:1": b""} | {f"h:{n}": b"a" for n in range(2, 257)}

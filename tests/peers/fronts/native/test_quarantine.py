@@ -57,6 +57,9 @@ async def test_other_instances_are_shown(
 
     peer.register("orders", port=3, id="bad")
     assert said((await wire.get(ORDERS)).json) == (["bad", "good"], [])
+    # The history reads the broken instance once more, as the state before this change.
+    assert [entry.by for entry in peer.info().set_aside] == ["historyrecorder"]
+    peer.register("orders", port=4, id="bad")
     assert peer.info().set_aside == ()
 
 

@@ -73,7 +73,7 @@ class DashboardMount:
         return json_response({"error": str(error), "field": error.field}, error.status)
 
     def _page(self, request: Request) -> Response:
-        """Return the dashboard, a page for people."""
+        """Return the dashboard."""
         page = _respond("index.html")
         if self._has_demo:
             page.body = page.body.replace(b"<body>", b"<body data-demo>")

@@ -356,7 +356,7 @@ class KeyValueMount:
         )
 
     def _write_all(self, catalog: Catalog, request: Request) -> Answer:
-        """Write up to 64 keys with text, of which every peer shows all or none; null deletes."""
+        """Write up to 64 text values atomically; null deletes a key."""
         secured = read_securing(catalog.securing, request)
         values = request.fields.get("values")
         if isinstance(values, dict) and len(values) > KV_BATCH:  # before the scope of each key

@@ -165,7 +165,7 @@ class FollowMount:
         """Return the route."""
 
         def follow(request: Request) -> Streamed:
-            """Send the present state of services and keys, and then each change, as lines of JSON.
+            """Stream the current services and keys, then each change, as JSON Lines.
 
             It is for `gossamer.client.attach`. An empty line from the client ends the stream.
             """

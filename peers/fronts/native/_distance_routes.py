@@ -76,7 +76,7 @@ class DistanceRoutes:
         raise HttpError(404, _why_not(member), field)
 
     def _distances(self, request: Request) -> Answer:
-        """Return the estimated round trips from one member to all that live, and to regions."""
+        """Return the estimated round-trip times from a member to live members and regions."""
         catalog, origin = self._catalog, self._member(request, "from").name
 
         async def encode() -> Response:

@@ -128,7 +128,7 @@ class SummaryRoutes:
         return [Route("GET", path, self._show, contract, scope=scope_of_events, namespace=OF_LISTS)]
 
     def _show(self, request: Request) -> Answer:
-        """Return the history as lines for people: one cause with many effects is one line."""
+        """Return the history as readable lines, grouped by cause."""
         query = request.arguments
         words, opened = query.get("q", "").casefold().split(), query.get("line")
         filters, last = read_filters(query), read_last(query)

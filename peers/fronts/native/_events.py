@@ -103,11 +103,11 @@ class EventRoutes:
         ]
 
     def _convergence(self, _: Request) -> Response:
-        """Return how well the mesh agreed in the last hour, a sample for each ten seconds."""
+        """Return the mesh's convergence in the last hour, sampled every ten seconds."""
         return json_response({"samples": [each.to_json() for each in self._catalog.convergence()]})
 
     def _events(self, request: Request) -> Answer:
-        """Return the history of the peer, after one event or as far as it is kept.
+        """Return the peer's event history, optionally after a given event.
 
         If there is no event yet, it waits for `wait` seconds.
         With `Accept: text/event-stream` it sends each event as it happens.

@@ -191,7 +191,7 @@ class OperatorRoutes:
         return json_response({"dropped": dropped})
 
     def _begin_maintenance(self, request: Request) -> Pending:
-        """Take the peer out of service with all its instances; this outlasts restarts."""
+        """Take the peer out of service with all its instances; this survives restarts."""
         reason = request.fields.get("reason")
         return Pending(partial(self._set_maintenance, True, reason), abandoned=False)
 
@@ -239,7 +239,7 @@ class OperatorRoutes:
         return json_response({"addresses": [format_address(each) for each in joined]})
 
     def _part(self, request: Request) -> Pending:
-        """Give members a mesh of their own, and return the result for each."""
+        """Move members to a separate mesh, and return the result for each."""
         members = request.fields.get("members")
         if not isinstance(members, list):
             raise HttpError(400, 'members must be a list like ["staging-1"].', "members")
@@ -256,11 +256,11 @@ class OperatorRoutes:
         return Response(202, encode_json({"leaving": True}), then=self._operator.request_leave)
 
     def _live(self, _: Request) -> Response:
-        """Return 200 as long as the peer answers."""
+        """Return 200 while the peer runs."""
         return json_response({"status": "live"})
 
     def _ready(self, _: Request) -> Response:
-        """Return whether the peer has joined the mesh, is not leaving, and all its servers answer.
+        """Return whether the peer has joined the mesh, is not leaving, and all its servers run.
 
         A degraded peer is ready too: another peer would have no better answers, and peers that
         start in order wait for it.

@@ -23,7 +23,7 @@ def query_route(operator: Operator) -> Route:
     """Return the route."""
 
     def query(request: Request) -> Pending:
-        """Ask members, and return their answers when all have replied, or after the timeout."""
+        """Query members; return their responses when all have replied, or after the timeout."""
         given = request.arguments
         if "service" in given:  # the result shows who owns it
             require_reading(split_name(given["service"])[0])

@@ -154,7 +154,7 @@ class _Routes:
         return Response(200, b'{"now":%b,"points":%b}' % parts)
 
     def _show_interfaces(self, _: Request) -> Response:
-        """Return how clients talk to the interfaces of this peer."""
+        """Return the connection details of this peer's interfaces."""
         return json_response(self._interfaces)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import sys
 import time
 from types import TracebackType
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
 # In seconds. Short simulations get no bar, and a bar need not change more often.
 PATIENCE = 1.0
 DRAWN_EVERY = 0.1
+BAR_WIDTH = 24
 
 
 class ProgressBar:
@@ -76,7 +78,7 @@ class ProgressBar:
         # simulation has the processor for itself.
         return Bar(
             TextColumn(self._name, style="bold", markup=False),
-            BarColumn(bar_width=24),
+            BarColumn(bar_width=BAR_WIDTH),
             TextColumn("{task.percentage:>3.0f} %"),
             TextColumn("{task.fields[left]}", style="cyan"),
             TextColumn("{task.description}", style="bright_black", markup=False),
@@ -103,7 +105,7 @@ LOGGED_EVERY = 15.0
 
 
 class ProgressLine:
-    """Shows the progress of a sweep: one changing line on a terminal, a few lines elsewhere."""
+    """Shows the progress of a sweep: a bar on a terminal, a few lines elsewhere."""
 
     def __init__(self) -> None:
         self.finished = 0
@@ -131,6 +133,10 @@ class ProgressLine:
         self._shown_at = now
         text = describe(progress)
         if self._terminal:
+            filled = BAR_WIDTH * (progress.finished + progress.failed) // progress.runs
+            bar = ("#" * filled).ljust(BAR_WIDTH, "-")
+            # A line that wraps cannot be redrawn.
+            text = f"[{bar}] {text}"[: shutil.get_terminal_size().columns - 1]
             click.echo(f"\r{text}\x1b[K", nl=False, err=True)
             self._drawn = True
         else:

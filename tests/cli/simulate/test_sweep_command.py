@@ -10,7 +10,7 @@ import pytest
 from real.command_line import LIMIT, Outcome, gossamer, in_terminal, spawn
 from real.processes import eventually
 
-from gossamer.cli.common.progress import describe
+from gossamer.cli.common.progress import ProgressLine, describe
 from gossamer.cli.simulate._sweep_table import Figures
 from gossamer.simulations.sweep import Estimate, SweepProgress
 from gossamer.simulations.sweep._cluster import on_cluster
@@ -266,3 +266,10 @@ def test_scripts_get_lower_bounds_as_numbers(tmp_path: Path) -> None:
     for_people = sweep(*arguments)
     assert " >" in for_people.out
     assert "more than" in for_people.err
+
+
+def test_a_terminal_gets_a_bar_that_fits(capsys, monkeypatch):
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True)
+    monkeypatch.setenv("COLUMNS", "39")
+    ProgressLine().show(SweepProgress(8, 3, 1, 0, 42.0))
+    assert capsys.readouterr().err == "\r[############------------] 3 of 8 runs\x1b[K"

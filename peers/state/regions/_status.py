@@ -120,7 +120,8 @@ def as_received(region: str, state: RegionState, missing_since: int | None) -> R
     """Return a bridge's state, marked stale if this peer cannot fetch that bridge's updates."""
     if missing_since is None or state.lost or stale_reason(region) in state.reasons:
         return state
-    return state._replace(behind=missing_since, reasons=(*state.reasons, stale_reason(region)))
+    behind = min(state.behind or missing_since, missing_since)
+    return state._replace(behind=behind, reasons=(*state.reasons, stale_reason(region)))
 
 
 def _choose(copies: Mapping[str, BridgeCopy], memory: Memory) -> Choice:

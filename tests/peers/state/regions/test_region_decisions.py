@@ -6,7 +6,7 @@ from gossamer.gossip import Reason
 from gossamer.peers.state.regions import _claims, _status
 from gossamer.peers.state.regions._claims import Claim, Contest, Rival
 from gossamer.peers.state.regions._format import RegionState
-from gossamer.peers.state.regions._status import LONG_AGO, BridgeCopy, Memory
+from gossamer.peers.state.regions._status import LONG_AGO, BridgeCopy, Memory, as_received
 
 TIME = 900
 GOOD, PARTIAL = BridgeCopy(RegionState(True)), BridgeCopy(RegionState(False))
@@ -65,3 +65,8 @@ REFUSED = Claim(refusal=WHY, free_at=120.0)
 )
 def test_the_claim_to_a_name(claim, contest, expected):
     assert _claims.decide(claim, contest, TIME, 100.0) == expected
+
+
+def test_a_copy_that_is_behind_twice_has_the_greater_age():
+    for at_bridge, expected in (0, 5000), (1000, 1000), (9000, 5000):
+        assert as_received("us", RegionState(behind=at_bridge), 5000).behind == expected

@@ -1,7 +1,7 @@
 """Spreads long work of fronts over passes of the event loop.
 
-A response may have 20,000 items, and a change may concern thousands of clients. All such work
-shares one time budget in each pass, so that the peer answers pings in between.
+A response may have 20,000 items, and a change may concern thousands of clients. All small steps
+share one time budget in each pass, so that the peer answers pings in between.
 """
 
 from collections.abc import Iterable
@@ -68,6 +68,12 @@ class Pacer:
         now = perf_counter()
         if now > self._paced_from and not _loop_budget().admit(now):
             await _loop_budget().waiting.park()
+
+    async def large_step(self) -> None:
+        """As `step`, for steps of milliseconds: only one such task resumes in each pass."""
+        if perf_counter() > self._paced_from:
+            await take_turn()
+            self._paced_from = perf_counter() + _HEAD_START
 
     async def run(self, steps: Iterable[object]) -> None:
         """Do all steps of a generator."""

@@ -28,5 +28,5 @@ async def encode_in_steps(document: object, pacer: Pacer) -> bytes:
     parts = []
     for first in range(0, len(document), _ITEMS):
         parts.append(encode_json(document[first : first + _ITEMS])[1:-1])
-        await pacer.step()
+        await pacer.large_step()
     return b"[%b]" % b",".join(parts)

@@ -37,6 +37,6 @@ def test_a_follower_sees_what_the_history_has(tmp_path: Path) -> None:
         assert (nothing.code, nothing.out) == (0, "")
         assert "has no such events" in nothing.err
         missed = gossamer("events", "--since", "ab-1", http=two).out.splitlines()[0]
-        assert "of another peer, or of an earlier run" in missed
+        assert "of another peer, or an earlier run" in missed
         assert gossamer("events", "--since", "x", http=two).code == 2
         assert gossamer("events", "--since", "ab-1", "--last", "1", http=two).code == 2

@@ -28,6 +28,8 @@ class Kind(NamedTuple):
     permanent: bool = False
     external: bool = False
     version: str = ""
+    host: str = ""
+    zone: str = ""
 
 
 class Service(NamedTuple):

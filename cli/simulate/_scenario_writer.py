@@ -71,7 +71,12 @@ def mesh_file(mesh: Mesh) -> str:
     taken.update(names.values())
     members = _named([peer.name for peer in mesh.peers], "member-", can_name_member, taken)
     taken.update(members.values())
-    hosts = _named([peer.host for peer in mesh.peers if peer.host], "host-", can_name_zone, taken)
+    kinds = [kind for service in kept for kind in service.instances]
+    addresses = [peer.host for peer in mesh.peers] + [kind.host for kind in kinds]
+    hosts = _named(list(filter(None, addresses)), "host-", can_name_zone, taken)
+    taken.update(hosts.values())
+    peerless = [kind.zone for kind in kinds if kind.zone and kind.zone not in names]
+    all_zones = names | _named(peerless, "zone-", can_name_zone, taken)
     parts = [
         _heading(mesh, names),
         _members(mesh, members, hosts, names, regions),
@@ -83,7 +88,7 @@ def mesh_file(mesh: Mesh) -> str:
     ]
     for service in kept:
         name = services[service.name]
-        parts.append(_service(service, name, members, regions))
+        parts.append(_service(_with_sites(service, hosts, all_zones), name, members, regions))
         parts.append(_caller(service, name, names, rate, own))
     return "".join(f"{line}\n" for part in parts for line in part)
 
@@ -114,6 +119,8 @@ def _choose(mesh: Mesh) -> tuple[list[Service], list[Service]]:
     peers = {peer.name: peer for peer in mesh.peers}
 
     def redundancy(service: Service) -> tuple[int, int, int]:
+        if any(kind.host for kind in service.instances):
+            return 1, 1, service.size
         owners = [peers[name] for name in service.owners]
         hosts = {peer.host or peer.name for peer in owners}
         return len({peer.zone for peer in owners}), len(hosts), service.size
@@ -252,6 +259,15 @@ def _workload(mesh: Mesh, kept: Sequence[Service], rest: Sequence[Service]) -> I
         yield ""
         yield "# Peers do not know the callers of a service. Here each peer looks it up. Name"
         yield "# others with peers = …, and another rate than once a second with lookups = …"
+
+
+def _with_sites(service: Service, hosts: Mapping[str, str], zones: Mapping[str, str]) -> Service:
+    """Return the service with the names that its hosts and zones have in the file."""
+    instances = {}
+    for kind, counts in service.instances.items():
+        host, zone = kind.host and hosts[kind.host], kind.zone and zones[kind.zone]
+        instances[kind._replace(host=host, zone=zone)] = counts
+    return service._replace(instances=instances)
 
 
 def _service(

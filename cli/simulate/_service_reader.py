@@ -38,6 +38,7 @@ class ServiceReader:
         self._members = members
         self._ips = ips
         self._member_at = {ip: name for name, ip in ips.items()}
+        self._has_zones = any(member["zone"] for member in members.values())
         self._gaps = gaps
         self._remote: dict[str, list[Json]] = {region["name"]: [] for region in regions[1:]}
         self._traffic = self._read_rules(TRAFFIC_KEYS)
@@ -90,12 +91,14 @@ class ServiceReader:
         if len({instance["weight"] for instance in up}) > 1:
             self._gaps["weights"].append(name)
         canary = rules.canary.version if rules.canary else ""
+        host = self._only_host(up)
         counts = defaultdict[Kind, Counter[str]](Counter)
         for instance, (member, external) in zip(up, self._place_all(name, up), strict=True):
             if member not in self._members:
                 self._gaps["instances of members that are gone"].append(name)
                 continue
-            if instance["zone"] not in (None, self._members[member]["zone"]):
+            zone = instance["zone"] if external and self._has_zones else None
+            if instance["zone"] not in (None, zone, self._members[member]["zone"]):
                 self._gaps["zones of instances that differ from their member's"].append(name)
             if instance.get("permanent") and instance.get("checks"):
                 self._gaps["health checks of permanent instances"].append(name)
@@ -105,9 +108,21 @@ class ServiceReader:
                 permanent=instance.get("permanent", False),
                 external=external,
                 version=canary if is_canary else "",
+                host=host,
+                zone=zone or "",
             )
             counts[kind][member] += 1
         return counts
+
+    def _only_host(self, instances: Sequence[Json]) -> str:
+        """Return the host without a member that runs all instances, if there is one.
+
+        Other such hosts stay unnamed, since `find-outages` makes a run for each name.
+        """
+        ips = {_ip(instance) for instance in instances}
+        if len(ips) == 1 and ips.isdisjoint(self._member_at) and not is_local(*ips):
+            return ips.pop()
+        return ""
 
     def _place_all(self, name: str, instances: Sequence[Json]) -> list[tuple[str, bool]]:
         """Return the result of `_place` for each instance, or its host if that is less redundant.
@@ -115,16 +130,14 @@ class ServiceReader:
         An instance without a lease fails with its owner and with its host, but a scenario can tie
         it to only one of them.
         """
+        if self._only_host(instances):
+            return [(instance["owner"], _outlives_owner(instance)) for instance in instances]
         places = [self._place(name, instance) for instance in instances]
         at_hosts = []
         for instance, (member, external) in zip(instances, places, strict=True):
             ip = _ip(instance)
             host = member if ip == self._ips.get(member) else self._member_at.get(ip, member)
             at_hosts.append((host, external))
-        ips = {_ip(instance) for instance in instances}
-        if len(ips) == 1 and ips.isdisjoint(self._member_at) and not is_local(*ips):
-            gap = "a single point of failure: all instances are on one host without a member"
-            self._gaps[gap].append(name)
         return min(places, at_hosts, key=self._redundancy)
 
     def _redundancy(self, places: Sequence[tuple[str, bool]]) -> tuple[int, int]:
@@ -138,7 +151,7 @@ class ServiceReader:
         neighbor = self._member_at.get(ip)
         if ip == self._ips.get(owner) or (neighbor is None and is_local(ip)):
             return owner, False
-        outlives_owner = bool(instance["ttl"] or instance.get("permanent"))
+        outlives_owner = _outlives_owner(instance)
         if outlives_owner and neighbor is not None:
             self._gaps["the owners of instances on another member's host"].append(name)
             return neighbor, False
@@ -189,6 +202,10 @@ class ServiceReader:
 
 def _ip(instance: Json) -> str:
     return str(instance.get("ip") or instance["address"])
+
+
+def _outlives_owner(instance: Json) -> bool:
+    return bool(instance["ttl"] or instance.get("permanent"))
 
 
 def _is_routed(instance: Json) -> bool:

@@ -40,6 +40,11 @@ class Operations:
         """Set instances to `OUT_OF_SERVICE`."""
         return self._mark(providers, self._truth.overridden, self._set_status)
 
+    def power_off(self, sites: frozenset[str]) -> Undo:
+        """Silence the instances at these hosts and zones, without telling a peer."""
+        providers = [provider for provider in self._truth if provider.sites & sites]
+        return self._mark(providers, self._truth.powered_off)
+
     def drain(self, group: Group, peers: Sequence[int]) -> Undo:
         """Drain the zones that `group` names, and the hosts of its other `peers`."""
         world = self._world
@@ -89,7 +94,7 @@ class Operations:
         self,
         providers: Sequence[Provider],
         marks: Counter[Subject],
-        publish: Callable[[Subject, int], None],
+        publish: Callable[[Subject, int], None] | None = None,
     ) -> Undo:
         def change(step: int) -> None:
             for provider in providers:
@@ -97,7 +102,8 @@ class Operations:
                 # It may have ended or restarted since the event began.
                 current = self._truth.find(provider.owner, provider.subject)
                 self._refresh([current] if current else [])
-                self._request(provider.owner, partial(publish, provider.subject))
+                if publish:
+                    self._request(provider.owner, partial(publish, provider.subject))
 
         change(1)
         return partial(change, -1)

@@ -136,7 +136,7 @@ class TcpCall:
             self._fabric.send(_Segment(self, step, source, target, now))
 
     def _receive(self, step: _Step) -> None:
-        if self._is_over:
+        if self._is_over or self._world.truth.powered_off[self._subject]:
             return
         if step in (_Step.RESPONSE, _Step.RESET):
             self._finish(step is _Step.RESPONSE)

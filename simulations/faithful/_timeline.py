@@ -337,10 +337,15 @@ class Timeline:
             present or (host and bool(world.truth.of(peer)))
             for peer, present in enumerate(world.present)
         ]
-        numbers = self._draw(who, self._numbers(alive))
+        peerless = [name for name in who if name in world.layout.peerless]
+        who = tuple(name for name in who if name not in peerless)
+        numbers = self._draw(who, self._numbers(alive)) if who else []
         if host:
             numbers = [peer for peer in world.at_hosts_of(numbers) if alive[peer]]
-        entry.what = f"{'hosts' if host else 'processes'} of {self._label(who, numbers)} died"
+        kind = "hosts" if host else "processes"
+        labels = [f"{kind} of {self._label(who, numbers)}"] if who else []
+        entry.what = f"{listed(labels + peerless)} died"
+        power_on = self.operations.power_off(world.layout.sites(action.who if host else ()))
         if action.lose_disk:
             self._note_disk_loss(numbers, entry)
         for peer in numbers:
@@ -352,6 +357,7 @@ class Timeline:
             return None
 
         def undo() -> None:
+            power_on()
             for peer in numbers:
                 if world.peers[peer].state is ProcessState.CRASHED:
                     world.start(peer)

@@ -42,6 +42,7 @@ class Provider:
     up: bool = True
     permanent: bool = False
     external: bool = False
+    sites: frozenset[str] = frozenset()
 
     @property
     def subject(self) -> Subject:
@@ -58,7 +59,7 @@ class GroundTruth:
     """The running instances of each peer, independent of the peers' records.
 
     An instance runs from its registration until its deregistration, or until its peer's process
-    ends; a standalone one until its host loses power, which that of an external one never does.
+    ends; a standalone one until its host loses power. An external one is only ever `powered_off`.
     """
 
     def __init__(self) -> None:
@@ -71,6 +72,7 @@ class GroundTruth:
         # These count the active events; `put` an instance again after a change.
         self.unhealthy = Counter[Subject]()
         self.overridden = Counter[Subject]()
+        self.powered_off = Counter[Subject]()
         self.drained = Counter[int]()
 
     def __iter__(self) -> Iterator[Provider]:
@@ -123,7 +125,8 @@ class GroundTruth:
         self._hide(provider)
 
     def _is_in_service(self, provider: Provider) -> bool:
-        if self.unhealthy[provider.subject] or self.overridden[provider.subject]:
+        subject = provider.subject
+        if self.unhealthy[subject] or self.overridden[subject] or self.powered_off[subject]:
             return False
         return provider.up and (provider.external or not self.drained[provider.owner])
 

@@ -269,6 +269,7 @@ class Workload:
         port = _FIRST_PORT + self._made % _PORTS
         provider = Provider(service.name, f"{service.name}-{self._made}", peer, port, service.lease)
         provider.permanent, provider.external = service.permanent, service.external
+        provider.sites = service.sites
         if service.version:
             provider.metadata = {"version": service.version}
         if service.status == "DOWN":
@@ -305,7 +306,7 @@ class Workload:
             return
         self._plan_heartbeat(provider)
         peer = self._peer_for(provider)
-        if peer is None:
+        if peer is None or self._world.truth.powered_off[provider.subject]:
             return
         self._note("heartbeat", peer, provider.service, provider.id)
         with suppress(Unavailable):  # the peer is full; the next heartbeat may reach another one

@@ -30,6 +30,8 @@ class Fault:
     event: Mapping[str, object] = field(compare=False)
     """Its `[[event]]`, without `at`."""
     gray: bool = False
+    sites: frozenset[str] = frozenset()
+    """The hosts and zones whose external instances die."""
 
     @property
     def victims(self) -> frozenset[int]:
@@ -41,7 +43,7 @@ class Fault:
         is_as_severe = other.gray or not self.gray
         if self.scope == other.scope == "link":
             return is_as_severe and other.peers == self.peers
-        return is_as_severe and other.peers <= self.victims
+        return is_as_severe and other.peers <= self.victims and other.sites <= self.sites
 
 
 def guessed_regions(scenario: Scenario, layout: Layout) -> list[str]:
@@ -59,12 +61,14 @@ def single_faults(scenario: Scenario, layout: Layout) -> list[Fault]:
     }
     regions = {region.name: frozenset(layout.groups[region.name]) for region in scenario.regions}
     guessed = {peer for name in guessed_regions(scenario, layout) for peer in regions[name]}
-    places: dict[frozenset[int], list[Fault]] = {}
+    places: dict[object, Fault] = {}
 
     def add(scope: Scope, label: str, group: str, peers: frozenset[int]) -> None:
-        dead = Fault(f"{label} dies", scope, peers, {"crash": group, "host": True})
-        lossy = {"disturb": group, "loss": GRAY_LOSS}
-        places.setdefault(peers, [dead, Fault(f"{label} {_LOSES}", scope, peers, lossy, gray=True)])
+        sites, crash = layout.sites((group,)), {"crash": group, "host": True}
+        places.setdefault((peers, sites), Fault(f"{label} dies", scope, peers, crash, sites=sites))
+        if peers:
+            lossy = {"disturb": group, "loss": GRAY_LOSS}
+            places.setdefault(peers, Fault(f"{label} {_LOSES}", scope, peers, lossy, gray=True))
 
     for host, on_host in layout.on_host.items():
         names = [layout.names[peer] for peer in on_host]
@@ -75,7 +79,12 @@ def single_faults(scenario: Scenario, layout: Layout) -> list[Fault]:
         add("region", f"region {name}", name, peers)
     for name, peers in zones.items():
         add("zone", f"zone {name}", name, peers)
-    faults = [fault for pair in places.values() for fault in pair]
+    hosts = layout.peerless & {service.host for service in scenario.services}
+    for name in sorted(hosts):
+        add("host", name, name, frozenset())
+    for name in sorted(layout.peerless - hosts):
+        add("zone", f"zone {name}", name, frozenset())
+    faults = list(places.values())
     for linked in [region.zones for region in scenario.regions] or [tuple(zones)]:
         faults += _links(linked, zones)
     faults += _links(list(regions), regions)

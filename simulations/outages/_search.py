@@ -149,7 +149,8 @@ class OutageSearch:
         return sorted(((a, b) for a, b in candidates if not (a.hides(b) or b.hides(a))), key=rank)
 
     def _undecided(self, singles: Sequence[Trial]) -> Iterator[str]:
-        if self._planner.called and not any(trial.callers for trial in singles):
+        of_peers = [trial for trial in singles if trial.faults[0].peers]
+        if self._planner.called and not any(trial.callers for trial in of_peers):
             yield "every fault hits all callers, because the mesh has only one host"
         for verdict in self._verdicts:
             if verdict.error:
@@ -160,19 +161,23 @@ class OutageSearch:
 
     def _blind_spots(self, singles: Sequence[Trial]) -> Iterator[str]:
         planner, mesh = self._planner, self._planner.mesh
-        external = dict.fromkeys(service.name for service in mesh.services if service.external)
+        external = [service for service in mesh.services if service.external or service.host]
         unjudged = [
             trial.text for trial in singles if not trial.callers and not trial.faults[0].gray
         ]
         for text, names in (
             ("calls in faults that hit every caller ({})", unjudged),
             ("calls of {}: no [[caller]]", planner.uncalled),
-            ("faults of the hosts that run external instances of {}", list(external)),
+            ("network faults at the external instances of {}", [item.name for item in external]),
+            (
+                "single hosts of the external instances of {}: the file names no host",
+                [item.name for item in external if not item.host],
+            ),
             ("single hosts in {}: no [[member]] there", guessed_regions(mesh, planner.layout)),
             ("the file's own {}", planner.ignored),
         ):
             if names:
-                yield text.format(listed(names))
+                yield text.format(listed([*dict.fromkeys(names)]))
         if not planner.has_writes:
             yield "lost writes: the mesh has no keys or permanent instances"
         if any(0 < len(trial.callers) < len(planner.called) for trial in singles):

@@ -56,6 +56,7 @@ class Trial:
 @dataclass(slots=True)
 class _Service:
     owners: set[int] = field(default_factory=set)
+    sites: set[str] = field(default_factory=set)
     fails_over: bool = False
     callers: list[tuple[Mapping[str, Any], list[int]]] = field(default_factory=list)
     """Each `[[caller]]` with its peers."""
@@ -83,6 +84,7 @@ class TrialPlanner:
         for item in mesh.services:
             service = services.setdefault(item.name, _Service())
             service.owners.update(layout.owners(item))
+            service.sites.update(item.sites)
             service.fails_over |= bool(item.failover)
         tables = document.pop("caller", ())
         for number, caller in enumerate(mesh.callers):
@@ -98,10 +100,11 @@ class TrialPlanner:
     def plan(self, faults: Faults) -> Trial:
         """Return the shortest trial that can show an outage."""
         touched = {peer for fault in faults for peer in fault.peers}
+        sites = {site for fault in faults for site in fault.sites}
         exposed = {
             name
             for name, service in self._services.items()
-            if not faults or service.fails_over or service.owners & touched
+            if not faults or service.fails_over or service.owners & touched or service.sites & sites
         }
         ranked = sorted(self._services, key=lambda name: name not in exposed)
         return self._trial(faults, ranked[: max(len(exposed), _MIN_SERVICES)], self._seconds())

@@ -91,6 +91,8 @@ class PlannedMesh:
     regions: Sequence[str] = ()
     services: Sequence[str] = ()
     zones: Sequence[str] = ()
+    sites: frozenset[str] = frozenset()
+    """The hosts and zones that services name."""
 
 
 def read_events(document: Table, mesh: PlannedMesh) -> tuple[Event, ...]:
@@ -371,6 +373,8 @@ def _check_groups(table: Table, event: Event, mesh: PlannedMesh, later: int) -> 
             return
         case CutAction(groups=groups):
             pass
+        case CrashAction(who=who, host=True):
+            groups = (tuple(name for name in who if name in mesh.blocks or name not in mesh.sites),)
         case DisturbAction(who=who, to=to) if to:
             groups = (who, to)
         case action:

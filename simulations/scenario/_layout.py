@@ -32,6 +32,14 @@ class Layout:
         self.on_host: dict[str, list[int]] = {}
         for number, host in enumerate(self.hosts):
             self.on_host.setdefault(host, []).append(number)
+        self._sites = frozenset(site for service in scenario.services for site in service.sites)
+        self.peerless = self._sites.difference(self.zones)
+        """The hosts and zones that have instances, but no peer."""
+
+    def sites(self, group: Group) -> frozenset[str]:
+        """Return the hosts and zones of services that a group names, also through a region."""
+        regions = [region for region in self._scenario.regions if region.name in group]
+        return self._sites & {*group, *(zone for region in regions for zone in region.zones)}
 
     def select(self, group: Group, rng: Random) -> list[int]:
         """Return the initial peers that a group stands for."""

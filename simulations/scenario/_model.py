@@ -150,11 +150,20 @@ class NamedService:
     permanent: bool = False
     """Whether the instances are registered once, and stay listed when their host dies."""
     external: bool = False
-    """Whether the instances run outside the mesh's hosts, where no fault affects them."""
+    """Whether the instances run outside the mesh's hosts, and so survive their peer's host."""
     status: str = "UP"
     """`DOWN` if the instances fail their health checks for the whole run."""
     version: str = ""
     """What the `canary` of a caller refers to."""
+    host: str = ""
+    """The host without a peer on which the instances run."""
+    zone: str = ""
+    """The zone of external instances; it need not have a peer."""
+
+    @property
+    def sites(self) -> frozenset[str]:
+        """Its `host` and `zone`; a host crash that names one of them takes the instances down."""
+        return frozenset({self.host, self.zone} - {""})
 
 
 @has_grown

@@ -110,6 +110,7 @@ def _read(
     mesh.zones = [zone.name for zone in zones]
     services = read_services(top, mesh)
     mesh.services = list(dict.fromkeys(service.name for service in services))
+    mesh.sites = frozenset(site for service in services for site in service.sites)
     callers = read_callers(top, mesh, services)
     events = read_events(top, mesh)
     left_out = [top.text("left_out", "", limit=LEFT_OUT_LIMIT), *members_left_out(members, hosts)]

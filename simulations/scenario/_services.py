@@ -12,7 +12,7 @@ from gossamer.peers.balancing.policies import PICKERS
 from gossamer.peers.model import TTL_LEAST, TTL_MOST, BadInput, Canary, check_name
 
 from ._events import DAY, PlannedMesh, check_in_mesh, read_group
-from ._groups import PEER_LIMIT
+from ._groups import PEER_LIMIT, can_name_zone
 from ._model import Group, NamedService, ServiceCaller
 from ._table import Table, shown, suggestion
 
@@ -23,7 +23,7 @@ _TABLE_LIMIT: Final = 10 * SERVICE_LIMIT
 INSTANCE_LIMIT: Final = 10_000
 # The name is the beginning of the ids of its instances.
 NAME_LENGTH: Final = 60
-_STATE: Final = ("permanent", "external", "status", "version")
+_STATE: Final = ("permanent", "external", "status", "version", "host", "zone")
 SERVICE: Final = ("name", "instances", "peers", "place", "lease", "failover", *_STATE)
 CALLER: Final = (
     "service",
@@ -63,6 +63,7 @@ def read_services(top: Table, mesh: PlannedMesh) -> tuple[NamedService, ...]:
             lease = table.seconds("lease", TTL_LEAST, least=TTL_LEAST, most=TTL_MOST)
         place = table.whole("place", 0, least=0, most=PEER_LIMIT) if "place" in table else None
         service = _with_state(table, NamedService(name=name, place=place, lease=lease))
+        service = _with_sites(table, service, mesh)
         if "failover" in table:
             from ._regions import read_failover
 
@@ -92,6 +93,16 @@ def _with_state(table: Table, service: NamedService) -> NamedService:
     status = table.choice("status", "UP", ("UP", "DOWN"))
     version = table.text("version", "", limit=_TEXT_LENGTH)
     return replace(service, version=version, permanent=permanent, external=external, status=status)
+
+
+def _with_sites(table: Table, service: NamedService, mesh: PlannedMesh) -> NamedService:
+    host, zone = (table.text(key, "", limit=_TEXT_LENGTH) for key in ("host", "zone"))
+    if zone and not service.external:
+        raise table.error("zone", "needs external = true; place other instances with peers")
+    for key, name in (("host", host), ("zone", "" if zone in mesh.zones else zone)):
+        if name and (name in mesh.blocks or not can_name_zone(name)):
+            raise table.error(key, f"{shown(name)} is a group of peers: choose another name")
+    return replace(service, host=host, zone=zone)
 
 
 # As in `instances = { north = 3, south = 1 }`.

@@ -103,6 +103,32 @@ def test_a_fault_is_not_blamed_for_an_outage_of_the_healthy_mesh():
     assert summaries(report) == ["db is down for all callers even without a fault"]
 
 
+@pytest.mark.long
+def test_external_instances_die_with_their_host_and_zone():
+    report = search("""
+        peers = 2
+        disks = "all"
+        workload = { instances = 0 }
+        zone = [{ name = "a" }, { name = "b" }]
+        service = [
+          { name = "db", permanent = true, external = true, host = "10.0.0.9", zone = "c" },
+          { name = "cart", lease = 9, external = true, zone = "a" },
+          { name = "web", permanent = true, external = true, zone = "a" },
+          { name = "web", permanent = true, external = true, zone = "b" },
+        ]
+        caller = [{ service = "db" }, { service = "cart" }, { service = "web" }]
+    """)
+    assert summaries(report) == [
+        "db is down for all callers if 10.0.0.9 dies",
+        "cart is down for all callers if zone a dies",
+    ]
+    assert report.findings["out/finding-1.toml"].also == ("zone c dies",)
+    assert not report.undecided
+    assert "single hosts of the external instances of cart and web" in str(report.not_tried)
+    repeated = gossamer("simulate", "out/finding-1.toml", "--no-advise")
+    assert (repeated.code, "10.0.0.9 died" in repeated.out) == (1, True)
+
+
 def test_a_failed_run_is_no_pass():
     report = search(REDUNDANT, failing)
     assert not report.passed

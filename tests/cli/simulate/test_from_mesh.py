@@ -148,7 +148,7 @@ def described(monkeypatch, tmp_path):
 def test_an_instance_is_placed_where_a_fault_would_end_it(described, instance, member, external):
     scenario = described([instance])
     assert [(item.peers, item.external) for item in scenario.services] == [((member,), external)]
-    assert ("(db)" in scenario.left_out) == bool(instance)
+    assert ("(db)" in scenario.left_out) == (bool(instance) and not external)
 
 
 @pytest.mark.parametrize(
@@ -163,7 +163,13 @@ def test_a_shared_owner_or_host_stays_a_single_point_of_failure(described, owner
 @pytest.mark.parametrize(("hosts", "is_named"), [("88", True), ("89", False), ("11", False)])
 def test_a_single_host_outside_the_mesh_is_named(described, hosts, is_named):
     scenario = described([{"address": f"10.0.0.{host}", "ttl": 30} for host in hosts])
-    assert ("single point of failure" in scenario.left_out) == is_named
+    assert {item.host for item in scenario.services} == {"10.0.0.8" if is_named else ""}
+
+
+def test_external_instances_keep_their_zones(described):
+    instances = [{"address": "10.0.0.9", "ttl": 30, "zone": zone} for zone in ("z", "all")]
+    scenario = described(instances)
+    assert [item.zone for item in scenario.services] == ["z", "zone-all"]
 
 
 def test_a_canary_is_not_read_as_a_parameter(described):

@@ -159,6 +159,14 @@ def test_an_external_instance_renews_its_lease_at_another_peer():
     assert (report.reach[0].unreached, report.lookups.missing) == (0, 0)
 
 
+@pytest.mark.parametrize("db", ["lease = 3, external = true", "permanent = true", "instances = 1"])
+def test_instances_return_with_their_host_without_a_peer(db):
+    report = run('at = 1, for = 6, crash = "db-1", host = true', db=f'host = "db-1", {db}')
+
+    assert report.reach[0].outage == pytest.approx(6, abs=1.5)
+    assert report.converged
+
+
 def test_an_instance_can_be_down_from_the_beginning():
     report = run(db='status = "DOWN"', duration=2)
 
@@ -193,6 +201,8 @@ def test_self_preservation_follows_the_settings_of_the_registry():
         (f"{RESTART}, lose_disk = true", "lease = 3", "none of its peers has a disk"),
         (RESTART, "lease = 3, permanent = true", "has no lease"),
         (RESTART, "external = true", "needs permanent"),
+        (RESTART, 'zone = "a"', "needs external"),
+        (RESTART, 'host = "a"', "is a group of peers"),
         ('at = 1, unhealthy = "db", peers = "a"', "lease = 3", "no instance of db is running"),
     ],
 )

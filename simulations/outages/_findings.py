@@ -39,8 +39,7 @@ class Finding:
         cause = f"if {trial.text}" if trial.faults else "even without a fault"
         if not self.services:
             return f"{listed([f'{kind}s' for kind in self.verdict.lost])} are lost {cause}"
-        outage = self.outages[0]
-        callers = "all callers" if outage.everywhere else f"callers in {listed(outage.zones)}"
+        callers = _callers(self.outages[0])
         verb = "are" if self.services[1:] else "is"
         return f"{listed(self.services)} {verb} down for {callers} {cause}"
 
@@ -132,8 +131,22 @@ def _outage_findings(verdicts: Sequence[Verdict]) -> Iterator[Finding]:
         groups.setdefault(key, []).append(service)
     for services in groups.values():
         lead, *others = causes[services[0]]
-        shared = [other.trial.text for other in others if other.outages.keys() >= set(services)]
-        yield Finding(lead, tuple(services), tuple(shared))
+        shared = [other for other in others if other.outages.keys() >= set(services)]
+        also = tuple(_other_cause(other, lead, services) for other in shared)
+        yield Finding(lead, tuple(services), also)
+
+
+def _other_cause(verdict: Verdict, lead: Verdict, services: Sequence[str]) -> str:
+    """Return the fault, with the callers that it hits if these differ from the summary's."""
+    hit = {_callers(verdict.outages[service]) for service in services}
+    if hit == {_callers(lead.outages[services[0]])}:
+        return verdict.trial.text
+    callers = hit.pop() if len(hit) == 1 else "some callers"
+    return f"{verdict.trial.text} (for {callers})"
+
+
+def _callers(outage: Outage) -> str:
+    return "all callers" if outage.everywhere else f"callers in {listed(outage.zones)}"
 
 
 def _causes(service: str, verdicts: Sequence[Verdict]) -> list[Verdict]:

@@ -72,7 +72,7 @@ def test_findings_are_ranked_merged_repeatable_and_gone_after_a_fix():
         "2. payments and ledger are down for all callers if db-1 dies",
         "3. search is down for all callers if zone a dies",
     ]
-    assert "the link between a and b fails" in result.out
+    assert "the link between a and b fails (for callers in b)" in result.out
     assert "calls of batch: no [[caller]]" in result.out
     for rank, finding in enumerate(search(WEAK, failing).findings.values(), 1):
         repeated = gossamer("simulate", f"out/finding-{rank}.toml", "--json", "--no-advise")

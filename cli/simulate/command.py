@@ -250,15 +250,18 @@ def run(
 
     _change(changes, "seed", seed)
     report, events = _report(scenario, changes, mesh, model, costs, out, advise, quiet=as_json)
-    if as_json:
-        click.echo(document_text(report.as_json()), nl=False)
-    else:
-        from ._summary import show_summary
+    try:
+        if as_json:
+            click.echo(document_text(report.as_json()), nl=False)
+        else:
+            from ._summary import show_summary
 
-        show_summary(report, theory=theory, verbose=verbose)
-        sys.stdout.flush()
-    if out is not None:
-        _write(report, events, out)
+            show_summary(report, theory=theory, verbose=verbose)
+            sys.stdout.flush()
+    finally:
+        # Also if the reader of stdout, such as `head`, has closed it.
+        if out is not None:
+            _write(report, events, out)
     if unmet := unmet_finding(report):
         raise NegativeAnswer(f"The run {unmet}.")
     if not report.converged:

@@ -159,6 +159,17 @@ def test_out_writes_the_report_and_the_plots(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
+def test_out_is_written_when_stdout_is_closed(tmp_path, monkeypatch):
+    def closed(*_, **__):
+        raise BrokenPipeError
+
+    monkeypatch.setattr("gossamer.cli.simulate._summary.show_summary", closed)
+    monkeypatch.setattr("gossamer.cli.entry_point._stop_writing", lambda: 0)
+    gossamer("simulate", "crash", *SMALL, "--no-advise", "--out", str(tmp_path))
+    assert {"report.json", "replay.html"} <= {path.name for path in tmp_path.iterdir()}
+
+
+@pytest.mark.long
 def test_the_fast_model_leaves_no_replay_of_an_earlier_run(tmp_path: Path) -> None:
     stale = [tmp_path / "replay.html", tmp_path / "events.jsonl"]
     for path in stale:

@@ -3,6 +3,7 @@
 The last write of a key or a permanent instance is kept if a running peer has it, offline if only a
 disk has it, and otherwise lost. Earlier writes count as replaced, with one exception: a lost write
 that never left its peer's memory does not excuse the loss of the last one that did.
+"Last" is by true time, so a write that loses to an earlier one from a fast clock is lost.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -20,6 +21,8 @@ from gossamer.simulations.report import LostWrite, WriteKind, WriteTotals
 from ._truth import Subject
 
 _MAX_LISTED: Final = 1000
+# In seconds. Healthy clocks differ a little too, so either of two writes this close may win.
+_SIMULTANEOUS: Final = 1.0
 
 
 @dataclass(slots=True, eq=False)
@@ -99,12 +102,13 @@ class WriteLedger:
         for (mesh, _), history in self._histories.items():
             running = [state for peer, state in states.items() if self._meshes[peer] == mesh]
             for write in _expected(history):
-                # A later write can have a lower stamp, if its peer never saw this one.
-                candidates = history[history.index(write) :] if write.stamp else [write]
-                if any(later.is_applied(state) for later in candidates for state in running):
+                candidates = _acceptable(write, history)
+                if _any_applied(candidates, running):
                     kept += 1
                     break
-                if not stored.isdisjoint(candidates):
+                # A copy on a disk cannot return if a running peer has a higher stamp.
+                winners = (other for other in history if other.stamp > write.stamp)
+                if not (stored.isdisjoint(candidates) or _any_applied(winners, running)):
                     offline += 1
                     break
                 lost.append(write)
@@ -138,8 +142,21 @@ class WriteLedger:
             yield from filter(None, map(self._by_record.get, part.records))
 
 
+def _any_applied(writes: Iterable[_Write], states: Sequence[PeerState]) -> bool:
+    return any(write.is_applied(state) for write in writes for state in states)
+
+
+def _acceptable(write: _Write, history: Sequence[_Write]) -> list[_Write]:
+    """Return the write, and those that may replace it."""
+    if not write.stamp:
+        return [write]
+    index = history.index(write)
+    simultaneous = (other for other in history[:index] if write.at - other.at < _SIMULTANEOUS)
+    return [*history[index:], *(other for other in simultaneous if other.stamp > write.stamp)]
+
+
 def _expected(history: Sequence[_Write]) -> list[_Write]:
     """Return the last write, then the one that must remain if that was never safe."""
-    *earlier, last = sorted(history, key=lambda write: write.stamp)
+    *earlier, last = history
     fallback = [] if last.was_safe else [write for write in earlier if write.was_safe][-1:]
     return [last, *fallback]

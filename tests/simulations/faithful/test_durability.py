@@ -211,6 +211,22 @@ def test_what_cannot_happen_is_refused(event, db, message):
         run(event, db=db)
 
 
+@pytest.mark.parametrize(("skew", "is_lost"), [(0, False), (20, True)])
+def test_a_write_that_loses_to_an_earlier_one_is_lost(skew, is_lost):
+    report = run(
+        'at = 1, for = 7, cut = ["a", "b"]',
+        f'at = 1, skew = "a", seconds = {skew}',
+        'at = 1.5, restart = "a"',
+        "at = 3, for = 4, burst = { writes = 5 }",
+        'at = 5, for = 3, pause = "a"',
+        disks="all",
+        duration=25,
+    )
+
+    assert report.keys.equal
+    assert bool(report.writes.lost) == is_lost
+
+
 def test_a_later_write_replaces_one_from_a_fast_clock():
     report = run(
         'at = 1, for = 3, skew = "all", seconds = 500',

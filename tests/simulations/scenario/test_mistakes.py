@@ -135,7 +135,7 @@ FILES: Final = [
     (SERVICE + SERVICE, "4: service.name: there is a service 'shop' already"),
     (SERVICE + "instances = 0", "3: service.instances: must be from 1 to 10,000, not 0"),
     (SERVICE + "instances = 10_001", "3: service.instances: must be from 1 to 10,000"),
-    (SERVICE + "zone = 'a'", "3: service.zone: there is no such key; there are name, instances"),
+    (SERVICE + "rack = 'a'", "3: service.rack: there is no such key; there are name, instances"),
     (SERVICE + "lease = '500ms'", "3: service.lease: must be from 1 to 604,800, not 0.5"),
     (SERVICE + "peers = []", "3: service.peers: an empty group has no peers"),
     (SERVICE + "peers = 'p64'", "3: service.peers: there is no peer p64: the last is p63"),

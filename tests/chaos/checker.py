@@ -243,7 +243,7 @@ class _Case:
         is_sure = request.outcome == "acknowledged"
         if life.ended > during.end or life.ended == inf:
             return not is_disk_lost
-        # A decision that changed nothing is only at its peer, and a report may wait for the disk.
+        # A decision that changed nothing stays at its peer, and a report may wait for the disk.
         is_unset = request.action in {"write", "override"} and request.value is None
         if request.action == "report":
             return False

@@ -164,7 +164,7 @@ ROWS = "wake = 0\ntick = 1\nreceived = 1\nsent = 1\nchange = 1\nwatcher = 1\n"
         (f"[microseconds]\n{ROWS}stream = 60000001", "stream must be a number"),
         (f"[microseconds]\n{ROWS}stream = true", "stream must be a number"),
         (f"[microseconds]\n{ROWS}stream = 1\nsleep = 1", "'sleep' is no cost"),
-        (f"measured = 1\n[microseconds]\n{ROWS}stream = 1", "measured must be text"),
+        (f"measured = 1\n[microseconds]\n{ROWS}stream = 1", "measured must be a string"),
         ("#" * 70_000, "is larger than 64 KiB"),
     ],
 )

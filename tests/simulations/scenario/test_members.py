@@ -64,8 +64,8 @@ def test_a_number_of_hosts_replaces_those_of_the_members(tmp_path, name, changes
     assert scenario.left_out == "the real hosts of the members"
 
 
+@pytest.mark.extras
 def test_the_fast_model_takes_names_and_says_what_it_ignores():
-    pytest.importorskip("numpy")
     scenario = read(f'peers = 30\ndisks = "big"{MESH}event = [{{ at = 1, crash = "big" }}]')
     report = simulate(scenario, model="fast")
     assert report.timeline[0].what == "2 peers crashed"

@@ -329,11 +329,12 @@ def test_an_update_is_read_by_the_items_that_are_known(
 ) -> None:
     """Items that a later version adds to deltas and heads are ignored."""
     delta, head = encode_delta(owner, epoch, number, operations), encode_head(owner, epoch, number)
-    for update, expected in (
-        (delta, Delta(owner, epoch, number, operations)),
-        (head, Head(owner, epoch, number)),
+    age = 7  # the last known item of a delta
+    for items, expected in (
+        ([*array(decode(delta)), age], Delta(owner, epoch, number, operations, age)),
+        (array(decode(head)), Head(owner, epoch, number)),
     ):
-        assert decode_update(encode([*array(decode(update)), *further])) == expected
+        assert decode_update(encode([*items, *further])) == expected
 
 
 def test_updates_pass_at_their_limits() -> None:

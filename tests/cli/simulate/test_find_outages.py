@@ -83,7 +83,8 @@ def test_findings_are_ranked_merged_repeatable_and_gone_after_a_fix():
 
     fixed = WEAK.replace(', peers = "a"', "").replace(', peers = "db-1"', "")
     Path("mine.toml").write_text('disks = "db-1"' + fixed)
-    assert gossamer(*command, "--json").json()["passed"]
+    result = gossamer(*command, "--json")  # a slow search reports its progress on stderr
+    assert (result.code, json.loads(result.out)["passed"]) == (0, True)
     assert not list(Path("out").glob("finding-*"))
 
 

@@ -122,7 +122,7 @@ async def test_workers_that_die_together_can_restart_under_new_names(silent, aut
     async with memory_mesh(0) as mesh:
         first = await start(mesh, 1)
         workers = await start(mesh, 2, 3, 4)
-        for _ in range(2):
+        for _ in range(3):
             with dropped(mesh, ips(2)) if silent else nullcontext():
                 for worker in workers:
                     worker.abort()

@@ -223,6 +223,8 @@ def measure(
         log(f"{system.LABEL}{fault} injected")
         time.sleep(options.seconds + 2 * callers.TIMEOUT)
         seconds = outages(site.calls(), fault_at, fault_at + options.seconds)
+    if not any(seconds.values()):
+        log(f"WARNING: no call failed in {system.LABEL}{fault}; the fault may have had no effect")
     return {system.LABEL + caller: seconds[caller] for caller in system.CALLERS}
 
 

@@ -38,6 +38,9 @@ def main() -> None:
         before = os.times()
         subprocess.run([*command, *sys.argv[1:]], cwd=directory, check=False)
         after = os.times()
+        # The exit code is 1 both for a finding and for a crash.
+        if not any(Path(directory).rglob("outages.json")):
+            sys.exit("The search wrote no report, so nothing was timed.")
     cpu = after.children_user + after.children_system
     sys.stdout.write(f"{after.elapsed - before.elapsed:.0f} s, with {cpu:.0f} s of CPU time\n")
 

@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from http.client import HTTPConnection, HTTPException
 
@@ -62,11 +62,12 @@ def ask_consul(path: str) -> str:
 def call(caller: str, find: Callable[[], str]) -> None:
     """Make one call, and print its result."""
     started_at = time.monotonic()
+    server = None
     try:
-        server = get(find(), Host=SERVICE)
-    except _FAILURES:
-        server = None
-    say(json.dumps(Call(caller, started_at, server)))
+        with suppress(*_FAILURES):
+            server = get(find(), Host=SERVICE)
+    finally:  # an unexpected error is a failed call too
+        say(json.dumps(Call(caller, started_at, server)))
 
 
 def main(settings: str, consul_path: str, *callers: str) -> None:

@@ -259,7 +259,7 @@ def run(
             show_summary(report, theory=theory, verbose=verbose)
             sys.stdout.flush()
     finally:
-        # Also if the reader of stdout, such as `head`, has closed it.
+        # Even if the reader of stdout, such as `head`, has closed it.
         if out is not None:
             _write(report, events, out)
     if unmet := unmet_finding(report):

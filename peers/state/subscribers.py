@@ -44,7 +44,7 @@ class Subscription:
         return self._index()
 
     def close(self) -> None:
-        """Stop the notifications, including one that is under way. Idempotent."""
+        """Stop the notifications, including one that is in progress. Idempotent."""
         self.changed = None
         self._subscribers.discard(self._topic, self)
         if self._linked is not None:

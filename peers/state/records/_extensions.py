@@ -99,8 +99,8 @@ def _write_ports(ports: Iterable[tuple[str, int]]) -> list[object]:
 def _write_checks(checks: Iterable[CheckState]) -> list[object]:
     return [
         item
-        for each in checks
-        for item in (each.name, each.status, round(each.since * 1000), each.output)
+        for check in checks
+        for item in (check.name, check.status, round(check.since * 1000), check.output)
     ]
 
 
@@ -217,7 +217,7 @@ def _has_small_items(known: RecordExtensions) -> bool:
 
 def _with_short_outputs(items: list[object], written: bytes) -> bytes:
     checks = _read(written).checks
-    if sum(len(each.output.encode()) for each in checks) <= _OUTPUTS_BYTES:
+    if sum(len(check.output.encode()) for check in checks) <= _OUTPUTS_BYTES:
         return written
     items[_CHECKS] = _cut_outputs(checks, _OUTPUTS_BYTES // len(checks))
     return _encode(items)
@@ -225,7 +225,8 @@ def _with_short_outputs(items: list[object], written: bytes) -> bytes:
 
 def _cut_outputs(checks: Iterable[CheckState], most: int) -> list[object]:
     return _write_checks(
-        each._replace(output=each.output.encode()[:most].decode(errors="ignore")) for each in checks
+        check._replace(output=check.output.encode()[:most].decode(errors="ignore"))
+        for check in checks
     )
 
 

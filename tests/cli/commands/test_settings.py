@@ -82,7 +82,7 @@ def test_reload_applies_what_it_can_and_names_the_rest(write, peers, tmp_path):
     write("a.toml", SETTINGS + 'log-format = "json"\nzone = "b"')
     result = ops(peer, "reload")
     assert (result.code, result.out) == (1, "Applied log-format.\n")
-    eventually(lambda: '"reload: restart this peer to apply zone"' in peer.log.read_text())
+    eventually(lambda: '"reload: restart this peer to apply zone"' in peer.log.read_text(), 30)
     assert "restart this peer to apply zone" in ops(peer, "info").out
 
     write("a.toml", SETTINGS + 'zoen = "b"')

@@ -32,7 +32,7 @@ def mesh() -> str:
 
 def main() -> None:
     """Print the findings and the time; arguments are passed on to the command."""
-    command = [sys.executable, "-m", "gossamer", "simulate", "find-outages", "mesh.toml"]
+    command = [Path(sys.executable).with_name("gossamer"), "simulate", "find-outages", "mesh.toml"]
     with TemporaryDirectory() as directory:
         Path(directory, "mesh.toml").write_text(mesh())
         before = os.times()

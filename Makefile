@@ -148,7 +148,7 @@ explore: $(VENV)/.installed-test
 # Nothing else may run on the machine meanwhile. It takes under ten minutes, and the first run more.
 bench: $(VENV)/.installed
 	@$(BIN)/python -m benchmarks budget $${AGAINST:+--against "$$AGAINST"} $${ONLY:+--only $$ONLY} \
-		$${TRIALS:+--trials "$$TRIALS"} $${ALL:+--all}
+		$${TRIALS:+--trials "$$TRIALS"} $${ALL:+--all} $${SHORT:+--short}
 
 # Nothing else may run on the machine meanwhile. It takes about twelve minutes.
 reality: $(VENV)/.installed-test

@@ -3,7 +3,7 @@
     python -m benchmarks budget                        # this checkout beside the released one
     python -m benchmarks budget --against ../before    # beside another checkout
     python -m benchmarks budget --only http burst      # some parts; --all adds a long simulation
-    python -m benchmarks budget --short                # only the rows with a budget, and etcd
+    python -m benchmarks budget --short                # the main rows, beside etcd
     python -m benchmarks budget --alone                # only beside the other programs
 
 benchmarks/README.md has the budget. The first run installs the released version in build/bench,
@@ -37,7 +37,7 @@ import subprocess
 import sys
 import time
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import ExitStack, closing
 from functools import partial
 from http.client import HTTPConnection
@@ -68,6 +68,7 @@ from gossamer.cli.bench.peer_processes import real_mesh
 
 PATIENCE = 60.0
 
+MEMBERLIST_ATTEMPTS = 3
 IDLE_PEERS = 8
 BURST_PEERS, BURST = 5, 2000
 
@@ -157,9 +158,9 @@ ROWS = (
     Row("private", None, "Serf"),
     Row("start", 1.0),
     Row("idle", 1.0),
-    Row("burst"),
-    Row("grown"),
-    Row("simulated"),
+    Row("burst", 1.0),
+    Row("grown", 1.0),
+    Row("simulated", 1.0),
 )
 
 
@@ -316,9 +317,12 @@ def simulate(side: Side, _: Given) -> Figures:
 def measure_memberlist(program: str, given: Given, flags: Sequence[str] = ()) -> Figures:
     """Measure the spread of messages among memberlist's members."""
     command = [program, "-peers", str(given.peers), "-changes", str(given.changes), *flags]
-    # On a busy machine, members may lose contact with the others, and then it fails.
-    done = subprocess.run(command, stdout=subprocess.PIPE, check=False)
-    if done.returncode:
+    # memberlist does not repeat a message that has missed a member, and the run then fails.
+    for _ in range(MEMBERLIST_ATTEMPTS):
+        done = subprocess.run(command, stdout=subprocess.PIPE, check=False)
+        if done.returncode == 0:
+            break
+    else:
         return {}
     took = json.loads(done.stdout)
     p99 = [quantile(took, 0.99)]
@@ -412,19 +416,25 @@ def measure(
                     found[name, figure].append(median(values))
 
 
-def show(found: Mapping[tuple[str, str], Sequence[float]], before: str) -> str:
-    """Return the table, and the figure that is worst against its budget."""
+def show(
+    found: Mapping[tuple[str, str], Sequence[float]], before: str, compared: Container[str]
+) -> str:
+    """Return the rows for `compared`, and the figure that is worst against its budget."""
     lines = [f"{'':64}{before:>10}{'now':>10}{'ratio':>8}{'budget':>8}"]
     used: dict[str, float] = {}
     for row in ROWS:
-        pair = found.get((row.other or before, row.figure)), found.get(("now", row.figure))
-        if pair[0] and pair[1]:
-            one, now = median(pair[0]), median(pair[1])
-            ratio = now / one if row.other else median(map(truediv, pair[1], pair[0]))
-            budget = "" if row.budget is None else f"{row.budget:8.2f}"
-            lines.append(f"{row!s:64}{one:10.4g}{now:10.4g}{ratio:8.2f}{budget}")
-            if row.budget is not None:
-                used[f"{row}: {ratio:.2f}, budget {row.budget}"] = ratio / row.budget
+        baseline = row.other or before
+        theirs, ours = found.get((baseline, row.figure)), found.get(("now", row.figure))
+        if not ours or baseline not in compared:
+            continue
+        if not theirs:
+            lines.append(f"{row!s:64}{'?':>10}{median(ours):10.4g}  {baseline} was not measured")
+            continue
+        ratio = median(ours) / median(theirs) if row.other else median(map(truediv, ours, theirs))
+        budget = "" if row.budget is None else f"{row.budget:8.2f}"
+        lines.append(f"{row!s:64}{median(theirs):10.4g}{median(ours):10.4g}{ratio:8.2f}{budget}")
+        if row.budget is not None:
+            used[f"{row}: {ratio:.2f}, budget {row.budget}"] = ratio / row.budget
     if not used:
         return "\n".join([*lines, ""])
     worst = max(used, key=lambda each: used[each])
@@ -439,7 +449,7 @@ def main() -> None:
     baseline.add_argument("--against", type=Path, help="another checkout, instead of the released")
     parser.add_argument("--only", nargs="+", choices=PARTS, help="measure only these parts")
     parser.add_argument("--all", action="store_true", help="also simulate 1,000 peers")
-    parser.add_argument("--short", action="store_true", help="only rows with a budget, and etcd")
+    parser.add_argument("--short", action="store_true", help="the main rows, beside etcd")
     parser.add_argument("--trials", type=int, default=3)
     parser.add_argument("--peers", type=int, default=64, help="real peers that a change reaches")
     parser.add_argument("--changes", type=int, help="in each trial: 30, or 12 with --short")
@@ -462,7 +472,8 @@ def main() -> None:
     found: Found = defaultdict(list)
     for part in args.only or parts:
         measure(part, sides, programs, given, found)
-    sys.stdout.write(show(found, "other" if args.alone else sides[0].label))
+    compared = {side.label for side in sides} | {program.name for program in programs}
+    sys.stdout.write(show(found, "other" if args.alone else sides[0].label, compared))
 
 
 if __name__ == "__main__":

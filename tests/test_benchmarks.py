@@ -37,4 +37,4 @@ def test_a_real_peer_follows_light_members() -> None:
     options = "--members 15 --instances 60 --zones 3 --seconds 0.1 --steps member rollout zone"
     done = benchmarks("large_mesh", *options.split())
     assert done.returncode == 0, done.stderr
-    assert "| processor time: the zone returns |" in done.stdout
+    assert "| CPU time: the zone returns |" in done.stdout

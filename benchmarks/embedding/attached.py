@@ -8,7 +8,7 @@ first peer, or embeds a peer that joins it, and reads 10 services. Each figure i
 - Memory is the growth of the process from before `import gossamer`: once in a bare Python, and once
   in a program that has loaded the standard modules that any web application has.
 - The first answer counts from before the import until a service has all its instances.
-- A lookup and a choice are processor time, with the loop around them.
+- A lookup and a choice are CPU time, with the loop around them.
 - A change is a registration at another peer than the first, until the program's watch has it.
 """
 

@@ -4,7 +4,7 @@
     python -m benchmarks lookups --against ../before    # another checkout beside it, in turn
 
 One peer has 1,000 services with 10 instances each, and all calls are for one of them.
-Each figure is processor time in microseconds, including the loop around the call. It is the 10th
+Each figure is CPU time in microseconds, including the loop around the call. It is the 10th
 percentile of many short loops, so that other work of the machine has little effect.
 
 The first call after an instance came is slower, since it prepares the policies `ring` and `maglev`.
@@ -34,7 +34,7 @@ CALLS = 1000
 
 
 async def microseconds(call: Callable[[str], object]) -> float:
-    """Return the processor time of one call."""
+    """Return the CPU time of one call."""
     found = []
     for _ in range(LOOPS):
         began = time.thread_time()

@@ -9,7 +9,7 @@ Then single services change, one after the other, in turn at the peer and at the
 The figures are:
 
 - all know: the time from the request that changes a service until its ten waiters have the change;
-- processor: what a change takes, including the ten new requests that wait for the next one;
+- CPU: what a change takes, including the ten new requests that wait for the next one;
 - memory: what all waiting requests take, with their connections;
 - woken for others: the responses to requests that wait for another service.
 """
@@ -136,7 +136,7 @@ def main() -> None:
     rows = {
         "all know, median, ms": [1000 * quantile(side.delays, 0.5) for side in sides],
         "all know, longest, ms": [1000 * max(side.delays) for side in sides],
-        "processor for a change, ms": [1000 * quantile(side.busy, 0.5) for side in sides],
+        "CPU time for a change, ms": [1000 * quantile(side.busy, 0.5) for side in sides],
         "memory of the waiting requests, MiB": [side.memory for side in sides],
         "woken for others": [side.woken for side in sides],
     }

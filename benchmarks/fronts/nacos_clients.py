@@ -8,9 +8,9 @@ of that service changes again and again. A second peer pings the first one meanw
 
 The figures are:
 
-- registered: the time until all clients are connected and registered, and the processor time;
+- registered: the time until all clients are connected and registered, and the CPU time;
 - memory: what the peer needs for that;
-- idle: the processor time of the peer in a second without changes;
+- idle: the CPU time of the peer in a second without changes;
 - all know: the time from the request that changes an instance until the last client has the push;
 - pings: how long the first peer took for the slowest answer to a ping of the second one, and how
   many pings it did not answer in time.
@@ -120,13 +120,13 @@ async def measure(given: argparse.Namespace, netloc: str, pid: int) -> dict[str,
     await asyncio.gather(*map(start, clients))
     figures = {
         "registered, s": time.monotonic() - began,
-        "registered, processor, s": cpu(pid) - busy,
+        "registered, CPU time, s": cpu(pid) - busy,
     }
     await asyncio.sleep(IDLE)
     figures["memory, MiB"] = memory(pid).private - before
     busy = cpu(pid)
     await asyncio.sleep(IDLE)
-    figures["idle, processor, ms a second"] = 1000 * (cpu(pid) - busy) / IDLE
+    figures["idle, CPU time, ms a second"] = 1000 * (cpu(pid) - busy) / IDLE
 
     async def hear(client: Client, build: str) -> None:
         while build not in client.build.split():
@@ -145,7 +145,7 @@ async def measure(given: argparse.Namespace, netloc: str, pid: int) -> dict[str,
         task.cancel()
     figures["all know, median, ms"] = quantile(delays, 0.5)
     figures["all know, longest, ms"] = max(delays)
-    figures["processor for a change, ms"] = quantile(costs, 0.5)
+    figures["CPU time for a change, ms"] = quantile(costs, 0.5)
     return figures
 
 

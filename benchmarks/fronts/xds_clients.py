@@ -208,8 +208,8 @@ def measure(directory: Path, clients: int, services: int, rate: int, seconds: fl
     pings = [each / 1000 for each in pinger.round_trips()]
     return [
         ("changes a second", f"{len(changes) / took:.0f}"),
-        ("processor time of the peer in a second", f"{1000 * busy / took:.0f} ms"),
-        ("processor time of the peer for a change", f"{1000 * busy / len(changes):.1f} ms"),
+        ("CPU time of the peer in a second", f"{1000 * busy / took:.0f} ms"),
+        ("CPU time of the peer for a change", f"{1000 * busy / len(changes):.1f} ms"),
         ("messages to the clients in a second", f"{size / took / 1000:.0f} kB"),
         ("a change is at its last client after", show(delays(changes, heard, services))),
         ("answers to pings before the changes", show(pings[1:quiet])),

@@ -91,8 +91,8 @@ def measure(directory: Path, services: int, clients: int, rounds: int) -> Rows:
         got, sent = (each / clients / rounds for each in map(sub, count_bytes(), before))
     return [
         (f"one new service among {services}, with {clients} Envoys", ""),
-        ("  processor time of the peer", f"{1000 * median(of_peer):.0f} ms"),
-        ("  processor time of each Envoy", f"{1000 * median(of_envoy):.0f} ms"),
+        ("  CPU time of the peer", f"{1000 * median(of_peer):.0f} ms"),
+        ("  CPU time of each Envoy", f"{1000 * median(of_envoy):.0f} ms"),
         ("  bytes to each Envoy", f"{got:,.0f}"),
         ("  bytes from each Envoy", f"{sent:,.0f}"),
     ]

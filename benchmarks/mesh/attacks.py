@@ -12,7 +12,7 @@ Each attack runs once with each checkout:
 - flood: a host with 100 ports sends valid datagrams to a real peer, 20,000 a second
   (`--datagrams`), each with 50 pings.
   Another host pings it as well, 50 times a second, and measures the round trips.
-  A ping without an answer counts as 2 s. The attacker needs most of a processor.
+  A ping without an answer counts as 2 s. The attacker needs most of a CPU.
 - invented members, a new epoch, and lies about a member: in simulated meshes, see
   `_simulated_attacks.py`.
 

@@ -3,7 +3,7 @@
     python -m benchmarks broadcasts_simulated [--peers 1000] [--broadcasts 1000] [--loss 0.05]
 
 Each peer runs the real protocol and the real sender and receiver; times are virtual.
-To take minutes, it leaves out the registry, the list for readers and the cost of processor time,
+To take minutes, it leaves out the registry, the list for readers and the cost of CPU time,
 and a sender sends `--together` broadcasts at once, which share datagrams. `--together 1` does not.
 It exits with 1 if a peer did not get each broadcast exactly once, in its sender's order.
 """

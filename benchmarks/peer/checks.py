@@ -7,7 +7,7 @@ All instances are one program with one port, on another core than the peer, if t
 
 The figures are:
 
-- processor: processor time of the peer, in percent of one core.
+- CPU: CPU time of the peer, in percent of one core.
 - runs: finished checks per second; it should be a tenth of the instances.
 - lag: the duration of passes of the peer's event loop; new input has to wait for their end.
 - down: instances that are not `UP` at the end, although their service answers.
@@ -33,7 +33,7 @@ from gossamer.cli.bench.peer_processes import PeerProcess
 INTERVAL = 10
 # Clients that register at the same time.
 REGISTERING = 16
-# One thread and no library, so that it needs little processor time.
+# One thread and no library, so that it needs little CPU time.
 SERVER = """
 import socket
 listener = socket.create_server(("127.0.0.1", 0), backlog=1024)
@@ -114,7 +114,7 @@ def measure(kind: str, instances: int, seconds: float) -> dict[str, float]:
         services.wait()
     rare = lags[float("inf")] * 0.999
     return {
-        "processor, %": 100 * busy / seconds,
+        "CPU, %": 100 * busy / seconds,
         "runs a second": ended / seconds,
         "lag, p99.9, at most, ms": 1000 * min(each for each, n in lags.items() if n >= rare),
         "down": instances - up,

@@ -10,7 +10,7 @@ follows the history, and after an event it asks for the changes and the latest e
 a second. Every ten seconds it gets the values of its chart. Every fourth page shows a service in
 place of the first screen, and follows its instances.
 
-The figures are the watched peer's processor time, the bytes that each page gets, and the round trip
+The figures are the watched peer's CPU time, the bytes that each page gets, and the round trip
 of a ping of the mesh's protocol; first without pages, then with them.
 If Playwright and Chromium are installed, the last line has the time until a browser with an empty
 cache has drawn the first screen, while the other pages are open.
@@ -169,7 +169,7 @@ def measure(instances: int, pages: int, changes: float, seconds: float) -> None:
         while watched.ask("count", service=last)["instances"] < instances // SERVICES:
             time.sleep(0.1)
         say(f"{instances} instances, {changes:g} changes a second, {seconds:g} s each")
-        say(f"{'pages':>6} {'processor %':>12} {'kB/s a page':>12} {'ping p50 ms':>12} {'p99':>8}")
+        say(f"{'pages':>6} {'CPU %':>12} {'kB/s a page':>12} {'ping p50 ms':>12} {'p99':>8}")
         for opened in (0, pages):
             if opened:
                 assert watched.http is not None

@@ -9,7 +9,7 @@ all answers come from the disk.
 - ready: the time from the start of the process until `/health/ready` returns 200.
 - all: the time until a lookup returns the last instance.
 - standstill: the longest response time between these two moments.
-- processor: the processor time of the process until then.
+- CPU: the CPU time of the process until then.
 """
 
 import json
@@ -101,7 +101,7 @@ def measure(directory: Path, count: int) -> str:
             process.kill()
     return (
         f"{count:8,} instances: ready {ready:.2f} s, all {shown:.2f} s,"
-        f" standstill {standstill * 1000:.0f} ms, processor {processor / 100:.2f} s\n"
+        f" standstill {standstill * 1000:.0f} ms, CPU time {processor / 100:.2f} s\n"
     )
 
 

@@ -54,7 +54,7 @@ class WatcherFigures:
             "ping, longest, ms": max(self.pings),
             "states per watcher and second": sum(self.states) / len(self.states),
             "doubted, % of the time": 100 * sum(self.doubted) / len(self.doubted),
-            "processor of the watched peer, %": 100 * sum(self.busy) / len(self.busy),
+            "CPU time of the watched peer, %": 100 * sum(self.busy) / len(self.busy),
         }
 
 

@@ -179,7 +179,7 @@ def measure_change(side: Side, given: Given) -> Figures:
             name = f"i{number}"
             before = sum(cpu(peer.pid) for peer in peers)
             began = owner.ask("register", id=name)["at"]
-            # The orders below would take the processors from the peers that spread the change.
+            # The orders below would take the CPUs from the peers that spread the change.
             time.sleep(0.2)
             used.append(1000 * (sum(cpu(peer.pid) for peer in peers) - before) / len(peers))
             rest = [peer for peer in peers if peer is not owner]

@@ -50,7 +50,7 @@ REGIONS = [one for one, _ in DELAYS]
 _PEERS, _BRIDGES = 5, 2
 _BRIDGE_PORT, _SERVICE_PORT = 7950, 8080
 _CALLS_A_SECOND = 20
-# Linux shares the processor among sessions, so a busy machine would treat all peers as one program.
+# Linux shares the CPU among sessions, so a busy machine would treat all peers as one program.
 _PROGRAM = ["setsid", *GOSSAMER]
 # In seconds: long enough for the bridges to declare each other dead.
 _CUT_FOR = 20.0

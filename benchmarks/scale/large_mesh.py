@@ -7,10 +7,10 @@
 The other members are light ones (light_members.py). The peer's program uses three services.
 A step lasts until the peer has the digest of the mesh and has become quiet. Its figures are:
 
-    processor   the peer's processor time, less that of an idle peer which answers the same pings
+    CPU         the peer's CPU time, less that of an idle peer which answers the same pings
     took        the time until the peer had the digest; in a join, until its lookups were complete
     pause       the longest wait for the answer to a ping, of 50 a second
-    busy        the most processor time that the peer used during one such wait. A ping also waits
+    busy        the most CPU time that the peer used during one such wait. A ping also waits
                 for the datagrams before it; turns.py measures single turns of the loop
     memory      resident, after the step
 
@@ -108,7 +108,7 @@ class RealPeer:
         self._socket.close()
 
     def cpu(self) -> float:
-        """Return its processor time so far."""
+        """Return its CPU time so far."""
         return cpu(self.process.pid)
 
     def get(self, path: str) -> bytes | None:
@@ -151,7 +151,7 @@ class Run:
     def run(self) -> dict[str, Cost]:
         """Run the join and the chosen steps; return their costs by title."""
         say(f"\n{self.side.label}: {self.members:,} members, {self.instances:,} instances")
-        say(f"{'':44}{'processor':>12}{'took':>10}{'pause':>10}{'busy':>10}{'memory':>10}")
+        say(f"{'':44}{'CPU':>12}{'took':>10}{'pause':>10}{'busy':>10}{'memory':>10}")
         with self.stack:
             mesh = LightMesh(self.members, self.instances, self.given.zones, REPEATS)
             self.mesh = self.stack.enter_context(closing(mesh))
@@ -363,7 +363,7 @@ def print_table(runs: dict[tuple[str, int, int], dict[str, Cost]]) -> None:
     }
     for title in all_costs[0]:
         used = [costs[title].processor * 1000 for costs in all_costs]
-        rows[f"processor time: {title}"] = [f"{ms:,.{int(ms < 10)}f} ms" for ms in used]
+        rows[f"CPU time: {title}"] = [f"{ms:,.{int(ms < 10)}f} ms" for ms in used]
     say(f"\n| | {' | '.join(titles)} |\n|{'---|' * (len(titles) + 1)}")
     for title, cells in rows.items():
         say(f"| {title} | {' | '.join(cells)} |")

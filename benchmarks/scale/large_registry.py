@@ -11,7 +11,7 @@ For Consul, which `make interop` installs, the newcomer is a second server: a cl
 - memory: resident, when the newcomer has all; for an instance, what it has more than a lone one;
 - has all: from the start of the process until it has all instances, and has answered the lookups;
 - longest answer: of the requests that ask meanwhile whether it has all;
-- a registration: the newcomer's processor time for one at another peer, of a service that its
+- a registration: the newcomer's CPU time for one at another peer, of a service that its
   program did not ask for, in a burst of 1,000 or with pauses of 20 ms. Its idle time is taken off.
 """
 
@@ -265,7 +265,7 @@ def measure(registry: Registry, side: Side) -> Iterator[tuple[str, float]]:
         longest = await_true(lambda: has(registry.instances), 0.1)
         assert [look_up(each) for each in ASKED] == [OF_SERVICE] * len(ASKED)
         yield "has all after, s", time.monotonic() - began
-        yield "processor time until then, s", cpu(pid)
+        yield "CPU time until then, s", cpu(pid)
         yield "longest answer meanwhile, ms", 1000 * longest
         time.sleep(3.0)
         resident = memory(pid).resident

@@ -3,7 +3,7 @@
     python -m benchmarks stalls [PATTERN]
 
 A real peer has 3,000 services, one of them with 2,000 instances, as many in a namespace, and 6,000
-keys. Each request follows a change, so that no cache has its answer. The figure is the processor
+keys. Each request follows a change, so that no cache has its answer. The figure is the CPU
 time of the longest pass of the loop, which a busy machine hardly changes. `kept` is the memory
 that 100 requests with different long names leave behind. PATTERN selects requests by title.
 It exits with 1 if a pass takes over 0.1 s.
@@ -51,7 +51,7 @@ TOKENS = {
 
 
 class Passes(trio.abc.Instrument):
-    """Notes the processor time of the longest pass of the loop."""
+    """Notes the CPU time of the longest pass of the loop."""
 
     def __init__(self, longest: Any) -> None:
         self._longest, self._began = longest, time.thread_time()

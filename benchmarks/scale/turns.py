@@ -6,7 +6,7 @@
     python -m benchmarks turns --checkout DIR              the peers of another checkout
 
 The other members are light ones (light_members.py); the peer's program uses three services.
-A turn is measured in processor time of the thread, which a busy machine hardly changes.
+A turn is measured in CPU time of the thread, which a busy machine hardly changes.
 `collector` is the longest pass of Python's garbage collector; it is a part of its turn.
 It exits with 1 if a turn takes over 50 ms. It needs Linux.
 """

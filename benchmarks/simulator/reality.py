@@ -5,12 +5,12 @@
 
 The peers share this machine. As root, half of them run on each of two hosts (network namespaces of
 Linux), so that the hosts can be cut off from each other; otherwise there is one host, and no cut.
-The simulated peers share the same number of cores, and need the processor time that `gossamer bench
+The simulated peers share the same number of cores, and need the CPU time that `gossamer bench
 cost` measures at the beginning.
 
 The figures are:
 
-- processor: the processor time of an idle peer.
+- CPU: the CPU time of an idle peer.
 - propagation: the time from a registration until half of the other peers, and all, have it.
 - crash: the time from `kill -9` of a process until no peer lists its instance.
 - cut: the time from a cut until no peer lists one of the other half as alive.
@@ -59,7 +59,7 @@ UNDISTURBED = 0.2
 # The latency between two hosts on one machine, in milliseconds.
 LATENCY = "0.03"
 ROWS = {
-    "processor": ("processor time of an idle peer, per second", 1e3, "ms"),
+    "processor": ("CPU time of an idle peer, per second", 1e3, "ms"),
     "half": ("a registration is at half of the other peers after", 1e3, "ms"),
     "all": ("a registration is at all other peers after", 1e3, "ms"),
     "crash": ("no peer lists the instance of a killed process after", 1.0, "s"),

@@ -317,7 +317,7 @@ def simulate(side: Side, _: Given) -> Figures:
 def measure_memberlist(program: str, given: Given, flags: Sequence[str] = ()) -> Figures:
     """Measure the spread of messages among memberlist's members."""
     command = [program, "-peers", str(given.peers), "-changes", str(given.changes), *flags]
-    # memberlist does not repeat a message that has missed a member, and the run then fails.
+    # On a busy machine, members may lose contact with the others, and the run then fails.
     for _ in range(MEMBERLIST_ATTEMPTS):
         done = subprocess.run(command, stdout=subprocess.PIPE, check=False)
         if done.returncode == 0:

@@ -5,7 +5,7 @@
 `make interop` installs Consul. Both have eight processes on loopback, with default settings and
 data directories. Three of Consul's are servers; requests go to the others.
 
-The part `load` runs one system after the other:
+In the part `load`, the systems take short turns, since a machine's speed drifts. It prints medians:
 
 - change: from a registration at one process until a request that waits at another one has it;
 - lookups: responses a second for the ten instances of a service, with 32 clients. Consul's agent
@@ -25,6 +25,7 @@ import signal
 import sys
 import tempfile
 import time
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -128,37 +129,46 @@ def cluster(system: str) -> Iterator[list[Host]]:
         yield hosts
 
 
-def measure_load(hosts: Sequence[Host], changes: int, seconds: float) -> Figures:
-    """Measure idle memory, changes and lookups."""
-    asked, *others = hosts
-    time.sleep(10.0)
-    usages = [memory(host.process.pid) for host in hosts]
+def sample_load(hosts: Sequence[Host], changes: int, seconds: int) -> Iterator[tuple[str, float]]:
+    """Yield short samples of idle memory, changes and lookups, each with its label."""
+    asked, owner, *_ = hosts
+    for host in hosts:
+        usage = memory(host.process.pid)
+        yield "resident memory, MiB", usage.resident
+        yield "private memory, MiB", usage.private
 
-    delays = []
     waiter = Waiter(asked.netloc, "of-1")
     with closing(waiter.connection):
         for build in map(str, range(changes)):
             time.sleep(0.3)
             began = time.monotonic()
-            others[0].register("of-1", "of-1", build)
+            owner.register("of-1", "of-1", build)
             while waiter.read() != build:
                 waiter.wait()
-            delays.append(time.monotonic() - began)
+            yield "change, ms", 1000 * (time.monotonic() - began)
             waiter.wait()
 
     for number in range(10):
-        others[0].register("asked", f"asked-{number}")
+        owner.register("asked", f"asked-{number}")
     asked.await_count("asked", 10)
-    figures = {
-        "change, median, ms": f"{1000 * median(delays):.1f}",
-        "resident memory, MiB": f"{median(usage.resident for usage in usages):.1f}",
-        "private memory, MiB": f"{median(usage.private for usage in usages):.1f}",
-    }
-    for mode, query in {"default": "", "?stale": "&stale", "?cached": "&cached"}.items():
-        request = Asked("GET", f"/v1/health/service/asked?passing{query}")
-        load = send(f"http://{asked.netloc}", [request], seconds)
-        figures[f"lookups a second, {mode}"] = f"{load.rate:.0f}"
-    return figures
+    for _ in range(seconds):
+        for mode, query in {"default": "", "?stale": "&stale", "?cached": "&cached"}.items():
+            request = Asked("GET", f"/v1/health/service/asked?passing{query}")
+            yield f"lookups a second, {mode}", send(f"http://{asked.netloc}", [request], 1.0).rate
+
+
+def measure_load(changes: int, seconds: int) -> list[tuple[str, Figures]]:
+    """Return the median of each system's samples."""
+    samples = defaultdict[tuple[str, str], list[float]](list)
+    with ExitStack() as stack:
+        clusters = [stack.enter_context(cluster(system)) for system in SYSTEMS]
+        time.sleep(10.0)
+        for turn in zip(*(sample_load(hosts, changes, seconds) for hosts in clusters), strict=True):
+            for system, (label, value) in zip(SYSTEMS, turn, strict=True):
+                samples[system, label].append(value)
+    return [
+        (system, {label: f"{median(values):.1f}"}) for (system, label), values in samples.items()
+    ]
 
 
 def time_removal(observer: Host, service: str) -> str:
@@ -198,7 +208,7 @@ def main() -> None:
     """Measure, and print a table."""
     parser = argument_parser(__doc__)
     parser.add_argument("--changes", type=int, default=30)
-    parser.add_argument("--seconds", type=float, default=3.0, help="of each kind of lookup")
+    parser.add_argument("--seconds", type=int, default=7, help="of each kind of lookup")
     parser.add_argument("--only", choices=["load", "failures"], help="measure only this part")
     given = parser.parse_args()
     if not (PROGRAMS / "consul").exists():
@@ -206,9 +216,8 @@ def main() -> None:
 
     columns: dict[str, Figures] = {system: {} for system in SYSTEMS}
     if given.only != "failures":
-        for system in SYSTEMS:
-            with cluster(system) as hosts:
-                columns[system] |= measure_load(hosts, given.changes, given.seconds)
+        for system, figures in measure_load(given.changes, given.seconds):
+            columns[system] |= figures
     if given.only != "load":
         for system, figures in measure_failures():
             columns[system] |= figures

@@ -5,6 +5,9 @@ watch at each peer reports the changes. The victim of a trial is restarted befor
 
 - killed process: SIGKILL, until its instance is gone or unverified at all other peers;
 - silent host: SIGSTOP, until it is at least `suspect` at all of them.
+
+On a few cores, a restart can starve some peers. An `overloaded` peer raises no doubts by design,
+so the next trial waits until they have recovered. The last line counts these waits.
 """
 
 import json
@@ -69,9 +72,14 @@ class Mesh:
         with ThreadPoolExecutor(2) as pool:
             self._others = list(pool.map(self._start, (f"p{number}" for number in range(1, size))))
         random.shuffle(self._others)
+        self.overloads = 0
 
     def _start(self, name: str, bind: str = "") -> WatchedPeer:
         return WatchedPeer(self._starter.start(name, "--join", self._seed.peer.gossip, bind=bind))
+
+    def _is_overloaded(self) -> bool:
+        infos = (watched.peer.info() for watched in (self._seed, *self._others))
+        return any(reason["code"] == "overloaded" for info in infos for reason in info["reasons"])
 
     def trial(self, fault: signal.Signals, tier: int) -> float:
         """Fail the oldest peer; return the seconds until its instance has this tier everywhere."""
@@ -80,6 +88,10 @@ class Mesh:
         def tiers() -> set[int | None]:
             return {watched.tiers.get(victim.name) for watched in (self._seed, *self._others)}
 
+        time.sleep(1)
+        if self._is_overloaded():
+            self.overloads += 1
+            eventually(lambda: not self._is_overloaded(), 2 * _TIMEOUT, pause=3, what="recovery")
         time.sleep(random.random())  # a random moment of the probe period
         eventually(lambda: tiers() == {HEALTHY}, _TIMEOUT, what=f"{victim.name} to be healthy")
         victim.signal(fault)
@@ -106,6 +118,7 @@ def main() -> None:
                 f"{label}: median {median(times):.2f} s, worst {max(times):.2f} s;"
                 f" {sum(seconds <= aim for seconds in times)} of {len(times)} within {aim:g} s"
             )
+        say(f"{mesh.overloads} trials waited for overloaded peers")
 
 
 if __name__ == "__main__":

@@ -61,6 +61,7 @@ async def test_queries_use_metrics_and_labels_that_exist(
     labels = {"job", "instance", "le"} | {label for each in metrics for label in each.labels}
     queries = _queries() + [each["expr"] for each in _alerts()]
     assert len(queries) > 40
+    assert set(re.findall(r"`(gossamer_\w+)`", _PAGE.read_text())) <= known
     for query in queries:
         used = set(re.findall(r"\bgossamer_\w+", query))
         assert used or re.search(r"\b(up|process_\w+)\{", query), query

@@ -112,12 +112,10 @@ plugins:
             show_signature_annotations: true
             show_source: false
             signature_crossrefs: true
-# Pages link to files of the repository, such as manifests, which are no part of the website;
-# a test of the repository looks after all links.
 validation:
   nav:
     omitted_files: warn
   links:
-    not_found: info
+    not_found: warn
     anchors: warn
-    unrecognized_links: info
+    unrecognized_links: warn

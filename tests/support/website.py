@@ -11,23 +11,40 @@ from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
 from samples.measured import all_metrics
 
-_README = Path(__file__).resolve().parents[2] / "README.md"
+_ROOT = Path(__file__).resolve().parents[2]
+_DOCS = _ROOT / "docs"
+_RELATIVE_LINK = re.compile(r"\[([^][]+)\]\(([^):#]+)(?:#[^)]*)?\)")
 
 
 def on_files(files: Files, *, config: MkDocsConfig) -> None:
     """Make the README the home page."""
-    text = _README.read_text("utf-8").replace("](docs/", "](")
+    readme = (_ROOT / "README.md").read_text("utf-8")
+    text = _unlink_repository_files(readme, _ROOT).replace("](docs/", "](")
     files.append(File.generated(config, "index.md", content=text))
 
 
 def on_page_markdown(markdown: str, *, page: Page, **_: object) -> str:
     """Return the Markdown of a page, with its generated parts."""
+    markdown = _unlink_repository_files(markdown, (_DOCS / page.file.src_uri).parent)
     match Path(page.file.src_uri).name:
         case "metrics.md":
             return "\n".join([markdown, "", *_metrics(), ""])
         case "reference.md":
             return _reference(markdown)
     return markdown
+
+
+def _unlink_repository_files(markdown: str, folder: Path) -> str:
+    """Replace links to files outside `docs/`, which the website lacks, with their paths."""
+
+    def replace(link: re.Match[str]) -> str:
+        label, target = link[1], (folder / link[2]).resolve()
+        if target.is_relative_to(_DOCS):
+            return link[0]
+        path = f"`{target.relative_to(_ROOT)}`"
+        return path if label.strip("`") in link[2] + "/" else f"{label} ({path})"
+
+    return _RELATIVE_LINK.sub(replace, markdown)
 
 
 def _metrics() -> list[str]:

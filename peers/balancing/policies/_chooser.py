@@ -110,7 +110,7 @@ def home_of(peer: object, region: str | None) -> str | None:
 def nothing(found: Lookup, wished: Filter) -> NoInstanceError:
     """Return the error for an answer in which no instance fits a filter."""
     wanted = f" {wished}" if any(wished) else ""
-    remedy = "wait for one, or look up all"
+    remedy = "check the name, or wait for one to be UP"
     if found and not any(each.routed for each in found):
         remedy = "none is routed; give them a region address, or their bridges --routed"
     elif unjoined := with_effect(found.reasons, Effect.NOT_JOINED | Effect.ALONE):

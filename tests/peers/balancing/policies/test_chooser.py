@@ -116,7 +116,7 @@ def test_nothing_to_choose_is_an_error_that_names_the_filters() -> None:
         Chooser().choose(lookup(**wanted), "weighted")
     assert str(caught.value) == (
         "no instance of 'orders' with tag 'v2' and tag '!canary' and team='a'"
-        " near 'z1' or elsewhere can be chosen: wait for one, or look up all"
+        " near 'z1' or elsewhere can be chosen: check the name, or wait for one to be UP"
     )
     with pytest.raises(NoInstanceError, match="'orders' in zone 'z2' can be chosen"):
         Chooser().choose(lookup(zone="z2"), "weighted")

@@ -37,12 +37,12 @@ class MissingPart(NamedTuple):
 
 
 class Reason(NamedTuple):
-    """Why this peer's answers may be out of date or incomplete."""
+    """Why this peer's results may be out of date or incomplete."""
 
     code: str
-    """A word for programs, which never changes: `not-joined`, `isolated`, `path`, …"""
+    """A stable, machine-readable code: `not-joined`, `isolated`, `path`, …"""
     text: str
-    """A sentence for people, without a full stop."""
+    """A human-readable description, without a full stop."""
 
 
 @slotted

@@ -287,9 +287,9 @@ class RegionJson(TypedDict):
     services: int
     instances: int
     bridges: list[str]
-    """The names of its bridges that are reached."""
+    """The names of its reachable bridges."""
     own: bool
-    """Whether it is the region of the peer that answers."""
+    """Whether it is the region of the responding peer."""
     reasons: list[ReasonJson]
     """What is wrong with it, such as `region-lost`."""
     left_out: NotRequired[list[str]]

@@ -32,14 +32,14 @@ def _copy_error(
 
 
 class BadInput(GossamerError):
-    """You gave a value that cannot be used; nothing was changed."""
+    """An argument is invalid; nothing was changed."""
 
     def __init__(self, field: str, sentence: str) -> None:
         super().__init__(sentence, field=field)
 
 
 class ConfigError(BadInput):
-    """A setting, or a combination of two settings, cannot be used; nothing was started."""
+    """A setting, or a combination of two settings, is invalid; nothing was started."""
 
 
 class NotFound(GossamerError):
@@ -51,7 +51,7 @@ class NoInstanceError(NotFound):
 
 
 class Conflict(GossamerError):
-    """The request conflicts with the present state; nothing was changed."""
+    """The request conflicts with the current state; nothing was changed."""
 
 
 class IdTaken(Conflict):
@@ -82,12 +82,13 @@ class Unavailable(GossamerError):
     """The peer cannot do this now: it is full, or about to leave; nothing was changed.
 
     If it is full, `field` names the limit, such as `instances`.
-    If `field` is `durable` or `replicas`, the change was made, but is not as safe as you asked.
+    If `field` is `durable` or `replicas`, the change was made, but is not confirmed as durable or
+    replicated.
     """
 
 
 class WaitTimeout(GossamerError, TimeoutError):
-    """The time-out of a call has passed; nothing was changed."""
+    """A call timed out; nothing was changed."""
 
 
 def forked(name: str) -> Unavailable:

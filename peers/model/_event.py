@@ -80,12 +80,12 @@ class HistoryEvent(Copyable):
     id: str
     """Its position in the peer's history."""
     at: float
-    """Unix seconds in the mesh's time."""
+    """Unix timestamp, by the mesh's clock."""
     kind: EventKind
     change: str
     """The change in one word; `docs/guides/run/history.md` lists them."""
     text: str
-    """A sentence for people, without a full stop."""
+    """A human-readable description, without a full stop."""
     why: str | None = None
     """The cause in one word, if there can be several."""
     by: str | None = None
@@ -99,7 +99,7 @@ class HistoryEvent(Copyable):
     address: str | None = None
     """The address of the instance or the member, as HOST:PORT."""
     status: str | None = None
-    """The status of the instance after the event; None if it has ended."""
+    """The status of the instance after the event; None if it was removed."""
     count: int = 1
     """How many instances or keys changed together."""
     changed: Mapping[str, tuple[str, str]] = field(default_factory=lambda: _NOTHING, hash=False)

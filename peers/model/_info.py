@@ -111,9 +111,9 @@ class PeerInfo(dict[str, Any]):
     instances: int
     services: int
     reasons: tuple[Reason, ...]
-    """Why its answers may be out of date or incomplete."""
+    """Why its results may be out of date or incomplete."""
     paths: Mapping[str, str] = field(hash=False)
-    """Faults of the network between it and other members, by their names."""
+    """Network faults between it and other members, by member name."""
     missing: tuple[MissingPart, ...]
     """Members whose registrations it could not fetch."""
     # It replaces the method of this name that dictionaries have.
@@ -127,7 +127,7 @@ class PeerInfo(dict[str, Any]):
     maintenance: Maintenance | None
     """Since when it is out of service with all its instances; None if it is in service."""
     health: int
-    """Lifeguard's score of its own health; 0 is healthy, and more means slower."""
+    """Lifeguard's local health score; 0 is healthy, and higher values lengthen timeouts."""
     clock_offset: float | None
     """By how many seconds its clock is ahead of the mesh's time."""
     conflict: NameRival | None
@@ -136,7 +136,7 @@ class PeerInfo(dict[str, Any]):
     set_aside: tuple[SetAside, ...]
     """Records that it leaves out because processing them failed."""
     nearly_full: tuple[str, ...] = ()
-    """A sentence, with a remedy, for each kind of own records that approaches its limit."""
+    """A warning, with a suggested fix, for each record quota that is nearly full."""
     failing: tuple[FailingComponent, ...] = ()
     """Fronts, sources and other components that failed recently or report problems."""
     uptime: float
@@ -147,7 +147,7 @@ class PeerInfo(dict[str, Any]):
     regions: tuple[RegionInfo, ...] = ()
     """All regions, its own first; empty in a mesh without bridges."""
     other_meshes: tuple[str, ...] = ()
-    """A sentence, with a remedy, for each peer of another mesh that it has met lately."""
+    """A warning, with a suggested fix, for each peer of another mesh that it met recently."""
     lost_services: tuple[LostService, ...] = ()
     """Each stays until it returns, an operator accepts the loss, or 24 hours have passed."""
     unreachable_services: tuple[str, ...] = ()
@@ -160,12 +160,12 @@ class PeerInfo(dict[str, Any]):
 
     @property
     def degraded(self) -> bool:
-        """Whether its answers may be out of date or incomplete."""
+        """Whether its results may be out of date or incomplete."""
         return bool(self.reasons)
 
     @property
     def release(self) -> str | None:
-        """The release that it runs, such as `0.2.0`; None if it is older than that."""
+        """Its Gossamer version; None if it does not announce one."""
         return release_of(self.version)
 
     @property

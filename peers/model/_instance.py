@@ -35,8 +35,7 @@ class Override:
     reason: str | None
     by: str
     expires_at: float | None
-    """Unix seconds in the mesh's time, which all hosts share; None if it stays until it is cleared.
-    """
+    """Unix timestamp, by the mesh's clock; None if it stays until it is cleared."""
     tail: bytes = field(default=b"", repr=False)
     """Fields of later versions, which this version passes on unread."""
 
@@ -81,9 +80,9 @@ class Instance(Copyable):
     """Its lease in seconds; None if it lives as long as its owner, or is permanent."""
     owner: str
     verified: bool
-    """Whether its owner is in the mesh, and so would report if it ended."""
+    """Whether its owner is in the mesh, and so would report its removal."""
     registered_at: float
-    """Unix seconds in the mesh's time, which does not depend on the clock of the owner's host."""
+    """Unix timestamp, by the mesh's clock rather than that of the owner's host."""
     updated_at: float
     """As `registered_at`."""
     override: Override | None
@@ -92,8 +91,8 @@ class Instance(Copyable):
     source: str = "process"
     """The source of the registration: `process`, `http`, `file`, `container`, `kubernetes`, …"""
     stamp: str = ""
-    """A text that differs after each change: a registration, a report, or the begin or end of an
-    override. HTTP sends it as `ETag`."""
+    """A version string that changes with each registration, report or override change. HTTP sends
+    it as `ETag`."""
     ports: Mapping[str, int] = field(default_factory=lambda: NO_PORTS, hash=False)
     """Its ports by name, such as `grpc`; empty if it has only `port`."""
     scheme: str | None = None
@@ -106,7 +105,7 @@ class Instance(Copyable):
     """The IP address to connect to: `address` itself, or the address of this host name. None if it
     is unknown."""
     permanent: bool = False
-    """Whether it stays until it is deregistered; its owner is the peer that has it at present."""
+    """Whether it stays until it is deregistered; its owner is the peer that currently holds it."""
     region: str | None = None
     """The name of its region; None while its peer knows none."""
     routed: bool = True
@@ -114,7 +113,7 @@ class Instance(Copyable):
     region_address: str | None = None
     """The `HOST:PORT` at which other regions call it, if it was registered with one."""
     suspect: bool = False
-    """Whether the failure detector doubts its owner; it is then chosen only as a last resort."""
+    """Whether the failure detector suspects its owner; it is then chosen only as a last resort."""
 
     def __post_init__(self) -> None:
         """Set `ip` if the address is numeric."""

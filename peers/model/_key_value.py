@@ -44,21 +44,21 @@ class KeyValue:
     by: str
     """The writer: the name of a token, of a certificate, or of the peer."""
     written_at: float
-    """Unix seconds in the mesh's time."""
+    """Unix timestamp, by the mesh's clock."""
     expires_at: float | None
-    """Unix seconds in the mesh's time at which the key ends; None if it stays."""
+    """When the key expires, as a Unix timestamp by the mesh's clock; None if it has no TTL."""
     stamp: str
     """Unique for each write; a later write has a higher stamp."""
     is_deleted: bool = False
     instance: str | None = None
-    """The instance with which the key ends, as SERVICE/ID; None if it does not depend on one."""
+    """The instance whose removal deletes the key, as SERVICE/ID; None if there is none."""
     reasons: tuple[Reason, ...] = field(default=(), compare=False)
     """Why there may be a later value that this peer has not received; empty if nothing suggests it.
     """
 
     @property
     def degraded(self) -> bool:
-        """Whether there is a reason to doubt that this is the latest value."""
+        """Whether this value may be stale."""
         return bool(self.reasons)
 
     @property

@@ -179,7 +179,7 @@ _UNEXPLAINED = Reason("degraded", "this response was made as a degraded one")
 
 
 class Lookup(Sequence[Instance]):
-    """The immutable answer to a lookup: instances, healthy ones first.
+    """The immutable result of a lookup: instances, healthy ones first.
 
     Tests may build one: `Lookup("orders", [make_instance()])`.
     """
@@ -188,7 +188,7 @@ class Lookup(Sequence[Instance]):
 
     service: str
     reasons: tuple[Reason, ...]
-    """Why the answer may be out of date or incomplete; empty if there is no reason to doubt it."""
+    """Why the result may be stale or incomplete; empty unless it is degraded."""
     # Named as in the HTTP interface; it replaces the method `index` of sequences.
     index: int  # type: ignore[assignment]
     """A number that grows with every change of the service."""
@@ -211,7 +211,7 @@ class Lookup(Sequence[Instance]):
         degraded: bool = False,
         links: Mapping[str, int] | None = None,
     ) -> None:
-        """Make an answer; with `degraded` it has a reason to doubt it, even if you give none."""
+        """Create a result; `degraded` adds a generic reason if you give none."""
         self.service = service
         self.reasons = tuple(reasons) or ((_UNEXPLAINED,) if degraded else ())
         self.index = index
@@ -222,7 +222,7 @@ class Lookup(Sequence[Instance]):
 
     @property
     def degraded(self) -> bool:
-        """Whether there is a reason to doubt the answer."""
+        """Whether the result may be stale or incomplete."""
         return bool(self.reasons)
 
     @overload
@@ -265,7 +265,7 @@ class Lookup(Sequence[Instance]):
         return f"<Lookup of {self.service}: {len(self)} instances{state}>"
 
     def only(self, instances: tuple[Instance, ...]) -> "Lookup":
-        """Return the answer with these of its instances; processing the others failed."""
+        """Return the result with these of its instances; processing the others failed."""
         if len(instances) == len(self):
             return self
         return Lookup(
@@ -279,7 +279,7 @@ class Lookup(Sequence[Instance]):
         )
 
     def doubt(self, reason: Reason) -> "Lookup":
-        """Return the same answer with one more reason to doubt it."""
+        """Return a copy with one more reason why it is degraded."""
         return Lookup(
             self.service,
             self._instances,

@@ -36,7 +36,7 @@ class Maintenance:
     """Since when a peer is out of service with all its instances, and why."""
 
     since: float
-    """Unix seconds in the mesh's time."""
+    """Unix timestamp, by the mesh's clock."""
     reason: str | None
     by: str
 
@@ -70,7 +70,7 @@ class MemberInfo:
     conflict: Address | None = None
     """The address of another process that claims its name, or did within the last minute."""
     path: str | None = None
-    """A fault of the network between it and this peer, such as `udp blocked`."""
+    """A network fault between it and this peer, such as `udp blocked`."""
     path_way: str | None = None
     """`to` or `from` it, if the fault is known to affect one direction alone."""
     maintenance: Maintenance | None = None
@@ -80,10 +80,10 @@ class MemberInfo:
     since: float | None = None
     """When its status changed here, in Unix seconds; for the peer itself, when it started."""
     rtt: float | None = None
-    """How many seconds its last direct answer to a probe took."""
+    """The round-trip time of its last direct probe, in seconds."""
     root: str | None = None
-    """The digest that it reported last; for a living member that agreed at that time, this peer's
-    present digest. Members with the same digest have the same records. A difference counts once
+    """The digest that it reported last; for a live member that agreed at that time, this peer's
+    current digest. Members with the same digest have the same records. A difference counts once
     three comparisons in a row have found one."""
     version: str | None = None
     """Its version of Gossamer; None if it is unknown."""
@@ -92,7 +92,7 @@ class MemberInfo:
 
     @property
     def release(self) -> str | None:
-        """The release that it runs, such as `0.2.0`; None if it is older than that, or unknown."""
+        """Its Gossamer version; None if unknown or not announced."""
         return release_of(self.version)
 
     @classmethod
@@ -167,7 +167,7 @@ class PartedMember:
     reason: str | None = None
     """Why it is not: `version`, `unreached`, `undone` or `stayed`."""
     text: str | None = None
-    """The same as a sentence that names the remedy."""
+    """The reason in words, with a suggested fix."""
     seeds: tuple[str, ...] = ()
     """Its seeds that lead to the old mesh; remove them from its settings."""
 

@@ -65,7 +65,7 @@ class CheckTarget(NamedTuple):
 class Check(Protocol):
     """Probes an instance, as `HttpCheck` and `TcpCheck` do.
 
-    It runs on the trio loop of the peer, one run at a time, and is cancelled after its time-out.
+    It runs on the trio loop of the peer, one run at a time, and is cancelled after its timeout.
     """
 
     async def run(self, target: CheckTarget) -> str:

@@ -84,7 +84,7 @@ class CheckState(NamedTuple):
     output: str = ""
     """The output of the last run that changed the status; at most 256 bytes."""
     since: float = 0.0
-    """Unix seconds in the mesh's time at which the status changed."""
+    """When the status changed, as a Unix timestamp by the mesh's clock."""
 
 
 class CheckRun(NamedTuple):

@@ -81,18 +81,18 @@ class Traffic:
     timeout: float | None = None
     """Seconds until a request fails, with all its retries."""
     retries: int | None = None
-    """How often a request that fails is sent to another instance."""
+    """How many times a failed request is retried on another instance."""
     canary: Canary | None = None
     """A version that gets a share of the requests."""
     failover: tuple[str, ...] | None = None
-    """The regions that serve while the own one has no instance `UP`, or `("nearest",)`."""
+    """The regions that serve while the local one has no instance `UP`, or `("nearest",)`."""
 
     def __bool__(self) -> bool:
         return self != _NO_RULES
 
     @classmethod
     def read(cls, value: bytes, *, strictly: bool = False, key: str | None = None) -> Self:
-        """Read a text with rules, or only those that belong into a `key`; raises `BadInput`.
+        """Parse rules, or only those that belong in a `key`; raises `BadInput`.
 
         Unknown settings are ignored, since a later version may have more, or refused `strictly`.
         """
@@ -108,7 +108,7 @@ class Traffic:
         return cls(**{name: _READERS[name](settings[name]) for name in names if name in settings})
 
     def change(self, settings: Mapping[str, object]) -> Self:
-        """Return the rules with some others, of which `none` ends a rule; raises `BadInput`."""
+        """Return the rules with changes applied; `none` removes a rule. Raises `BadInput`."""
         return replace(
             self,
             **{

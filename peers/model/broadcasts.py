@@ -18,7 +18,7 @@ NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:-]{0,127}")
 
 @late_dataclass(frozen=True, slots=True)
 class Broadcast:
-    """A message of one peer to all, or a notice that you have missed some.
+    """A message from one peer to all, or a notice that you have missed some.
 
     A notice has `missed`, an empty name and no payload; it comes whichever name you watch.
     """
@@ -30,11 +30,11 @@ class Broadcast:
     id: str = ""
     """The same at all peers."""
     at: float = 0.0
-    """When it was sent, in Unix seconds of the mesh's time."""
+    """When it was sent, as a Unix timestamp by the mesh's clock."""
     missed: int = 0
     """How many you have missed here; it may count other names, and some from before your start."""
     filters: tuple[str, ...] = field(default=(), repr=False, compare=False)
-    """Those of an event of Consul, for nodes, services and tags; JSON does not have them."""
+    """The node, service and tag filters of a Consul event; omitted from JSON."""
 
     @property
     def text(self) -> str:
@@ -49,7 +49,7 @@ class Broadcast:
         return cls(shown["name"], payload, shown["sender"], shown["id"], at, shown["missed"])
 
     def to_json(self) -> dict[str, Any]:
-        """Return the document of an event over HTTP; it has `base64` if the payload is no text."""
+        """Return the document of an event over HTTP; it has `base64` if the payload is binary."""
         text, at = self.text, show_moment(self.at) if self.at else None
         shown = {"name": self.name, "id": self.id, "sender": self.sender, "at": at}
         exact = (

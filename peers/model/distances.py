@@ -42,7 +42,7 @@ class Distances:
         return {host: name for name, host in self.hosts.items()}
 
     def to(self, instances: Iterable[Instance]) -> list[float | None]:
-        """Return the seconds of a round trip to each instance; None if there is no estimate."""
+        """Return the round-trip time to each instance in seconds; None without an estimate."""
         rtt, regions = cache(self._rtt), cache(self._regions)
 
         def estimate(instance: Instance) -> float | None:
@@ -58,7 +58,7 @@ class Distances:
     def rank(
         self, instances: Iterable[Instance], near: str | None
     ) -> list[tuple[Instance, float | None]]:
-        """Return instances with their estimates: the healthy, the zone `near`, the nearest."""
+        """Return instances with estimates, sorted by health, the zone `near`, then distance."""
         found = [*instances]
         return sorted(
             zip(found, self.to(found), strict=True),
@@ -70,7 +70,7 @@ class Distances:
         )
 
     def order(self, found: Lookup) -> Lookup:
-        """Return the same answer in the order of `rank`."""
+        """Return the same result in the order of `rank`."""
         return Lookup(
             found.service,
             [instance for instance, _ in self.rank(found, found.filter.near)],

@@ -45,11 +45,11 @@ class QueryResult:
     answers: Mapping[str, bytes]
     """By member."""
     silent: tuple[str, ...]
-    """The members that were asked and gave no answer, for whatever reason."""
+    """The members that were asked and did not respond, for whatever reason."""
     no_handler: tuple[str, ...]
     """Those of `silent` that have no handler for this name."""
     failed: Mapping[str, str]
-    """Those of `silent` whose handler raised an error, took too long or said too much, and why."""
+    """Those of `silent` whose handler failed, timed out or returned too much, and why."""
     no_reply: Mapping[str, str]
     """The rest of `silent`, with the faults that this peer knows, such as `suspect`; or ''."""
     not_asked: Mapping[str, str]
@@ -57,7 +57,7 @@ class QueryResult:
 
     @property
     def texts(self) -> dict[str, str]:
-        """The answers as text; bytes that are not UTF-8 become U+FFFD."""
+        """The responses as text; bytes that are not UTF-8 become U+FFFD."""
         return {name: data.decode(errors="replace") for name, data in self.answers.items()}
 
     @classmethod

@@ -14,15 +14,15 @@ class RegionInfo:
     name: str
     status: RegionStatus = "up"
     rtt: float | None = None
-    """Seconds for a round trip between its bridges and ours; 0 for the own region."""
+    """Round-trip time between its bridges and ours, in seconds; 0 for the local region."""
     age: float | None = None
     """Seconds since its copy was last confirmed current; 0 while confirmations arrive on time."""
     services: int = 0
     instances: int = 0
     bridges: tuple[str, ...] = ()
-    """The names of its bridges that are reached."""
+    """The names of its reachable bridges."""
     own: bool = False
-    """Whether it is the region of the peer that answers."""
+    """Whether it is the region of the responding peer."""
     reasons: tuple[Reason, ...] = ()
     """What is wrong with it, such as `region-lost`."""
     left_out: tuple[str, ...] = ()

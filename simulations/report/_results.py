@@ -427,7 +427,7 @@ class Traffic:
     """Payload of datagrams."""
     stream_bytes_per_peer_per_second: float
     cpu_ms_per_peer_per_second: float | None
-    """Processor time of the simulation, network included, divided by peers and seconds; not
+    """CPU time of the simulation, network included, divided by peers and seconds; not
     reproducible."""
     bytes_between_zones_per_second: float | None = None
     """Of all peers together, with the headers of IP and UDP or TCP, but without packets that a

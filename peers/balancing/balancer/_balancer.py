@@ -52,10 +52,10 @@ _Barred = Collection[Instance | str]
 
 
 class Call:
-    """One call of an instance: use it with `with` or `async with`, and call within the block.
+    """One call to an instance: use it with `with` or `async with`, and call within the block.
 
     At the end of the block the balancer records the duration and the result: an exception, such as
-    a time-out within the block, is a failure. A cancellation, and any other error that is no
+    a timeout within the block, is a failure. A cancellation, and any other error that is not an
     `Exception`, is neither a success nor a failure.
     """
 
@@ -229,7 +229,7 @@ class Balancer:
             fetch(f"http://{instance.address}:{instance.port}/")
 
     It takes any peer: of `open_peer`, `run_in_thread` or `gossamer.asyncio`. It reads lookups from
-    memory and never waits; threads may share it. It keeps results for the present instances only,
+    memory and never waits; threads may share it. It keeps results for the current instances only,
     so it does not grow. You need not close it.
     """
 
@@ -250,7 +250,7 @@ class Balancer:
         clock: Callable[[], float] = time.monotonic,
         rng: Random | None = None,
     ) -> None:
-        """Begin to balance; raises `BadInput` that names the argument.
+        """Create a balancer; raises `BadInput` that names the argument.
 
         `service` is a name in `namespace`, or a full name such as `staging/orders`.
         `region` is the only region to call, or `*` for all; without it, calls stay in your own,
@@ -258,7 +258,7 @@ class Balancer:
         `zone` is your own zone: its instances come first, as far as they have the capacity.
         `subset` is the largest number of instances of a zone that this balancer calls.
         `tag` and `metadata` select instances, as in `peer.lookup`.
-        `eject_after` is the number of failures in a row after which an instance gets no calls for a
+        `eject_after` is the number of consecutive failures after which an instance is ejected for a
         while; 0 means never.
         `slow_start` is the number of seconds in which the calls of a new instance grow to its full
         share; 0 gives it the full share from the start.
@@ -325,10 +325,10 @@ class Balancer:
             return self._pool.budget.retry(self._clock())
 
     def hedge_after(self, quantile: float = 0.95) -> float | None:
-        """Return the seconds in which this share of the recent calls was answered.
+        """Return this quantile of recent call latencies, in seconds.
 
-        If a call takes longer, a second one at another instance may be faster. None after too few
-        answers.
+        If a call takes longer, a second one at another instance may be faster. None if there are
+        too few samples.
         """
         if not 0 < quantile < 1:
             raise BadInput("quantile", f"quantile must be between 0 and 1, not {quantile}")
@@ -344,12 +344,11 @@ class Balancer:
     ) -> T:
         """Return what `request(instance)` returns; ask a second instance if the first is slow.
 
-        A request is slow if it takes longer than `hedge_after(quantile)`. The first answer counts,
-        and the other request is cancelled; if both fail, the last error is raised. Second requests
-        use the budget of retries. It runs under trio and asyncio.
+        A request is slow if it takes longer than `hedge_after(quantile)`. The first response wins,
+        and the other request is cancelled; if both fail, the last error is raised. Hedged requests
+        use the retry budget. It runs under trio and asyncio.
 
-        Two instances may carry out the same request: use it only where this does no harm, as with
-        reads.
+        Two instances may execute the same request: use it only for idempotent requests.
         """
         _check_key(key)
         return await Hedge(self, request, key).run(self.hedge_after(quantile))
@@ -358,7 +357,7 @@ class Balancer:
     def traffic(self) -> Traffic:
         """The traffic rules of the service; each is None if there is no rule.
 
-        Calls follow a canary and the number of retries; your program observes the `timeout`.
+        Calls follow a canary and the number of retries; your program must enforce the `timeout`.
         """
         found = self._find_rules(self._service)
         return found if isinstance(found, Traffic) else _NO_RULES

@@ -40,7 +40,7 @@ class WeightedRandom:
 class RoundRobin:
     """Chooses the instances of a service in turn, the first one first, whatever their weights.
 
-    The policy `"round-robin"` does the same, and begins at an instance that it draws.
+    The policy `"round-robin"` does the same, but starts at a random instance.
     """
 
     def __init__(self) -> None:

@@ -114,7 +114,7 @@ class Subscription(Protocol):
     """Reports changes until it is closed."""
 
     def close(self) -> None:
-        """End it."""
+        """Close it."""
 
 
 Subscribe = Callable[[str, Callable[[str], None]], Subscription]

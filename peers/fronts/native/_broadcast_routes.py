@@ -97,7 +97,7 @@ class BroadcastRoutes:
         ]
 
     def _send(self, request: Request) -> Response:
-        """Send the body, of any type and up to 16 KiB, to all peers of this region."""
+        """Broadcast the body, of any type and up to 16 KiB, to all peers of this region."""
         try:
             sent = self._catalog.broadcast(request.parameters["name"], request.body).to_json()
         except Unavailable as error:
@@ -109,10 +109,10 @@ class BroadcastRoutes:
         return json_response({**shown, "earlier_release": earlier})
 
     def _follow(self, request: Request) -> Streamed:
-        """Send an event `broadcast` for each broadcast from now on, or for each of one name.
+        """Stream new broadcasts as `broadcast` events, optionally filtered by name.
 
         Its data has name, id, sender, at and text; and base64, if the payload is not UTF-8.
-        An event `missed` says that you have missed some.
+        A `missed` event marks a gap.
         """
         since = request.arguments.get("since", "now")
         if again := request.header(b"last-event-id"):

@@ -65,7 +65,7 @@ class DistanceRoutes:
         raise HttpError(404, text, field)
 
     def _rtt(self, request: Request) -> Response:
-        """Return the estimated seconds of a round trip between two members."""
+        """Return the estimated round-trip time between two members, in seconds."""
         one, other = self._member(request, "from"), self._member(request, "to")
         if (rtt := self._catalog.rtt(one.name, other.name)) is not None:
             return json_response({"from": one.name, "to": other.name, "rtt": _show(rtt)})

@@ -104,7 +104,7 @@ class KeyRoutes:
         return json_response(self._operator.keys.list())
 
     def _remove(self, request: Request) -> Response:
-        """Remove a key from the whole mesh, which then refuses it."""
+        """Remove a key from the whole mesh, which then rejects it."""
         key, force = _key(request)
         self._operator.keys.remove(key, force=force)
         return json_response(self._operator.keys.list())

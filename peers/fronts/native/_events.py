@@ -112,7 +112,7 @@ class EventRoutes:
         If there is no event yet, it waits for `wait` seconds.
         With `Accept: text/event-stream` it sends each event as it happens.
         If events after `since` are lost, or the peer has restarted, the first event has the kind
-        `missed`: then read the present state, and continue from there.
+        `missed`: then read the current state, and continue from there.
         """
         query = request.arguments
         wait = read_wait(query, self._limits.wait)

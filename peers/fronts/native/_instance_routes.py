@@ -383,7 +383,7 @@ class InstanceRoutes:
         return secured(show(self._catalog.set_status(*_names(request), **fields)))
 
     def _clear_status(self, request: Request) -> Answer:
-        """End the override of an instance's status."""
+        """Clear an instance's status override."""
         secured = read_securing(self._catalog.securing, request)
         self._check_stamp(request)
         return secured(show(self._catalog.clear_status(*_names(request))))

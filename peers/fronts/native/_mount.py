@@ -130,7 +130,7 @@ class ApiDescription:
         return [Route("GET", "/v1/openapi.json", self._show, contract, scope=reading_any)]
 
     def _show(self, _: Request) -> Response:
-        """Return this description."""
+        """Return the OpenAPI document."""
         return Response(200, self._document)
 
     # Built on use, since few clients request it; it never changes.

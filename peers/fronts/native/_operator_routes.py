@@ -262,7 +262,7 @@ class OperatorRoutes:
     def _ready(self, _: Request) -> Response:
         """Return whether the peer has joined the mesh, is not leaving, and all its servers run.
 
-        A degraded peer is ready too: another peer would have no better answers, and peers that
+        A degraded peer is ready too: another peer would have no better data, and peers that
         start in order wait for it.
         """
         condition = self._catalog.condition()

@@ -221,7 +221,7 @@ class ReadRoutes:
     def _services(self, request: Request) -> Answer:
         """Return every service that has an instance.
 
-        With `wait` and `index` it answers as soon as any instance has changed.
+        With `wait` and `index` it responds as soon as any instance has changed.
         """
         index = read_index(request.arguments)
         wait = read_wait(request.arguments, self._limits.wait)
@@ -275,7 +275,7 @@ class ReadRoutes:
     def _lookup(self, request: Request) -> Answer:
         """Return the instances of a service.
 
-        With `wait` and `index` it answers as soon as the service has changed.
+        With `wait` and `index` it responds as soon as the service has changed.
         """
         query = request.arguments
         service = request.parameters["service"]

@@ -38,7 +38,7 @@ class KeyValueAccess(Protocol):
         """Return the value of a key, with its stamp and writer; None if it has none.
 
         With `region`, read the keys that another region exports; nobody here can change them.
-        `*` gives the value of the own region, or else that of the nearest one that has the key.
+        `*` gives the value of the local region, or else that of the nearest one that has the key.
         """
         ...
 
@@ -51,7 +51,7 @@ class KeyValueAccess(Protocol):
         ...
 
     def each(self, prefix: str = "", *, region: str | None = None) -> Iterator[KeyValue]:
-        """Yield the values that `items` returns, one after the other."""
+        """Yield the values that `items` returns, one at a time."""
         ...
 
     def keys(self, prefix: str = "", *, region: str | None = None) -> Sequence[str]:
@@ -70,7 +70,7 @@ class KeyValueAccess(Protocol):
         ...
 
     def each_conflict(self, prefix: str = "") -> Iterator[KeyValue]:
-        """Yield the values that `conflicts` returns, one after the other."""
+        """Yield the values that `conflicts` returns, one at a time."""
         ...
 
     @spelled_out()
@@ -86,7 +86,7 @@ class KeyValueAccess(Protocol):
     def put_all(
         self, values: Mapping[str, bytes | str | None], **fields: Unpack[PutAllFields]
     ) -> Sequence[KeyValue]:
-        """Write up to 64 keys, of which every peer shows all or none; None deletes a key.
+        """Write up to 64 keys atomically; None deletes a key.
 
         Raises `BadInput`, `NotFound` for the instance, `TooLarge` or `Unavailable`, with nothing
         changed.
@@ -115,13 +115,14 @@ class KeyValueAccess(Protocol):
         """Write a value by compare-and-set, or delete the key if it is None; return the write.
 
         The result is None if there was nothing to delete.
-        With `is_secured`, it raises if this peer has no room for the copy that `securing` needs.
+        With `is_secured`, it raises if this peer has no capacity for the copy that `securing`
+        needs.
         Raises the errors of `put`. After `Unavailable` for `cas`, the write may have been made.
         """
         ...
 
     def watch(self, prefix: str = "") -> ChangedKeys:
-        """Return an iterator of the values under a prefix: the present ones, then each change.
+        """Return an iterator of the values under a prefix: the current ones, then each change.
 
         A slow reader skips states, and delays nothing else.
         """
@@ -135,7 +136,7 @@ class KeyValueAccess(Protocol):
     async def changed(self, prefix: str, index: int, *, exact: bool = False) -> int:
         """Return the store's index as soon as a value under a prefix has changed after `index`.
 
-        With `exact`, wait for the key alone that is the prefix.
+        With `exact`, treat the prefix as a single key.
         Raises `Unavailable` when the peer stops.
         """
         ...

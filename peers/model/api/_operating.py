@@ -93,10 +93,10 @@ class Operator(Protocol):
         zone: str | None = None,
         service: str | None = None,
     ) -> "QueryResult":
-        """Ask members, this peer too; return when all have replied, or after `timeout` seconds.
+        """Query members, this peer too; return when all have replied, or after `timeout` seconds.
 
         `members` are names or patterns, and `service` chooses the owners of its instances.
-        A member must match all choices. Its handler runs at most once.
+        A member must match all filters. Its handler runs at most once.
         Raises `BadInput`, `TooLarge`, `NotFound` if no member matches, or `Unavailable` if 64
         queries are open; nobody was asked then.
         """
@@ -105,16 +105,17 @@ class Operator(Protocol):
     async def join(self, seeds: Sequence[str]) -> Sequence[Address]:
         """Join through more seeds, which the peer keeps from then on; return their addresses.
 
-        The call does not wait for an answer: `joined` does.
-        Raises `BadInput` for `join`, with nothing changed, if a text is no seed or its host name
+        The call does not wait for a response: `joined` does.
+        Raises `BadInput` for `join`, with nothing changed, if a seed is malformed or its host name
         does not resolve.
         """
         ...
 
     async def part(self, members: Sequence[str]) -> Sequence[PartedMember]:
-        """Give members a mesh of their own, also on their disks; return the result for each.
+        """Split members off into a separate mesh, persistently; return the result for each.
 
-        This undoes a `join` by mistake. Each side keeps its registrations, and all keys and values.
+        This undoes an accidental `join`. Each side keeps its registrations, and all keys and
+        values.
         Members that could not part stay in the old mesh, with the reason: repeat the call at a peer
         of the old mesh to finish it.
         Raises `BadInput`, `NotFound`, or `Conflict` if no member would stay, with nothing changed.
@@ -126,9 +127,9 @@ class Operator(Protocol):
         ...
 
     def begin_maintenance(self, reason: str | None = None, *, by: str | None = None) -> None:
-        """Take the peer out of service, with all its present and future instances.
+        """Take the peer out of service, with all its current and future instances.
 
-        All peers show them as `OUT_OF_SERVICE`, also after restarts, until `end_maintenance`.
+        All peers show them as `OUT_OF_SERVICE`, even after restarts, until `end_maintenance`.
         A service that another peer offers at the same address as well stays in service there.
         Raises `BadInput`, with nothing changed.
         """
@@ -143,15 +144,16 @@ class Operator(Protocol):
     ) -> None:
         """As `begin_maintenance` or `end_maintenance`, but other tasks run meanwhile.
 
-        It returns when lookups show all instances so; cancelling does not stop it halfway.
+        It returns when lookups show the change for all instances; cancelling does not stop it
+        halfway.
         """
         ...
 
     def accept_loss(self, service: str | None = None, *, region: str | None = None) -> int:
-        """Give up the instances that self-preservation keeps, at all peers; return how many.
+        """Drop the instances that self-preservation keeps, at all peers; return how many.
 
         Peers also stop reporting the service, or all services, as lost.
-        With `region`, give up a whole lost region; it returns when its bridges answer again.
+        With `region`, drop a whole lost region; it returns when its bridges respond again.
         That raises `NotFound`, or `Conflict` for a region that is not lost.
         """
         ...
@@ -161,8 +163,8 @@ class Operator(Protocol):
     ) -> int:
         """Remove a member that is gone, or all `dead` ones, at all peers; return how many.
 
-        Their instances are removed too. With `never_heard`, remove members that never answered;
-        each is probed first, and stays if it answers.
+        Their instances are removed too. With `never_heard`, remove members that never responded;
+        each is probed first, and stays if it responds.
         Raises `NotFound`, or `Conflict` for a member that is alive, with nothing changed.
         """
         ...

@@ -136,17 +136,17 @@ class Reading(Protocol):
 
     A service outside the default namespace has its full name, such as `staging/orders`.
     `region` is the name of a region, `*` for all, or `FAILOVER` for the one that callers should use
-    now; without it, answers have only the own region. An unknown region gives an empty answer with
-    the reason `region-unknown`; a text that cannot be a name raises `BadInput`.
+    now; without it, results cover only the local region. An unknown region gives an empty result
+    with the reason `region-unknown`; an invalid name raises `BadInput`.
     """
 
     @property
     def region(self) -> str | None:
-        """The name of the own region, from its bridges or the setting; None if there is none."""
+        """The name of the local region, from its bridges or the setting; None if there is none."""
         ...
 
     def regions(self) -> "list[RegionInfo]":
-        """Return the own region, then the others, the nearest first; empty without a name."""
+        """Return the local region, then the others, the nearest first; empty without a name."""
         ...
 
     def watch_regions(self) -> RegionWatch:
@@ -154,7 +154,7 @@ class Reading(Protocol):
         ...
 
     def reasons_of(self, region: str | None) -> tuple[Reason, ...]:
-        """Return why some answers about a region, or about all, may be out of date."""
+        """Return why some results about a region, or about all, may be out of date."""
         ...
 
     @spelled_out(Filter.read)
@@ -162,9 +162,9 @@ class Reading(Protocol):
         """Return the instances of a service that are `UP`; empty for an unknown service.
 
         With `all`, return the others too; those without a port only with `portless`.
-        `tag`, `metadata`, `zone` and `near` narrow and order the answer, as in
+        `tag`, `metadata`, `zone` and `near` filter and sort the result, as in
         `lookup("orders", tag=["v2", "!canary"], metadata={"team": "a"}, near="z1")`.
-        Raises `BadInput` for a filter that makes no sense, and nothing else.
+        Raises `BadInput` for an invalid filter, and nothing else.
         """
         ...
 
@@ -176,11 +176,11 @@ class Reading(Protocol):
         holding: str = "",
         region: str | None = None,
     ) -> Iterator[Instance]:
-        """Yield all instances that a service has now, also those without a port.
+        """Yield all instances that a service has now, including those without a port.
 
         Use it to read many services: after `lookup`, the peer keeps the instances as objects.
-        `wanted` saves decoding the others. So does `holding`, a text that some field must have;
-        but instances without it may come too.
+        `wanted` saves decoding the others. So does `holding`, a substring that some field must
+        have; but instances without it may come too.
         """
         ...
 
@@ -195,7 +195,7 @@ class Reading(Protocol):
     def find(self, service: str, id: str, *, owner: str | None = None) -> Instance:
         """Return one instance of any status; raises `NotFound`.
 
-        With `owner`, return the instance that this peer has registered, also if lookups show
+        With `owner`, return the instance that this peer has registered, even if lookups show
         another one with the same id.
         """
         ...
@@ -215,9 +215,9 @@ class Reading(Protocol):
         ...
 
     def ended(self, namespace: str | None = None) -> Sequence[tuple[float, Instance]]:
-        """Return the instances that ended in the last 3 minutes, the oldest end first.
+        """Return the instances removed in the last 3 minutes, oldest first.
 
-        Each is behind the time of its end on the event loop's clock.
+        Each is paired with its removal time on the event loop's clock.
         """
         ...
 
@@ -259,7 +259,7 @@ class Reading(Protocol):
         """Return the estimated round trip between two members, in seconds; `b` is this peer.
 
         None means that a member is unknown or has left, or that its coordinate is not known yet.
-        Peers before 0.11.0 have none: from this peer to them, you get the measured round trip.
+        From this peer to a member that is too old for coordinates, you get the measured round trip.
         """
         ...
 
@@ -268,14 +268,14 @@ class Reading(Protocol):
         ...
 
     def distances(self) -> "Distances":
-        """Return what estimates the round trips to instances: `distances().to(instances)`.
+        """Return an estimator of round-trip times to instances: `distances().to(instances)`.
 
-        Ask again for each use: it has the members of this moment.
+        It is a snapshot, so call this again for each use.
         """
         ...
 
     def names_at(self, owner: str) -> Sequence[tuple[str, str]]:
-        """Return the service and the id of each instance of a peer, also of a dead one."""
+        """Return the service and the id of each instance of a peer, even of a dead one."""
         ...
 
     def condition(self) -> Condition:
@@ -283,15 +283,15 @@ class Reading(Protocol):
         ...
 
     def metrics(self) -> Iterable[Metric]:
-        """Return all metrics of the peer, with their present values."""
+        """Return all metrics of the peer, with their current values."""
         ...
 
     def convergence(self) -> Sequence[Sample]:
-        """Return how well the mesh agreed in the last hour: a sample each 10 s, the latest last."""
+        """Return the mesh's convergence in the last hour, sampled every 10 s, oldest first."""
         ...
 
     def set_aside(self, what: Instance | MemberInfo, error: Exception, *, by: str) -> None:
-        """Report that a front failed on an instance or a member, and leaves it out of an answer.
+        """Report that a front failed on an instance or a member, and omits it from a response.
 
         Call it while you handle the error; it raises the error again if that has another cause.
         """
@@ -301,7 +301,7 @@ class Reading(Protocol):
         """Return an iterator of lookups of a service, or of each service that changes.
 
         `staging/` stands for all services of the namespace `staging`, and `*/` for those of all.
-        It begins with the present state. A slow reader misses states in between, never the last
+        It begins with the current state. A slow reader skips intermediate states, never the last
         one, and delays nothing else.
         """
         ...
@@ -362,13 +362,13 @@ class Changing(Protocol):
         """Set the service's own status, with a line or two of output, at any peer.
 
         Services and health checks call this. While an operator overrides the status, lookups show
-        the override. Output is cut off after 256 bytes.
+        the override. Output is truncated to 256 bytes.
         Raises `BadInput`, `NotFound`, or `IdTaken` if another service has taken the id.
         """
         ...
 
     def check_runs(self, service: str, id: str) -> tuple[CheckRun, ...]:
-        """Return how the last run of each check of an instance ended, with its whole output.
+        """Return the latest result of each check of an instance, with its full output.
 
         Only the peer that runs the checks has this. Raises `NotFound`.
         """
@@ -395,17 +395,18 @@ class Changing(Protocol):
         ...
 
     def clear_status(self, service: str, id: str) -> Instance:
-        """End the override of an instance's status; raises `NotFound`."""
+        """Clear an instance's status override; raises `NotFound`."""
         ...
 
     @spelled_out()
     def deregister(self, service: str, id: str, **fields: Unpack[DeregisterFields]) -> Instance:
         """Deregister an instance of any owner, and return it.
 
-        If another service has taken the id of an instance of this peer, only this peer's ends.
-        With `drain` the instance is `OUT_OF_SERVICE` at once. It ends when all living peers have
-        that status, after `drain` seconds at the latest, or when this peer leaves. It stays if it
-        is registered again meanwhile.
+        If another service has taken the id of an instance of this peer, only this peer's is
+        removed.
+        With `drain` the instance is `OUT_OF_SERVICE` at once. It is removed when all live peers
+        have that status, after `drain` seconds at the latest, or when this peer leaves. It stays if
+        it is registered again meanwhile.
         Raises `NotFound`, or `Changed` if the instance has another `stamp`.
         """
         ...

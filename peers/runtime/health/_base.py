@@ -6,7 +6,7 @@ from gossamer.peers.model import CheckTarget, check_port, clean_address, format_
 
 
 class CheckFailed(Exception):
-    """The instance gave a bad answer, or none."""
+    """The instance gave a bad response, or none."""
 
 
 class CheckWarning(Exception):

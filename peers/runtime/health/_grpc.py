@@ -29,7 +29,7 @@ _NAME_MOST = 127
 
 @dataclass(frozen=True, slots=True)
 class GrpcCheck(CheckAddress):
-    """Passes if the instance answers `SERVING` in gRPC's standard health protocol.
+    """Passes if the instance returns `SERVING` in gRPC's standard health protocol.
 
     It needs the extra `gossamer[grpc]`.
     """

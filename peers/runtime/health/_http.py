@@ -29,7 +29,7 @@ class Redirected(CheckFailed):
 
 @dataclass(frozen=True, slots=True)
 class HttpCheck(CheckAddress):
-    """Passes if the instance answers a request with a status from 200 to 299; 429 is a warning.
+    """Passes if the instance responds with a status from 200 to 299; 429 is a warning.
 
     It does not follow redirects: give the final path.
     """
@@ -39,8 +39,8 @@ class HttpCheck(CheckAddress):
     method: str = field(default="GET", kw_only=True)
     # Not in `repr`: they may contain a password.
     headers: Mapping[str, str] = field(default_factory=dict, kw_only=True, hash=False, repr=False)
-    """Further headers. `Host` replaces the default one; for an IP address it is also the name for
-    TLS."""
+    """Additional headers. `Host` replaces the default one; for an IP address it is also the name
+    for TLS."""
     body: str = field(default="", kw_only=True)
     """The body of the request."""
     tls: bool = field(default=False, kw_only=True)

@@ -32,7 +32,7 @@ class TcpCheck(CheckAddress):
     """Passes if the instance accepts a connection."""
 
     tls: bool = False
-    """Whether to begin TLS as well, which fails if the certificate is not valid."""
+    """Whether to do a TLS handshake too, which fails if the certificate is not valid."""
     verify: bool = True
     """Whether the certificate must be valid for the address."""
 
@@ -112,7 +112,7 @@ _ANSWER_MOST = 4096
 class UdpCheck(CheckAddress):
     """Passes unless the host reports that the port is closed.
 
-    No answer passes too, since most services answer only valid requests.
+    Silence passes too, since most services respond only to valid requests.
     """
 
     send: str = "gossamer"
@@ -123,7 +123,7 @@ class UdpCheck(CheckAddress):
         check_unicode("send", self.send)
 
     async def run(self, target: CheckTarget) -> str:
-        """Send one datagram; return the answer, or an empty text if none comes."""
+        """Send one datagram; return the response, or an empty string if none comes."""
         host, port = self.of(target)
         # Half of the remaining time, since a check that is cancelled has failed.
         left = trio.current_effective_deadline() - trio.current_time()
@@ -199,13 +199,13 @@ _HAS_PROC = os.uname().sysname == "Linux"
 
 @dataclass(frozen=True, slots=True)
 class ProcessCheck:
-    """Passes while a process lives on the host of the peer."""
+    """Passes while a process is running on the peer's host."""
 
     process: int | str
-    """Its number, or the path of a file with its number."""
+    """Its PID, or the path of a PID file."""
     started: int | None = None
-    """When it started, in the clock ticks of `/proc`: another process may get its number later.
-    The default is the start of the process that has the number now."""
+    """When it started, in the clock ticks of `/proc`: this detects PID reuse.
+    The default is the start of the process that has the PID now."""
 
     def __post_init__(self) -> None:
         if self.started is not None:
@@ -294,17 +294,17 @@ def _check_words(field: str, words: object, kind: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class CommandCheck:
-    """Passes if a command ends with exit code 0.
+    """Passes if a command exits with code 0.
 
-    After the time-out the command is killed. Its remaining child processes are always killed.
+    After the timeout the command is killed. Its remaining child processes are always killed.
     """
 
     command: Sequence[str]
     """The program and its arguments, such as `["pg_isready", "-q"]`; without a shell."""
     environment: Mapping[str, str] = field(default_factory=dict, kw_only=True, hash=False)
-    """Further environment variables."""
+    """Additional environment variables."""
     warning: int | None = field(default=None, kw_only=True)
-    """The exit code for a warning; 1 for plugins of Nagios."""
+    """The exit code for a warning; 1 for Nagios plugins."""
 
     def __post_init__(self) -> None:
         if isinstance(self.command, str):

@@ -55,7 +55,7 @@ class Broadcasting:
     def broadcast(self, name: str, payload: bytes | str = b"") -> Broadcast:
         """Send a message to all peers of this region, this one included; text is sent as UTF-8.
 
-        Raises `BadInput`, `TooLarge` over 16 KiB, or `Unavailable` beyond the rate or the room.
+        Raises `BadInput`, `TooLarge` over 16 KiB, or `Unavailable` over the rate limit or quota.
         """
         return self.broadcast_to(name, payload, ())
 
@@ -69,7 +69,7 @@ class Broadcasting:
 
         Your first watch of a name begins at the peer's start, and a later one where that was
         closed; while it is open, another one begins with the next broadcast.
-        `since` begins behind an `id` or a `place`; "" with all that are kept; "now" with the next.
+        `since` starts after an `id` or a `place`; "" with all that are kept; "now" with the next.
         If this process does not know `since`, a notice comes first, and then all that are kept.
         Raises `BadInput`.
         """
@@ -77,7 +77,7 @@ class Broadcasting:
         return self._watches.open(lambda alarm: BroadcastWatch(reader.subscribe, reader, alarm))
 
     def members_without_broadcasts(self) -> list[str]:
-        """Return the living members of a release before 0.11.0, whose programs get no broadcast."""
+        """Return the live members that are too old to receive broadcasts."""
         return sorted(
             name
             for name, row in self._gossip.members.items()

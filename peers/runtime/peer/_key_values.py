@@ -46,7 +46,7 @@ class KeyValues(KeyValueAccess):
 
     Reading never waits, and any thread may do it. What is written here is read here at once, and
     at all other peers within milliseconds.
-    The last writer wins, also between writes on both sides of a partition.
+    The last writer wins, even between writes on both sides of a partition.
     """
 
     def __init__(
@@ -79,7 +79,7 @@ class KeyValues(KeyValueAccess):
 
     @property
     def degraded(self) -> bool:
-        """Whether there is a reason to doubt what is read here."""
+        """Whether reads may be stale or incomplete."""
         return bool(self.reasons)
 
     def get(self, key: str, *, region: str | None = None) -> KeyValue | None:

@@ -43,8 +43,8 @@ async def open_peer(
     Raises `ConfigError` if the peer cannot start, for example because a port is taken or a key file
     is damaged, and `WrongLoop` outside of trio: there, use `gossamer.asyncio.open_peer` or
     `run_in_thread`.
-    The peer leaves also if you cancel the block, which takes a second or so at most;
-    `peer.abort()` ends it immediately.
+    The peer leaves even if you cancel the block, which takes a second or so at most;
+    `peer.abort()` stops it immediately.
 
     `network`, `wall` (Unix seconds), `rng`, `registry` and `brake` are for tests and simulations.
     """

@@ -334,9 +334,9 @@ class Peer(Lookups, Actions, Broadcasting):
         return securing(self._gossip, self._life, self._registry.config, durable, replicas)
 
     async def secure(self, *, durable: bool | None = None, replicas: int | None = None) -> None:
-        """Wait until all changes that you have made at this peer survive its end.
+        """Wait until all changes that you have made at this peer survive its failure.
 
-        With `durable`, they are on the peer's disk, and a loss of power cannot undo them.
+        With `durable`, they are on the peer's disk, and a power failure cannot undo them.
         `replicas` is the number of other peers that must have them. The defaults are in the
         settings of the registry.
         Raises `Conflict` for a peer without a `data_dir`, and `Unavailable` if it takes over 5 s or
@@ -415,11 +415,11 @@ class Peer(Lookups, Actions, Broadcasting):
         return addresses
 
     async def joined(self) -> None:
-        """Wait until this peer has met another one, or has begun a mesh as its first member.
+        """Wait until this peer has met another one, or has started a mesh as its first member.
 
         Lookups and keys then show all that it has received.
         A bridge waits up to 5 seconds more, until it has exchanged the regions with the others.
-        Raises `Conflict` if another living process has its name, and `Unavailable` if the peer
+        Raises `Conflict` if another live process has its name, and `Unavailable` if the peer
         stops first.
         """
         self._life.check_process()

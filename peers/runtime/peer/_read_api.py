@@ -72,7 +72,7 @@ _STALLED = Reason(
 
 
 class Lookups(Reading):
-    """Reads from memory; lookups may be called from any thread, also after the peer has stopped."""
+    """Reads from memory; lookups may be called from any thread, even after the peer has stopped."""
 
     def __init__(
         self,
@@ -286,8 +286,8 @@ class Lookups(Reading):
     ) -> Instance:
         """Return one instance that is `UP`; raises `NoInstanceError` when there is none.
 
-        It does not hear how the call ends: policies that go by that choose at random here, and
-        `gossamer.balance.Balancer` is for them.
+        It gets no feedback from calls, so adaptive policies choose at random here; use
+        `gossamer.balance.Balancer` for them.
         The filters are those of `lookup`. With `near`, an instance of another zone is chosen only
         while no instance of that zone is healthy.
         Without `region`, it follows the traffic rule `failover`.
@@ -341,13 +341,13 @@ class Lookups(Reading):
     def events(
         self, *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
     ) -> list[HistoryEvent]:
-        """Return what has happened at this peer, as far as it has kept it, the latest last.
+        """Return this peer's event history, oldest first.
 
         It keeps the last 10,000 events, or 8 MiB of them.
-        `since` is the id of an event: only later ones are wanted. If some of these are gone, or the
-        id is of another life of the peer, an event of the kind `missed` comes first.
-        Without it, `last` is how many events are wanted at most.
-        `service`, `member`, `key` (its beginning), `kind` and `where` (a function) narrow it.
+        `since` is the id of an event: only later ones are returned. If some of these are gone, or
+        the id is from another run of the peer, an event of the kind `missed` comes first.
+        Without it, `last` limits the number of events.
+        `service`, `member`, `key` (a prefix), `kind` and `where` (a function) filter them.
         Raises `BadInput`.
         """
         reader = self._read_events(since, last, filters)
@@ -375,9 +375,10 @@ class Lookups(Reading):
     ) -> Lookup:
         """Return the lookup of a service as soon as it has that many instances `UP`.
 
-        Without `region`, it follows the traffic rule `failover`. Doubtful instances come last.
+        Without `region`, it follows the traffic rule `failover`. Suspect and unverified instances
+        come last.
         A peer that is not ready waits until it is, unless its own instances are enough.
-        Raises `BadInput` for what would never come.
+        Raises `BadInput` for a condition that can never be met.
         """
         check_subject(service, "id")
         service = full_name(service, namespace)

@@ -85,7 +85,7 @@ class _AnySubscription(Protocol):
 
 
 class Following(Generic[Found]):
-    """An endless iterator over states: the present one first, then one after each change.
+    """An endless iterator over states: the current one first, then one after each change.
 
     It has no backlog: a slow consumer misses intermediate states, but never the last one.
     It ends when you close it or the peer stops; it also closes when it is garbage collected.
@@ -110,12 +110,12 @@ class Following(Generic[Found]):
 
     @property
     def index(self) -> int:
-        """The present index of the watched service, key or history."""
+        """The current index of the watched service, key or history."""
         return self._subscription.index
 
     @property
     def closed(self) -> bool:
-        """Whether it has ended."""
+        """Whether it is closed."""
         return self._mailbox.closed
 
     async def wait(self) -> None:
@@ -136,7 +136,7 @@ class Following(Generic[Found]):
         self._mailbox.names.clear()
 
     def close(self) -> None:
-        """End it, and wake the task that waits for it."""
+        """Close it, and wake the task that waits for it."""
         self._subscription.close()
         self._mailbox.closed = True
         self._mailbox.event.set()
@@ -169,7 +169,7 @@ class Following(Generic[Found]):
 
 
 class Watch(Following[Lookup]):
-    """An endless iterator of lookups: the present one first, then one after each change.
+    """An endless iterator of lookups: the current one first, then one after each change.
 
     It has no backlog: a slow consumer misses intermediate states, but never the last one.
     It ends when you close it or the peer stops; it also closes when it is garbage collected.
@@ -179,7 +179,7 @@ class Watch(Following[Lookup]):
 
 
 class KeyWatch(Following[KeyValue]):
-    """An endless iterator of keys with their values: all present ones first, then each change.
+    """An endless iterator of keys with their values: all current ones first, then each change.
 
     A deleted key has `is_deleted`.
     Like `Watch`, it has no backlog, and ends when you close it or the peer stops.
@@ -233,7 +233,7 @@ class EventWatch(FollowingAll[HistoryEvent]):
     """An endless iterator of a peer's events: first the ones in its history, then each new one.
 
     It yields every event, unless you read so slowly that the history has dropped some. Then an
-    event of the kind `missed` comes first; read the present state to learn the missed changes.
+    event of the kind `missed` comes first; read the current state to learn the missed changes.
     It ends when you close it or the peer stops; it also closes when it is garbage collected.
     """
 

@@ -113,8 +113,9 @@ class Actions(Changing, Operator):
 
         The same registration again renews the lease, and changes nothing.
         With `check` or `checks` the instance stays `STARTING` until they have passed, and is `DOWN`
-        while one fails. A later registration without checks ends them.
-        With `permanent=True` it outlives this peer, and may only have checks that can move along.
+        while one fails. A later registration without checks removes them.
+        With `permanent=True` it outlives this peer, and may only have checks that another peer can
+        take over.
         Raises `BadInput`, `TooLarge`, `Changed` or `Unavailable`, with nothing changed.
         """
         return self.register_or_replace(service, **fields)[0]
@@ -129,7 +130,7 @@ class Actions(Changing, Operator):
     def register_or_replace(  # type: ignore[misc]
         self, service: Any = None, *, wanted: Registration | None = None, **fields: Any
     ) -> tuple[Instance, bool]:
-        """As `register`; return also whether the instance is new.
+        """As `register`; also return whether the instance is new.
 
         It takes what `register` takes, or one `Registration`, such as `instance.change(weight=5)`.
         """
@@ -219,12 +220,12 @@ class Actions(Changing, Operator):
         return ended
 
     async def drain(self, *, grace: float = 10.0) -> None:
-        """End all instances that this program has registered, without failing anybody's call.
+        """Gracefully deregister all instances that this program has registered.
 
         Permanent ones stay.
-        They are `OUT_OF_SERVICE` at once, and end when all living peers know that, or after `grace`
-        seconds. Serve requests until this returns; then nobody who asks a peer calls any more.
-        Cancelling it ends the instances at once. Raises `BadInput`, with nothing changed.
+        They are `OUT_OF_SERVICE` at once, and are removed when all live peers know that, or after
+        `grace` seconds. Serve requests until this returns; after that, no lookup returns them.
+        Cancelling it removes the instances at once. Raises `BadInput`, with nothing changed.
         """
         await self._drains.drain(grace)
 
@@ -305,7 +306,7 @@ class Actions(Changing, Operator):
         return await part(self._gossip, self._life, members)
 
     async def replicated(self, instance: Instance, peers: int = 2) -> tuple[str, ...]:
-        """Return the names of that many other peers, once they hold an instance of this peer's.
+        """Wait until that many other peers have replicated an instance; return their names.
 
         A registration that others hold outlives this peer's machine. The call waits while there
         are fewer peers.

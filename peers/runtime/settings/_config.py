@@ -281,7 +281,7 @@ class PeerConfig:
     def from_env(cls, path: str | os.PathLike[str] | None = None, **overrides: Any) -> Self:
         """Return the settings in environment variables, such as `GOSSAMER_JOIN` for `join`.
 
-        Lists have commas, and the variable for `http` is `GOSSAMER_HTTP_BIND`.
+        Lists are comma-separated, and the variable for `http` is `GOSSAMER_HTTP_BIND`.
         `overrides` that are not None win, then the variables, then the file at `path` or in
         `GOSSAMER_CONFIG`. Raises `ConfigError` that names the variable.
         """
@@ -392,7 +392,7 @@ class PeerConfig:
 
     @property
     def seeds(self) -> tuple[Seed, ...]:
-        """The seeds with their kinds, not looked up yet."""
+        """The seeds with their kinds, not resolved yet."""
         return tuple(map(parse_seed, self.join))
 
     def __post_init__(self) -> None:

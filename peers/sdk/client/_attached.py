@@ -81,7 +81,7 @@ class AttachedMethods(AttachedMesh):
 
 
 class AttachedPeer(AttachedMethods, Handle):
-    """A program's view of the mesh through a peer of another process; any thread may call it.
+    """A program's view of the mesh through a peer in another process; any thread may call it.
 
     Methods that wait block, take `timeout` in seconds, and raise `WaitTimeout` after it.
     `async with` gives an `AsyncAttachedPeer`, where they are awaited.
@@ -96,7 +96,7 @@ class AttachedPeer(AttachedMethods, Handle):
 
     @staticmethod
     def from_env(*, timeout: float = 10.0, first_wait: float = 2.0) -> "AttachedPeer":
-        """As `attach`, with `GOSSAMER_HTTP` and the variables for tokens and TLS of commands."""
+        """Like `attach`, with `GOSSAMER_HTTP` and the CLI's token and TLS variables."""
         return attach(**arguments_from_env(), timeout=timeout, first_wait=first_wait)
 
     def joined(self, timeout: float | None = None) -> None:
@@ -130,7 +130,7 @@ class AttachedPeer(AttachedMethods, Handle):
 
     @delegated
     def drain(self, *, grace: float = 10.0, timeout: float | None = None) -> None:
-        """End the instances of this program without failing a call, as `Peer.drain` does."""
+        """Gracefully deregister this program's instances, as `Peer.drain` does."""
         self._drain(grace, timeout)
 
     def secure(
@@ -140,13 +140,13 @@ class AttachedPeer(AttachedMethods, Handle):
         replicas: int | None = None,
         timeout: float | None = None,
     ) -> None:
-        """Wait until all changes at the present peer survive its end, as `Peer.secure` does."""
+        """Wait until all changes at the current peer survive its failure, as `Peer.secure` does."""
         self._secure(durable, replicas, timeout)
 
     def replicated(
         self, instance: Instance, peers: int = 2, timeout: float | None = None
     ) -> tuple[str, ...]:
-        """Return the names of that many other peers, once they hold an instance of its peer."""
+        """Wait until that many other peers have replicated an instance; return their names."""
         ends = monotonic() + seconds(timeout)
         while not (found := self._replicate(instance, peers, ends)):
             pass  # the peer has waited 5 s
@@ -162,9 +162,9 @@ class AttachedPeer(AttachedMethods, Handle):
             raise WaitTimeout(_STILL_ATTACHED)
 
     def close(self) -> None:
-        """Deregister the instances of this program, and end the connection; the peer runs on.
+        """Deregister the instances of this program and disconnect; the peer keeps running.
 
-        Lookups keep their last answers. A second call has no effect.
+        Lookups keep their last results. Idempotent.
         """
         atexit.unregister(self.close)
         if self._attachment.leaving is not None:
@@ -172,7 +172,7 @@ class AttachedPeer(AttachedMethods, Handle):
         self._close()
 
     def leave(self, timeout: float | None = None) -> None:
-        """As `close`, with a limit for the waiting."""
+        """Like `close`, with a timeout."""
         seconds(timeout)
         self.request_leave()
         self.left(timeout)
@@ -248,7 +248,7 @@ class AsyncAttachedPeer(AttachedMethods):
         grace: float = 10.0,
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> None:
-        """End the instances of this program without failing a call, as `Peer.drain` does."""
+        """Gracefully deregister this program's instances, as `Peer.drain` does."""
         await in_thread(partial(AttachedPeer(self._attachment).drain, grace=grace, timeout=timeout))
 
     async def secure(
@@ -258,7 +258,7 @@ class AsyncAttachedPeer(AttachedMethods):
         replicas: int | None = None,
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> None:
-        """Wait until all changes at the present peer survive its end, as `Peer.secure` does."""
+        """Wait until all changes at the current peer survive its failure, as `Peer.secure` does."""
         await in_thread(partial(self._secure, durable, replicas, timeout), may_abandon=True)
 
     async def replicated(
@@ -267,7 +267,7 @@ class AsyncAttachedPeer(AttachedMethods):
         peers: int = 2,
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> tuple[str, ...]:
-        """Return the names of that many other peers, once they hold an instance of its peer."""
+        """Wait until that many other peers have replicated an instance; return their names."""
         ask = partial(self._replicate, instance, peers, monotonic() + seconds(timeout))
         while not (found := await in_thread(ask, may_abandon=True)):
             pass  # the peer has waited 5 s
@@ -284,7 +284,7 @@ class AsyncAttachedPeer(AttachedMethods):
             raise WaitTimeout(_STILL_ATTACHED)
 
     async def leave(self, timeout: float | None = None) -> None:  # noqa: ASYNC109
-        """Deregister the instances of this program, and end the connection; the peer runs on."""
+        """Deregister the instances of this program and disconnect; the peer keeps running."""
         seconds(timeout)
         self.request_leave()
         await self.left(timeout)
@@ -300,18 +300,18 @@ def attach(
     timeout: float = 10.0,
     first_wait: float = 2.0,
 ) -> AttachedPeer:
-    """Attach this program to a peer of another process, until `close` or the program's end.
+    """Attach this program to a peer in another process, until `close` or exit.
 
         with attach(["127.0.0.1:8761"]) as peer:
             peer.register("orders", port=8080)
             payments = peer.choose("payments")
 
-    It opens no port, follows the services and keys that you ask for, and answers from memory.
+    It opens no port, follows the services and keys that you ask for, and reads from memory.
     `peers`, `token`, `ca`, `certificate` and `key` are as for `Client`.
     `timeout` bounds each request. `first_wait` bounds this call, and the first read of a service or
     key; in the thread of an event loop these wait 0.25 s at most.
-    If no peer answers, it goes on trying. Raises `BadInput`; and `AccessDenied` or `Unavailable` if
-    all peers refuse the token, or are of an earlier release.
+    If no peer responds, it keeps retrying. Raises `BadInput`; and `AccessDenied` or `Unavailable`
+    if all peers refuse the token, or are too old.
     """
     servers = PeerFailover(peers)
     if not 0 < seconds(timeout) <= 86_400:

@@ -41,7 +41,7 @@ class _KeyValueMethods:
 
     @property
     def degraded(self) -> bool:
-        """Whether there is a reason to doubt what is read here."""
+        """Whether reads may be stale or incomplete."""
         return bool(self.reasons)
 
     @property
@@ -101,7 +101,7 @@ class _KeyValueMethods:
         return KeyTuple([each.key for each in found], found.reasons)
 
     def watch(self, prefix: str = "") -> AttachedWatch[KeyValue]:
-        """Return an iterator of the values under a prefix: the present ones, then each change."""
+        """Return an iterator of the values under a prefix: the current ones, then each change."""
         return AttachedWatch(self._attachment, _prefix(prefix), self._state)
 
     def _state(self, topic: Topic, key: str) -> KeyValue:

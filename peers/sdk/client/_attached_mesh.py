@@ -86,7 +86,7 @@ class AttachedMesh(AttachedServices):
 
     @property
     def name(self) -> str:
-        """A name for this process, which is no member of the mesh."""
+        """A name for this process, which is not a member of the mesh."""
         return f"{socket.gethostname()}-{os.getpid()}"
 
     @property
@@ -101,7 +101,7 @@ class AttachedMesh(AttachedServices):
 
     @property
     def is_running(self) -> bool:
-        """Whether it was not closed; it may be without a peer."""
+        """Whether it is still open; it may be disconnected."""
         return not self._attachment.is_closed
 
     def condition(self) -> Condition:
@@ -154,7 +154,7 @@ class AttachedMesh(AttachedServices):
     answer = _for_members("answer", "embed a peer, or start its peer with --on query:NAME=COMMAND")
 
     def reasons_of(self, region: str | None) -> tuple[Reason, ...]:
-        """Ask the peer why some answers about a region, or about all, may be out of date."""
+        """Ask the peer why some results about a region, or about all, may be out of date."""
         return self.services(region=region).reasons
 
     def watch_regions(self) -> "AttachedWatch[list[RegionInfo]]":
@@ -172,7 +172,7 @@ class AttachedMesh(AttachedServices):
         return dict(self.info().counters)
 
     def convergence(self) -> tuple[Sample, ...]:
-        """Ask the peer how well the mesh agreed in the last hour, as `Peer.convergence` says."""
+        """Ask the peer for the mesh's convergence in the last hour; see `Peer.convergence`."""
         found = self._attachment.ask(ApiRequest(routes.CONVERGENCE, read=lambda r: r.document))
         known = {each.name for each in fields_of(Sample)}
         for each in found["samples"]:
@@ -204,7 +204,7 @@ class AttachedMesh(AttachedServices):
     ) -> "AttachedBroadcastWatch":
         """Return an iterator of the broadcasts of a name, or of all, from now on.
 
-        `since` and the errors are as for a `Client`. It has a connection of its own.
+        `since` and the errors are as for a `Client`. It has its own connection.
         """
         from ._attached_streams import AttachedBroadcastWatch
 
@@ -219,14 +219,14 @@ class AttachedMesh(AttachedServices):
             self._attachment.close()
 
     def request_leave(self) -> None:
-        """Begin to `leave`; `left` returns when that is done. The peer runs on."""
+        """Begin to `leave`; `left` returns when that is done. The peer keeps running."""
         if self._attachment.leaving is None:
             thread = threading.Thread(target=self._close, name="gossamer leaves")
             thread.start()
             self._attachment.leaving = thread
 
     def abort(self) -> None:
-        """End the connection without deregistering: instances stay until their leases end."""
+        """Disconnect without deregistering: instances stay until their leases expire."""
         self._attachment.close()
 
     crash = abort

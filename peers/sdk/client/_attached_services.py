@@ -108,7 +108,7 @@ class AttachedServices:
     def lookup(self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]) -> Lookup:
         """Return the instances of a service that are `UP`, as `Peer.lookup` does.
 
-        The first lookup of a service waits for the peer; without an answer it is empty and
+        The first lookup of a service waits for the peer; without a response it is empty and
         `degraded`. Raises `BadInput` for a filter, and `AccessDenied`.
         """
         if not filters:
@@ -150,9 +150,9 @@ class AttachedServices:
         )
 
     def distances(self) -> "Distances":
-        """Return what estimates the round trips from its peer to instances.
+        """Return an estimator of round-trip times from its peer to instances.
 
-        While you use it, it is renewed in the background. The first call, and one after a pause,
+        While you use it, it is refreshed in the background. The first call, and one after a pause,
         wait up to 0.25 s for that. Without a peer, you get the last one.
         """
         now = monotonic()
@@ -297,9 +297,9 @@ class AttachedServices:
         replicas: int | None = None,
         **fields: Unpack[ServiceFields],
     ) -> Instance:
-        """Register an instance, as `Peer.register` does, and renew it until the program ends.
+        """Register an instance, as `Peer.register` does, and renew it until the program exits.
 
-        If the program is killed, the instance ends after its `ttl`, 10 s by default.
+        If the program is killed, the instance expires after its `ttl`, 10 s by default.
         `check` runs in this program, and `checks` at the peer.
         If the program has had no peer yet, the first call waits for one, up to its `timeout`.
         Raises what `Client.register` raises.
@@ -315,7 +315,7 @@ class AttachedServices:
         wanted: Registration | None = None,
         **fields: Unpack[ServiceFields],
     ) -> tuple[Instance, bool]:
-        """As `register`, or with one `Registration`; return also whether the instance is new."""
+        """As `register`, or with one `Registration`; also return whether the instance is new."""
         service = service if wanted is None else wanted
         given: Json = dict(fields)
         is_change = isinstance(service, Registration) and service.is_change

@@ -137,7 +137,7 @@ class _StreamWatch(AttachedFollowing[Found]):
 
     @property
     def closed(self) -> bool:
-        """Whether it has ended."""
+        """Whether it is closed."""
         return self._receiver.closed.is_set() or self._attachment.is_closed
 
     @property
@@ -151,7 +151,7 @@ class _StreamWatch(AttachedFollowing[Found]):
         return bool(receiver.received or receiver.error) or self.closed
 
     def wait(self, timeout: float | None = None) -> None:
-        """Block until an item is unread, or the watch has ended; raises `WaitTimeout`."""
+        """Block until an item is unread, or the watch is closed; raises `WaitTimeout`."""
         if not self._attachment.wait(self._is_ready, seconds(timeout)):
             raise WaitTimeout(f"nothing has arrived after {timeout:g} s: wait longer")
 
@@ -168,7 +168,7 @@ class _StreamWatch(AttachedFollowing[Found]):
         return None
 
     def close(self) -> None:
-        """End it."""
+        """Close it."""
         self._receiver.closed.set()
         self._attachment.replica.notify()
 
@@ -176,8 +176,9 @@ class _StreamWatch(AttachedFollowing[Found]):
 class AttachedBroadcastWatch(_StreamWatch[Broadcast]):
     """An endless iterator of broadcasts, for `for` and `async for`: each at most once.
 
-    Where you may have missed some, as at the next peer, it yields a notice, which has `missed` and
-    an empty name. It raises if the present peer refuses the stream, and you can go on after that.
+    Where you may have missed some, as after a failover, it yields a notice, which has `missed` and
+    an empty name. It raises if the current peer refuses the stream, and you can continue after
+    that.
     It ends when you close it or drop it, or when the program is no longer attached.
     """
 

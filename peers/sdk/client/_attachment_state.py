@@ -381,7 +381,7 @@ class AttachedFollowing(ABC, Generic[Found]):
     @property
     @abstractmethod
     def closed(self) -> bool:
-        """Whether it has ended."""
+        """Whether it is closed."""
 
     @abstractmethod
     def _is_ready(self) -> bool: ...
@@ -392,7 +392,7 @@ class AttachedFollowing(ABC, Generic[Found]):
 
     @abstractmethod
     def close(self) -> None:
-        """End it."""
+        """Close it."""
 
     def __iter__(self) -> Self:
         return self
@@ -425,9 +425,9 @@ class AttachedFollowing(ABC, Generic[Found]):
 
 
 class AttachedWatch(AttachedFollowing[Found]):
-    """An endless iterator, for `for` and `async for`: the present state, then each change.
+    """An endless iterator, for `for` and `async for`: the current state, then each change.
 
-    A slow reader misses states in between, never the last one.
+    A slow reader skips intermediate states, never the last one.
     It ends when you close it or drop it, or when the program is no longer attached.
     """
 
@@ -452,7 +452,7 @@ class AttachedWatch(AttachedFollowing[Found]):
 
     @property
     def index(self) -> int:
-        """The present index of the watched services or keys, in this program."""
+        """The current index of the watched services or keys, in this program."""
         replica = self._attachment.replica
         if self._topic.kind == "prefix":
             return replica.key_index
@@ -460,7 +460,7 @@ class AttachedWatch(AttachedFollowing[Found]):
 
     @property
     def closed(self) -> bool:
-        """Whether it has ended."""
+        """Whether it is closed."""
         return self._is_closed or self._attachment.is_closed
 
     def _is_ready(self) -> bool:
@@ -469,7 +469,7 @@ class AttachedWatch(AttachedFollowing[Found]):
         return bool(self._names) or self.closed
 
     def wait(self, timeout: float | None = None) -> None:
-        """Block until there is an unread change, or the watch has ended; raises `WaitTimeout`."""
+        """Block until there is an unread change, or the watch is closed; raises `WaitTimeout`."""
         if not self._attachment.wait(self._is_ready, seconds(timeout)):
             raise WaitTimeout(f"nothing has changed after {timeout:g} s: wait longer")
 
@@ -485,7 +485,7 @@ class AttachedWatch(AttachedFollowing[Found]):
         self._names.clear()
 
     def close(self) -> None:
-        """End it."""
+        """Close it."""
         self._is_closed = True
         with self._attachment.replica.lock:
             self._topic.watches.discard(self)

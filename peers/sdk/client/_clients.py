@@ -130,7 +130,7 @@ class ClientKeyValues(_KeyMethods):
         self._follow = client._follow_keys
 
     def watch(self, prefix: str = "") -> ClientKeyWatch:
-        """Return an iterator of the values under a prefix: the present ones, then each change."""
+        """Return an iterator of the values under a prefix: the current ones, then each change."""
         return self._follow(prefix)
 
 
@@ -142,7 +142,7 @@ class AsyncClientKeyValues(_KeyMethods):
         self._follow = client._follow_keys
 
     def watch(self, prefix: str = "") -> AsyncClientKeyWatch:
-        """Return an iterator of the values under a prefix: the present ones, then each change."""
+        """Return an iterator of the values under a prefix: the current ones, then each change."""
         return self._follow(prefix)
 
 
@@ -192,12 +192,12 @@ class _Methods:
         key: StrPath | None = None,
         timeout: float = 10.0,
     ) -> None:
-        """Make a client; it connects with the first request.
+        """Create a client; it connects with the first request.
 
-        `peers` is one address or several, as HOST:PORT or URL, and 127.0.0.1:8761 if you leave it
-        out. `token` is the program's token. `ca` is the file of the authority that signed the
-        peers' certificates, if the system does not know it; `certificate` and `key` are files with
-        the program's own. All files are in PEM.
+        `peers` is one address or several, as HOST:PORT or URL, and 127.0.0.1:8761 if you omit it.
+        `token` is the program's token. `ca` is the file of the CA that signed the peers'
+        certificates, if the system does not trust it; `certificate` and `key` are files with the
+        program's own. All files are in PEM.
         `timeout` bounds each step of a request, in seconds.
         Raises `BadInput` that names the argument.
         """
@@ -218,7 +218,7 @@ class _Methods:
 
     @classmethod
     def from_env(cls, *, timeout: float = 10.0) -> Self:
-        """Make a client from `GOSSAMER_HTTP`, and the variables for tokens and TLS of commands."""
+        """Create a client from `GOSSAMER_HTTP` and the CLI's token and TLS variables."""
         return cls(**arguments_from_env(), timeout=timeout)
 
     def _tls(self, access: Credentials) -> ssl.SSLContext:
@@ -273,8 +273,8 @@ class Client(_Methods, Handle):
             for instance in client.lookup("payments"):
                 print(instance.url())
 
-    If a peer cannot be reached, is full or leaves, the client tries the next one.
-    Raises `Unreachable` if no peer is left, and `NoAnswer` if an answer was lost and the request
+    If a peer cannot be reached, is full or is leaving, the client tries the next one.
+    Raises `Unreachable` if no peer is left, and `NoAnswer` if a response was lost and the request
     must not be repeated.
     """
 
@@ -347,7 +347,7 @@ class Client(_Methods, Handle):
         """Return an iterator of the broadcasts of a name, or of all, from now on.
 
         `since` begins at the `place` of an earlier watch, or with "" with all that are kept.
-        Raises `BadInput`, `AccessDenied`, or `Unavailable` if no peer with broadcasts answers.
+        Raises `BadInput`, `AccessDenied`, or `Unavailable` if no peer with broadcasts responds.
         """
         stream = _each_once(name, since)
         return ClientBroadcastWatch(self._http, self._peers, stream, self._timeout).__enter__()
@@ -475,7 +475,7 @@ class AsyncClient(_Methods, AsyncHandle):
         return watch
 
     async def aclose(self) -> None:
-        """End all watches, and close all connections."""
+        """Close all watches and connections."""
         for watch in tuple(self._watches):
             await watch.aclose()
         await self._http.aclose()

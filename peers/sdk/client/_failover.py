@@ -44,7 +44,7 @@ class Unreachable(Unavailable):
 
 
 class NoAnswer(GossamerError):
-    """A peer received a request and did not answer; it may have made the change."""
+    """A peer received a request and did not respond; it may have made the change."""
 
 
 _EXCEPTIONS: Mapping[ErrorKind, type[GossamerError]] = {

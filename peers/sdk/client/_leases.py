@@ -387,7 +387,7 @@ class LocalCheck:
         threading.Thread(target=self._run, name="gossamer checks", daemon=True).start()
 
     def stop(self) -> None:
-        """End it."""
+        """Close it."""
         self.is_stopped = True
         self._stopped.set()
 

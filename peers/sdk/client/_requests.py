@@ -204,12 +204,12 @@ def register(
     replicas: int | None = None,
     **fields: Unpack[RegistrationFields],
 ) -> ApiRequest[Instance]:
-    """Register an instance, or replace it, at the peer that answers.
+    """Register an instance, or replace it, at the peer that responds.
 
     Give an `address` if the service runs on another host than that peer, and an `id` so that the
-    next peer is asked if an answer was lost.
-    With `durable` the peer answers when the instance is on its disk, with `replicas` when this many
-    other peers have it; if that takes too long, the instance is registered all the same.
+    next peer is asked if a response was lost.
+    With `durable` the peer responds when the instance is on its disk, with `replicas` when this
+    many other peers have it; if that takes too long, the instance is still registered.
     Raises `BadInput`, `TooLarge`, `Changed` or `Unavailable`, else with nothing changed.
     """
     check_arguments(fields, RegistrationFields.__annotations__, needed=("port",))

@@ -42,7 +42,7 @@ class WatchSource(NamedTuple, Generic[Found]):
 
 
 class _ResumedStream(Generic[Found]):
-    """A stream of events from one peer; if that peer ends, the next one continues it."""
+    """A stream of events from one peer; if that peer stops, the next one continues it."""
 
     def __init__(self, peers: PeerFailover, stream: WatchSource[Found], timeout: float) -> None:
         self._peers = peers
@@ -143,7 +143,7 @@ class ClientFollowing(_ResumedStream[Found]):
             return failure_of(error)
 
     def close(self) -> None:
-        """End the stream."""
+        """Close the stream."""
         self.closed = True
         self._end()
 
@@ -154,29 +154,29 @@ class ClientFollowing(_ResumedStream[Found]):
 
 
 class ClientWatch(ClientFollowing[Lookup]):
-    """An endless iterator of lookups: the present one, then one whenever it has changed.
+    """An endless iterator of lookups: the current one, then one whenever it has changed.
 
-    A slow reader misses states in between, never the last one.
-    If the peer ends, the next one continues with its present state.
-    Raises `Unreachable` if no peer answers; `next` then tries all peers again.
+    A slow reader skips intermediate states, never the last one.
+    If the peer stops, the next one continues with its current state.
+    Raises `Unreachable` if no peer responds; `next` then tries all peers again.
     """
 
 
 class ClientKeyWatch(ClientFollowing[KeyValue]):
-    """An endless iterator of keys with their values: the present ones, then each that changes.
+    """An endless iterator of keys with their values: the current ones, then each that changes.
 
-    A key that is deleted comes with `is_deleted`, and a slow reader misses states in between.
-    If the peer ends, the next one continues, without the values that you have already.
-    Raises `Unreachable` if no peer answers; `next` then tries all peers again.
+    A key that is deleted comes with `is_deleted`, and a slow reader skips intermediate states.
+    If the peer stops, the next one continues, without the values that you have already.
+    Raises `Unreachable` if no peer responds; `next` then tries all peers again.
     """
 
 
 class ClientEventWatch(ClientFollowing[HistoryEvent]):
     """An endless iterator of the events of a peer: those in its history, then each new one.
 
-    If the peer ends, the next one continues with a history of its own, after an event of the kind
+    If the peer stops, the next one continues with its own history, after an event of the kind
     `missed`.
-    Raises `Unreachable` if no peer answers; `next` then tries all peers again.
+    Raises `Unreachable` if no peer responds; `next` then tries all peers again.
     """
 
 
@@ -192,9 +192,9 @@ class _BroadcastPlace:
 class ClientBroadcastWatch(ClientFollowing[Broadcast], _BroadcastPlace):
     """An endless iterator of broadcasts: each at most once.
 
-    Where you may have missed some, as at the next peer, it yields a notice, which has `missed` and
+    Where you may have missed some, as after a failover, it yields a notice, which has `missed` and
     an empty name.
-    Raises `Unreachable` if no peer answers; `next` then tries all peers again.
+    Raises `Unreachable` if no peer responds; `next` then tries all peers again.
     """
 
     def __enter__(self) -> Self:
@@ -271,7 +271,7 @@ class AsyncClientFollowing(_ResumedStream[Found]):
             return failure_of(error)
 
     async def aclose(self) -> None:
-        """End the stream."""
+        """Close the stream."""
         self.closed = True
         await self._end()
 

@@ -117,7 +117,7 @@ class ThreadedKeyValues(RemoteKeyValues, BlockingProxy):
         ) -> bool: ...
 
     def watch(self, prefix: str = "") -> ThreadedKeyWatch:
-        """Return an iterator of the values under a prefix: the present ones, then each change.
+        """Return an iterator of the values under a prefix: the current ones, then each change.
 
         A slow reader skips states, and delays nothing else.
         """
@@ -126,7 +126,7 @@ class ThreadedKeyValues(RemoteKeyValues, BlockingProxy):
 
 
 class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
-    """A `Peer` in a thread of its own, whose methods may be called from any other.
+    """A `Peer` in its own thread, whose methods may be called from any other.
 
     Lookups read memory directly; all other calls run in the peer's thread, which takes about a
     tenth of a millisecond.
@@ -167,7 +167,7 @@ class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
     ) -> ThreadedWatch:
         """Return an iterator of lookups of a service, or of each service that changes.
 
-        It begins with the present state; a slow reader skips states, and delays nothing else.
+        It begins with the current state; a slow reader skips states, and delays nothing else.
         """
         watch = self._bridge.call(
             partial(self._target.watch, service, namespace=namespace, region=region)
@@ -209,9 +209,9 @@ class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
         self._bridge.call(partial(self._target._withdraw, service, id))
 
     def close(self) -> None:
-        """Leave gracefully, and end the peer's thread; a second call has no effect.
+        """Leave gracefully, and stop the peer's thread; idempotent.
 
-        If an error has ended the peer before, raises that error.
+        If an error has already stopped the peer, raises that error.
         """
         atexit.unregister(self.close)
         self._end()
@@ -225,7 +225,7 @@ def blocking_view(peer: Peer | PeerMethods) -> ThreadedPeer:
 
 
 def start_peer(config: PeerConfig, *, network: Network | None = None) -> ThreadedPeer:
-    """Run a peer in a thread until `close` is called, or the program ends.
+    """Run a peer in a thread until `close` is called, or the program exits.
 
     For programs that have no place for a `with` block, such as a module of a WSGI application.
     Raises `ConfigError` when the peer cannot start.

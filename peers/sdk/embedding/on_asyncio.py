@@ -49,9 +49,9 @@ class _AsyncioFollowing(WatchMethods[Found], AsyncioProxy):
 
 
 class AsyncioWatch(_AsyncioFollowing[Lookup]):
-    """An endless iterator of lookups: the present one, then one whenever it has changed.
+    """An endless iterator of lookups: the current one, then one whenever it has changed.
 
-    A slow reader misses states in between, never the last one.
+    A slow reader skips intermediate states, never the last one.
     It ends when you close it or drop it, or when the peer stops.
     """
 
@@ -102,7 +102,7 @@ class AsyncioKeyValues(RemoteKeyValues, AsyncioProxy):
         def delete(self, *args: Any, **fields: Any) -> Any: ...
 
     def watch(self, prefix: str = "") -> AsyncioKeyWatch:
-        """Return an iterator of the values under a prefix: the present ones, then each change.
+        """Return an iterator of the values under a prefix: the current ones, then each change.
 
         A slow reader skips states, and delays nothing else.
         """
@@ -111,10 +111,10 @@ class AsyncioKeyValues(RemoteKeyValues, AsyncioProxy):
 
 
 class AsyncioPeer(PeerMethods, AsyncioProxy):
-    """A `Peer` in a thread of its own, for programs on asyncio.
+    """A `Peer` in its own thread, for programs on asyncio.
 
     Lookups read memory directly. Actions are plain calls, which block the loop for about a tenth of
-    a millisecond. Methods that wait are awaited; cancelling the task ends the waiting.
+    a millisecond. Methods that wait are awaited; cancelling the task cancels the wait.
     """
 
     def watch(
@@ -122,7 +122,7 @@ class AsyncioPeer(PeerMethods, AsyncioProxy):
     ) -> AsyncioWatch:
         """Return an iterator of lookups of a service, or of each service that changes.
 
-        It begins with the present state; a slow reader skips states, and delays nothing else.
+        It begins with the current state; a slow reader skips states, and delays nothing else.
         """
         watch = self._bridge.call(
             partial(self._target.watch, service, namespace=namespace, region=region)
@@ -170,10 +170,10 @@ async def open_peer(
 ) -> AsyncIterator[AsyncioPeer]:
     """Run a peer for as long as the block lasts, and then leave the mesh gracefully.
 
-    The peer has a thread of its own, so it lives on while the program's loop is blocked.
+    The peer has its own thread, so it keeps running while the program's loop is blocked.
     Does not wait until the peer has joined; `await peer.joined()` does.
     Raises `ConfigError` when it cannot start.
-    Leaving takes place also when the block is cancelled, for a second or so at most;
+    It leaves even if the block is cancelled, which takes a second or so at most;
     `peer.abort()` cuts it short.
     """
     if runs_trio():

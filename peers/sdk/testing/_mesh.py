@@ -35,7 +35,7 @@ class _Slot:
 
 
 class MemoryMesh:
-    """Complete peers on a network in memory; `memory_mesh` makes one.
+    """Complete peers on an in-memory network; `memory_mesh` makes one.
 
     Methods take the index of a peer in `peers`; -1 is the last one.
     A crash, pause or partition takes effect at once; the other peers detect it as in production.
@@ -71,7 +71,7 @@ class MemoryMesh:
         return [format_address(peer.address) for peer in running[:_SEEDS]]
 
     async def start(self, /, *, ip: str | None = None, **settings: Any) -> Peer:
-        """Start one more peer, and return it when it serves; it joins the others by itself.
+        """Start one more peer, and return it when it serves; it joins the others automatically.
 
         `settings` of `PeerConfig` override those that you gave to `memory_mesh`.
         The peer at index N is named `peer-N`. Its host has the address `ip`, or an unused one.
@@ -100,7 +100,7 @@ class MemoryMesh:
         return self.peers[number]
 
     def crash(self, peer: int) -> None:
-        """End a peer as `kill -9` does: it sends no more messages. Its host continues to run.
+        """Kill a peer as `kill -9` does: it sends no more messages. Its host continues to run.
 
         To let it leave gracefully, call `request_leave()` of the peer instead.
         """
@@ -111,7 +111,7 @@ class MemoryMesh:
     def pause(self, peer: int) -> AbstractContextManager[object]:
         """Suspend a peer as SIGSTOP does, until `resume` or the end of a `with` block.
 
-        `with mesh.pause(2): …` resumes it at the end of the block. The paused peer still answers
+        `with mesh.pause(2): …` resumes it at the end of the block. The paused peer still serves
         lookups, from its last state. They are degraded until half a minute after it resumes.
         """
         self._places[self._number(peer)].brake.pull()

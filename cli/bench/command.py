@@ -38,7 +38,7 @@ def cost(as_json: bool) -> None:
             costs = measure_costs(bar.show)
     except NoisyMeasurement as error:
         raise NegativeAnswer(
-            f"Noise spoiled the measurement: {error}; try again when the machine is idle."
+            f"The measurement is too noisy: {error}; try again when the machine is idle."
         ) from None
     except (BenchFailed, OSError) as error:
         raise NegativeAnswer(f"The peers of this benchmark failed: {error}.") from None

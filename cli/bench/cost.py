@@ -91,7 +91,7 @@ def _check_fit(phases: Sequence[_PhaseWork], costs: Sequence[float]) -> None:
     for phase in phases:
         predicted = sum(cost * amount for cost, amount in zip(costs, phase.work, strict=True))
         if (error := abs(predicted / phase.seconds - 1)) > _MAX_ERROR:
-            raise NoisyMeasurement(f"the costs miss the CPU time of one phase by {error:.0%}")
+            raise NoisyMeasurement(f"the cost model is off by {error:.0%} for one phase")
 
 
 def _phases(peers: Sequence[PeerProcess], progress: Watcher) -> Iterator[_PhaseWork]:
@@ -162,7 +162,7 @@ def _ping(peers: Sequence[PeerProcess], times: int) -> None:
                 try:
                     _, ack = seal.open(sender.recv(2048))
                 except TimeoutError:
-                    raise NoisyMeasurement(f"peer {peer.name} did not answer a ping") from None
+                    raise NoisyMeasurement(f"peer {peer.name} did not respond to a ping") from None
                 epochs[peer] = decode_body(ack).epoch
                 time.sleep(0.001)
 

@@ -69,7 +69,7 @@ def regions(peer: PeerAt, as_json: bool) -> None:
         )
     elif len(known) == 1 and not known[0]["reasons"]:
         note(
-            "No other region is known: none was reached yet, or all were given up. If one is"
+            "No other region is known: none was reached yet, or all were dropped. If one is"
             " missing, the log of a bridge says why its --bridge-join fails."
         )
 

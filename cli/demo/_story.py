@@ -174,7 +174,7 @@ class Story:
         beyond = any(finds(place, "search", "search-hull") for place in north) or any(
             finds(place, "payments", "payments-aarhus") for place in south
         )
-        assert not beyond, "a registration passed the partition"
+        assert not beyond, "a registration crossed the partition"
         self._log("neither side lists the new instance of the other side")
 
     async def _heal(self) -> None:

@@ -106,7 +106,7 @@ class HaproxySync:
             if command.startswith(("add ", "del ")) and answer.startswith(_DONE):
                 note(f"{answer.rstrip('.')}: {command.split()[2]}")
             elif answer and not command.startswith("del "):
-                yield f"HAProxy refuses '{command}': {answer}"
+                yield f"HAProxy rejected '{command}': {answer}"
 
 
 # In seconds, for one command.

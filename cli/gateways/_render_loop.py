@@ -132,7 +132,7 @@ class RenderLoop:
                 if count <= _MOST_CHECKS:
                     why = await file.try_out(await self._text(shown))
                 shown = search.send(
-                    why or ("it refuses too many" if count > _MOST_CHECKS else None)
+                    why or ("it rejects too many" if count > _MOST_CHECKS else None)
                 )
         except StopIteration as end:
             bad: Mapping[Subject, str] = end.value

@@ -468,7 +468,7 @@ class Template:
 
     def refuse(self, bad: Mapping[Subject, str]) -> None:
         """Leave out instances that the check refuses, until they change or `readmit` is called."""
-        self._leave_out(bad, "the check refuses it")
+        self._leave_out(bad, "the check rejects it")
         self._refused |= bad.keys()
 
     def readmit(self) -> None:

@@ -132,7 +132,7 @@ class NacosServers:
         except ApiRefusal as error:
             if error.status not in {*DENIED, 500}:  # some versions answer a wrong password with 500
                 raise
-            raise ApiRefusal(403, "it refuses NACOS_USERNAME and NACOS_PASSWORD") from None
+            raise ApiRefusal(403, "it rejects NACOS_USERNAME and NACOS_PASSWORD") from None
         except (KeyError, TypeError):
             raise ApiUnavailable("its login response has no token") from None
 

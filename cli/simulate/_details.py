@@ -161,7 +161,7 @@ def _times(report: SimulationReport) -> None:
         _spread("99 % of them had it, if they got it", spread.nearly),
         _waits("all of them had it", spread.reachable_times()),
         _waits("all peers had it", spread.to_all or Durations()),
-        _waits("the first peer declared a crashed one dead", crashes.to_first or Durations()),
+        _waits("the first peer declared a crashed peer dead", crashes.to_first or Durations()),
         _waits("all reachable peers did", crashes.reachable_times()),
         _waits("all peers did", crashes.to_all or Durations()),
         _waits("all peers agreed again after healing", report.healing.all_times()),

@@ -28,7 +28,7 @@ WIDEST: Final = 100
 # Measures that are omitted if they are 0, as in most sweeps.
 _RARE = ("outage", "unreached", "changes_unseen", "crashes_unseen", "false_deaths", "diverged")
 NOTHING = "-"
-_LOWER_BOUND = ">N: more than N, since the wait was not over when a run ended"
+_LOWER_BOUND = ">N: more than N, since a run ended first"
 
 
 @dataclass(frozen=True, slots=True)

@@ -359,7 +359,7 @@ def _naming(directory: Path) -> Iterator[None]:
     except (OSError, ValueError) as error:
         why = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
         raise UserError(
-            f"--out cannot write to {directory} ({why}); name a directory that you may write to."
+            f"--out cannot write to {directory} ({why}); name a writable directory."
         ) from None
 
 

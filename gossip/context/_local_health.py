@@ -115,8 +115,8 @@ _ENDS = 0.25
 _LEAST_SHARE = 1 / 8
 _LOSS = Reason(
     "loss",
-    "many of the members that were probed lately do not respond; if they are gone for good, run"
-    " 'gossamer accept-loss' once they are listed as dead",
+    "many recently probed members do not respond; if they are gone for good, run 'gossamer"
+    " accept-loss' once they are listed as dead",
 )
 
 

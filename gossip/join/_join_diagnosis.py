@@ -218,4 +218,4 @@ class JoinDiagnosis(Component):
     def _describe(self, address: Address | None, why: str) -> str:
         if why != SILENCE or address not in self._pinged:
             return why
-        return f"{why}, but one over UDP" if self._pinged[address] else f"{why} or UDP"
+        return f"{why}, but responds over UDP" if self._pinged[address] else f"{why} or UDP"

@@ -284,7 +284,7 @@ class JoinRefusal(Component):
         return Reason(
             "clock",
             f"the mesh refuses this peer, because it started with a clock {ahead} ahead of the"
-            " others: set the clock, and the peer joins by itself",
+            " others: set the clock, and the peer joins automatically",
         )
 
     def _refused(self, address: Address, why: EpochRefused | Denied, now: float) -> None:

@@ -62,7 +62,7 @@ class NameInquiry(Exchange):
 
     def _handle(self, frame: Frame, now: float) -> None:
         if not isinstance(frame, Hello):
-            self.fail("the peer there does not say who it is", now)
+            self.fail("the peer there does not identify itself", now)
             return
         me, other = self._endpoint.me, decode_member_update(frame.me)
         lives = other.status.living and other.nonce != me.nonce

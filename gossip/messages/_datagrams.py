@@ -336,14 +336,14 @@ def _coordinates(rest: list[object]) -> bytes:
 def _digest(rest: list[object]) -> bytes:
     digest = blob(rest[0], DIGEST_SIZE)
     if len(digest) != DIGEST_SIZE:
-        raise Malformed("a digest has another length")
+        raise Malformed("a digest has the wrong length")
     return digest
 
 
 def _ping_req(sequence: int, rest: list[object]) -> PingReq:
     target, epoch, host, port, budget = rest[:5]
     if whole(port, 65535) == 0:
-        raise Malformed("a port is unusable")
+        raise Malformed("a port is invalid")
     return PingReq(
         sequence,
         text(target, NAME_LIMIT),
@@ -360,7 +360,7 @@ def _receipt_request(sequence: int, rest: list[object]) -> ReceiptRequest:
 def _renew(sequence: int, rest: list[object]) -> Renew:
     joined = blob(rest[0], MARK_SIZE * MARKS_LIMIT)
     if not joined or len(joined) % MARK_SIZE:
-        raise Malformed("marks have another length")
+        raise Malformed("marks have the wrong length")
     marks = (joined[at : at + MARK_SIZE] for at in range(0, len(joined), MARK_SIZE))
     return Renew(sequence, tuple(marks))
 
@@ -398,7 +398,7 @@ def parse_message(items: list[object]) -> Message:
     kind = whole(items[0] if items else None, KIND_LIMIT)
     reader = _READERS.get(kind)
     if reader is None:
-        raise Unknown("a message is of a later kind")
+        raise Unknown("a message has an unknown type")
     length, read = reader
     if len(items) < length:
         raise Malformed("a message is too short")
@@ -450,7 +450,7 @@ def decode_body(body: bytes) -> DatagramBody:
         source, epoch, messages, updates = known_items(array(decode(body)), 4)
         source = text(source, NAME_LIMIT)
         if not source or not source.isprintable():
-            raise Malformed("a source is unusable")
+            raise Malformed("a source is invalid")
         epoch = whole(epoch, EPOCH_LIMIT)
         told = array(messages)
         payloads = [blob(update, _UPDATE_SIZE_LIMIT) for update in array(updates)]

@@ -429,9 +429,9 @@ class Packed:
         try:
             body = unpacker.decompress(self.data, UNPACKED_LIMIT)
         except zlib.error as error:
-            raise Malformed("a packed frame is damaged") from error
+            raise Malformed("a compressed frame is corrupt") from error
         if not unpacker.eof or unpacker.unused_data:
-            raise Malformed("a packed frame is too large, or not exactly one")
+            raise Malformed("a compressed frame is too large, or not exactly one")
         return body
 
     def items(self) -> list[object]:
@@ -548,7 +548,7 @@ def _denied(items: list[object]) -> Denied:
 def _order(items: list[object]) -> Order:
     flat = array(items[1])
     if len(flat) % 3 or len(flat) > 3 * PARTED_LIMIT:
-        raise Malformed("a list of members is not whole, or too long")
+        raise Malformed("a member list is truncated or too long")
     parts = iter(flat)
     members = {
         owner_name(name): parse_source([host, port])
@@ -665,7 +665,7 @@ def parse_frame(items: list[object]) -> Frame:
         raise Malformed("a frame has too many items")
     reader = _READERS.get(kind)
     if reader is None:
-        raise Unknown("a frame is of a later kind")
+        raise Unknown("a frame has an unknown type")
     length, read = reader
     if len(items) <= length:
         raise Malformed("a frame is too short")

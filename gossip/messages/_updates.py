@@ -143,7 +143,7 @@ def owner_name(value: object) -> str:
     """Return `value` if it is a valid name for an owner, else raise `Malformed`."""
     name = text(value, NAME_LIMIT)
     if not name or not name.isprintable():
-        raise Malformed("an owner is unusable")
+        raise Malformed("an owner is invalid")
     return name
 
 
@@ -261,9 +261,9 @@ def decode_entry(data: bytes) -> Entry:
         case [_, owner, epoch, *_] if kind == DROPPED:
             return Dropped(owner_name(owner), whole(epoch, EPOCH_LIMIT))
         case _ if kind <= DROPPED:
-            raise Malformed("an entry is too short, or no entry")
+            raise Malformed("an entry is too short, or malformed")
         case _:
-            raise Unknown("an entry is of a later kind")
+            raise Unknown("an entry has an unknown type")
 
 
 def _age(further: list[object]) -> int | None:

@@ -69,7 +69,7 @@ class OutOfReach(Component):
         if not foreign:
             return None
         name = next(iter(foreign))
-        more = f", and {len(foreign) - 1} more members are out of reach" if len(foreign) > 1 else ""
+        more = f", and {len(foreign) - 1} more members are unreachable" if len(foreign) > 1 else ""
         return Reason("path", f"{name} {self.describe(name)}{more}")
 
 

@@ -260,10 +260,10 @@ def parse_member_update(items: list[object]) -> MemberUpdate:
     host = text(host, HOST_LIMIT)
     port = whole(port, 65535)
     if not name or not name.isprintable() or host in _UNUSABLE_HOSTS or port == 0:
-        raise Malformed("a name or an address is unusable")
+        raise Malformed("a name or an address is invalid")
     zone = text(zone, ZONE_LIMIT)
     if not zone.isprintable():
-        raise Malformed("a zone is unusable")
+        raise Malformed("a zone is invalid")
     return MemberUpdate(
         name,
         whole(epoch, EPOCH_LIMIT),

@@ -307,11 +307,11 @@ def _explain(peer: str, reason: str, *, met: bool) -> str:
     """Return why an exchange with a peer failed."""
     match reason:
         case "timeout" if met:
-            return f"the stream to {peer} stalls"
+            return f"the TCP connection to {peer} stalls"
         case "timeout" | "closed" | "closed early":
-            return f"{peer} does not respond by stream"
+            return f"{peer} does not respond over TCP"
         case "refused" | "unreachable":
-            return f"no stream to {peer} opens"
+            return f"no TCP connection to {peer} can be opened"
         case _:
             return f"a sync with {peer} failed ({reason})"
 

@@ -185,7 +185,7 @@ class Exchanges(Component):
 
 # The reason for a failed exchange with a seed, as the end of a sentence that begins with the seed.
 
-SILENCE = "gives no answer over TCP"
+SILENCE = "does not respond over TCP"
 
 _BY_REASON = {
     "timeout": SILENCE,
@@ -197,14 +197,14 @@ _BY_REASON = {
     UNWELCOME: "is not admitted by this peer",
     "busy": "is busy, or waits for its own seeds",
     "the peer there has our name": "has the name of this peer",
-    Share.NOT_NEEDED.value: "answers, but was not needed",
+    Share.NOT_NEEDED.value: "responds, but was not needed",
     Share.NOT_THERE.value: "has not joined yet itself",
     "version": "uses another version of the protocol",
     "garbage": "is not a Gossamer peer",
     "oversize": "is not a Gossamer peer",
     "truncated": "is not a Gossamer peer",
 }
-_BROKEN_OFF = "ended the conversation without a reason"
+_BROKEN_OFF = "closed the connection without a reason"
 
 
 def explain(exchange: SyncExchange, reason: str) -> str:
@@ -214,12 +214,12 @@ def explain(exchange: SyncExchange, reason: str) -> str:
     if isinstance(refused, ForeignKey):
         return describe_key(refused.key_id, held=refused.held)
     if isinstance(refused, ForeignCluster) and refused.is_bridge:
-        return "is the port that a bridge has for other regions: give its ordinary gossip port"
+        return "is a bridge's inter-region port: give its ordinary gossip port"
     if refusal is None and exchange.brought and reason in ("timeout", "closed", "broken"):
         what = "stalled" if reason == "timeout" else "broke"
-        return f"answers, but the stream {what} after {exchange.received // 1000} kB"
+        return f"responds, but the stream {what} after {exchange.received // 1000} kB"
     if refusal is None and reason == "timeout" and exchange.answered:
-        return "answers, but then the stream stalls"
+        return "responds, but then the stream stalls"
     if refusal is None:
         return _BY_REASON.get(reason, _BROKEN_OFF)
     if not isinstance(refusal, Denied):

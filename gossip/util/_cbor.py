@@ -59,7 +59,7 @@ def decode(data: bytes) -> object:
             strict_hashable_types=True,
         )
         if cbor2.dumps(value) != data:
-            raise Malformed("trailing bytes, or an encoding longer than need be")
+            raise Malformed("trailing bytes, or a non-minimal encoding")
     except Malformed:
         raise
     # cbor2 raises errors of its own classes. Hostile input may also trigger a ValueError, an
@@ -89,7 +89,7 @@ def split_tail(items: list[object], known: int, limit: int) -> bytes:
         return b""
     tail = encode(items[known:])
     if len(tail) > limit:
-        raise Malformed(f"the items behind the first {known} take more than {limit} bytes")
+        raise Malformed(f"the items after the first {known} take more than {limit} bytes")
     return tail
 
 
@@ -123,26 +123,26 @@ def _encode_head(count: int) -> bytes:
 def whole(value: object, limit: int) -> int:
     """Return `value` if it is an integer from 0 to `limit`, else raise `Malformed`."""
     if type(value) is not int or not 0 <= value <= limit:
-        raise Malformed("an integer is out of range or of another type")
+        raise Malformed("an integer is out of range or of the wrong type")
     return value
 
 
 def text(value: object, limit: int) -> str:
     """Return `value` if it is a text of at most `limit` bytes, else raise `Malformed`."""
     if type(value) is not str or len(value) > limit or len(value.encode()) > limit:
-        raise Malformed("a text is too long or of another type")
+        raise Malformed("a string is too long or of the wrong type")
     return value
 
 
 def blob(value: object, limit: int) -> bytes:
     """Return `value` if it is a byte string of at most `limit` bytes, else raise `Malformed`."""
     if type(value) is not bytes or len(value) > limit:
-        raise Malformed("a byte string is too long or of another type")
+        raise Malformed("a byte string is too long or of the wrong type")
     return value
 
 
 def array(value: object, length: int | None = None) -> list[object]:
     """Return `value` if it is an array (of exactly `length` items), else raise `Malformed`."""
     if type(value) is not list or (length is not None and len(value) != length):
-        raise Malformed("an array has another length or is of another type")
+        raise Malformed("an array has the wrong length or type")
     return value

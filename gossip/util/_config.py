@@ -205,7 +205,7 @@ class GossipConfig:
     def _check_number(label: str, value: object, *, whole: bool) -> None:
         allowed = (int,) if whole else (int, float)
         if type(value) not in allowed:
-            kind = "a whole number" if whole else "a number of seconds"
+            kind = "an integer" if whole else "a number of seconds"
             raise SettingError(label, f"{label} must be {kind}, not {show_value(value)}")
         assert isinstance(value, int | float)
         if not 0 <= value < 10**9:  # also refuses NaN
@@ -240,7 +240,7 @@ class GossipConfig:
                     larger,
                 )
         if not 0 < self.nack_share < 1:
-            raise SettingError("nack_share", "nack_share must lie between 0 and 1")
+            raise SettingError("nack_share", "nack_share must be between 0 and 1")
         if not PACKET_LEAST <= self.packet_limit <= 1400:
             raise SettingError(
                 "packet_limit", f"packet_limit must be from {PACKET_LEAST} to 1400 bytes"

@@ -247,7 +247,7 @@ PROTOCOL: tuple[Statistic, ...] = (
     ),
     counter(
         "introductions_answered", "members",
-        "Members that other peers listed, and that answered a ping before this peer listed them.",
+        "Members learned from other peers, and verified by a ping before being listed.",
     ),
     counter(
         "lags", "lags",

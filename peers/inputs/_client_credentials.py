@@ -51,7 +51,7 @@ def clean_token(text: str) -> str:
     """Return a token without surrounding spaces; raises `ValueError` with the end of a sentence."""
     token = text.strip()
     if not _TOKEN.fullmatch(token):
-        raise ValueError("has no token; a token is one word of letters, digits and signs")
+        raise ValueError("has no token; a token is one word of letters, digits and punctuation")
     return token
 
 
@@ -65,4 +65,4 @@ def _why(error: Exception) -> str:
         return "does not exist"
     if isinstance(error, OSError) and error.strerror and type(error).__name__ != "SSLError":
         return f"cannot be read ({error.strerror})"
-    return str(error) if isinstance(error, ValueError) else "is not a certificate in PEM"
+    return str(error) if isinstance(error, ValueError) else "is not a PEM certificate"

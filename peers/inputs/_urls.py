@@ -98,7 +98,7 @@ def split_authority(text: str) -> tuple[str, int]:
     if not colon or not host or not digital or not host.isprintable() or set(host) & set(" /@?#[]"):
         raise ValueError("is not HOST:PORT, such as 127.0.0.1:8761")
     if not has_name_form(host):
-        raise ValueError("has a host whose name has an empty part, or one of over 63 characters")
+        raise ValueError("has a host name with an empty label, or one of over 63 characters")
     if len(digits) > 5 or not 0 < int(digits) <= 65535:
         raise ValueError(f"names port {digits[:20]}, and ports go from 1 to 65535")
     return host, int(digits)

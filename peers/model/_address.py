@@ -35,7 +35,7 @@ def parse_address(text: object, field: str, port: int | None = None) -> Address:
     if "://" in text:
         raise BadInput(field, f"{field} {text!r} is a URL: give HOST:PORT, as in 10.0.0.7:7940")
     if "," in text:
-        raise BadInput(field, f"{field} {text!r} has several addresses: give each one by itself")
+        raise BadInput(field, f"{field} {text!r} has several addresses: give each one separately")
     if port is not None and is_without_port(text):
         text = f"{text}:{port}"
     if text.startswith("[") and text.endswith("]"):

@@ -18,9 +18,7 @@ from ._registration import CheckStatus, InstanceStatus, KnownStatus, MemberStatu
 KeyName = int | Literal["plain"]
 """A key's id, or plain text."""
 Moment = Annotated[str, ("format", "date-time")]
-Release = Annotated[
-    str | None, "The release of Gossamer, such as `0.2.0`; null if it is older, or unknown."
-]
+Release = Annotated[str | None, "The Gossamer version; null if the member does not announce it."]
 
 Document = TypeVar("Document")
 Record = TypeVar("Record")

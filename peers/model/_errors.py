@@ -127,14 +127,14 @@ def missing(
             field="owner",
         )
     if id is None:
-        remedy = ": register an instance of it, or see which services there are"
+        remedy = ": register an instance of it, or list the services"
         # The caller may have no right to another namespace, however similar its name is.
         if meant is not None and meant.rpartition("/")[0] == service.rpartition("/")[0]:
             remedy = f": did you mean {meant}?"
         elif reasons:
             remedy = ", but " + "; ".join(dict.fromkeys(reason.text for reason in reasons))
         return NotFound(f"there is no service {shorten(service)!r} here{remedy}", field="service")
-    remedy = "look up all to see which there are"
+    remedy = "look up all instances to see their ids"
     if ids:
         remedy = f"use one of its ids: {', '.join(ids)}{' and more' if has_more else ''}"
     return NotFound(
@@ -145,7 +145,7 @@ def missing(
 
 def missing_member(name: str, meant: str | None) -> NotFound:
     """Return the error for an unknown member; `meant` is one with a similar name."""
-    remedy = "see which members there are" if meant is None else f"did you mean {meant}?"
+    remedy = "list the members to see their names" if meant is None else f"did you mean {meant}?"
     return NotFound(f"there is no member {shorten(name)!r} here: {remedy}", field="name")
 
 

@@ -34,7 +34,7 @@ class FilterFields(TypedDict, total=False):
         Mapping[str, str] | None,
         "Values that an instance must have; with a `!` before it, it must have another or none.",
     ]
-    zone: Annotated[str | None, "Return instances of this zone alone."]
+    zone: Annotated[str | None, "Return only instances in this zone."]
     near: Annotated[str | None, "Return instances of this zone first, then the others."]
     namespace: Annotated[str | None, "The namespace of the service; the default one if omitted."]
     region: Annotated[str | None, "The name of a region, or `*` for all; the local one if omitted."]
@@ -44,7 +44,7 @@ class LookupFields(FilterFields, total=False):
     """The keyword arguments of `lookup`, which alone can show instances that nobody can call."""
 
     portless: Annotated[bool | None, "Return instances without a port too; their `port` is 0."]
-    nearest: Annotated[bool | None, "Return instances in the order of their estimated round trips."]
+    nearest: Annotated[bool | None, "Sort instances by estimated round-trip time."]
 
 
 class Filter(NamedTuple):
@@ -127,7 +127,9 @@ def _read_tags(value: object) -> tuple[tuple[str, bool], ...]:
     if isinstance(value, str):
         return (_read_tag(value),)
     if isinstance(value, bytes | Mapping) or not isinstance(value, Iterable):
-        raise BadInput("tag", f"tag must be one text or several, not {type(value).__name__}")
+        raise BadInput(
+            "tag", f"tag must be a string or a list of strings, not {type(value).__name__}"
+        )
     return tuple(map(_read_tag, value))
 
 
@@ -175,7 +177,7 @@ def left_out(records: int) -> Reason:
     )
 
 
-_UNEXPLAINED = Reason("degraded", "this response was made as a degraded one")
+_UNEXPLAINED = Reason("degraded", "this response was marked as degraded")
 
 
 class Lookup(Sequence[Instance]):

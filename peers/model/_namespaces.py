@@ -17,7 +17,7 @@ ALL_NAMESPACES = "*"
 _NO_NAMES = {
     # Its users would never find another one with this name.
     "public": "is Nacos' name of the default one; omit it",
-    ALL_NAMESPACES: "stands for all namespaces, in lists of services alone; name one",
+    ALL_NAMESPACES: "means all namespaces, and is valid only for listing services; name one",
 }
 
 

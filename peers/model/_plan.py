@@ -85,8 +85,8 @@ class CheckFields(TypedDict, total=False):
     ]
     every: Annotated[float, "The check interval, in seconds."]
     timeout: Annotated[float, "The check timeout, in seconds."]
-    rise: Annotated[int, "The number of good results in a row that make the instance `UP`."]
-    fall: Annotated[int, "The number of bad results in a row that make the instance `DOWN`."]
+    rise: Annotated[int, "Consecutive successes that make the instance `UP`."]
+    fall: Annotated[int, "Consecutive failures that make the instance `DOWN`."]
 
 
 class ServiceFields(RegistrationFields, CheckFields, total=False):

@@ -49,13 +49,13 @@ class CheckDefinition(TypedDict, total=False):
     tcp: Annotated[bool | int | str, "`true` for the instance's port, a port, or HOST:PORT."]
     udp: Annotated[bool | int | str, "As `tcp`."]
     grpc: Annotated[bool | str, "`true`, the name of a service, or HOST:PORT/SERVICE."]
-    h2ping: Annotated[bool | int | str, "As `tcp`; the instance must answer a ping of HTTP/2."]
+    h2ping: Annotated[bool | int | str, "Like `tcp`; the instance must respond to an HTTP/2 ping."]
     script: Annotated[
-        str | Sequence[str], "A command for the shell, or a list of words without a shell."
+        str | Sequence[str], "A shell command, or a list of arguments to run without a shell."
     ]
     ttl: Annotated[float | str, "The time within which the service must report again."]
     alias: Annotated[str, "Another SERVICE or SERVICE/ID, whose status is used."]
-    process: Annotated[int | str, "The id of a process, or a file that contains it."]
+    process: Annotated[int | str, "A PID, or the path of a PID file."]
     started: Annotated[int, "When the process started, in ticks of `/proc`; the peer finds it."]
     interval: _Seconds
     timeout: _Seconds
@@ -229,8 +229,8 @@ _Port = Annotated[int, ("minimum", 1), ("maximum", 65_535)]
 
 # `help` and the description of the HTTP interface show the texts.
 class _Values(TypedDict, total=False):
-    tags: Annotated[Iterable[str], "Words by which consumers select instances, such as `v2`."]
-    metadata: Annotated[Mapping[str, str] | None, "Any further values, by name."]
+    tags: Annotated[Iterable[str], "Labels by which consumers select instances, such as `v2`."]
+    metadata: Annotated[Mapping[str, str] | None, "Arbitrary key-value pairs."]
     weight: Annotated[
         int,
         "Its share of the calls, in proportion to the weights of the others; 0 for none.",

@@ -461,7 +461,7 @@ def check_region_address(value: object) -> str | None:
     try:
         return format_address((clean_address(host), check_port(port)))
     except BadInput as error:
-        raise BadInput("region_address", f"region_address has a wrong part: {error}") from None
+        raise BadInput("region_address", f"region_address is invalid: {error}") from None
 
 
 def escape_path(path: object) -> str:

@@ -28,7 +28,7 @@ def theory_warning(scenario: Scenario, config: GossipConfig) -> str:
     ignored = _ignored_by_both(scenario, config)
     has_faults = any(not isinstance(event.action, CrashAction) for event in scenario.events)
     if has_faults or scenario.network.loss:
-        ignored.append("loss and all faults but crashes (changes can take any time longer)")
+        ignored.append("loss and all faults but crashes (changes can take arbitrarily longer)")
     ignored.append("that single changes are sent at once (they can be 9 times faster)")
     return f"Theory ignores {listed(ignored, whole=True)}"
 

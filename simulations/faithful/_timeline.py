@@ -325,7 +325,7 @@ class Timeline:
                 if side_of.setdefault(host, number) != number:
                     name = self._world.hosts[f"p{peer}"]
                     raise ScenarioError(
-                        f"both sides have peers of {name}, but a partition cannot divide a host"
+                        f"both sides have peers of {name}, but a partition cannot split a host"
                     )
 
     # Processes

@@ -290,7 +290,7 @@ class World:
     def act(self, peer: int, action: Callable[[Registry, float], T]) -> T:
         """Call `action` with the registry of a running peer and the time; return its result."""
         registry = self.registries[peer]
-        assert registry is not None, f"p{peer} does not run"
+        assert registry is not None, f"p{peer} is not running"
         result = action(registry, self.now)
         self.peers[peer].drain()
         return result

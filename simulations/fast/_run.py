@@ -375,7 +375,7 @@ def remark(
     if drawn < made:
         parts.append(f"{drawn} of {made} changes are computed, since they are alike")
     if found < crashed:
-        parts.append(f"{found} of {crashed} crashes are computed, each by itself")
+        parts.append(f"{found} of {crashed} crashes are computed, each separately")
     if scenario.peers > config.member_limit:
         parts.append(
             f"a real mesh of this size needs a higher member_limit than {config.member_limit}"

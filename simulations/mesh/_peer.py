@@ -140,7 +140,7 @@ class SimulatedPeer:
         Raises RuntimeError if the process runs already, and ValueError if the address is taken.
         """
         if self.running:
-            raise RuntimeError(f"{self.name} runs already: crash it or let it leave first")
+            raise RuntimeError(f"{self.name} is already running: crash it or let it leave first")
         self._fabric.attach(self.address, self)
         self._fabric.power_on(self.address[0])
         if epoch is None:

@@ -198,7 +198,7 @@ def members_panel(report: SimulationReport) -> tuple[Panel, float]:
         _draw_zones(axes, zones, found, height)
 
     panel = Panel(
-        title if each == 1 else f"{title}, {each} peers per band, the gravest shown",
+        title if each == 1 else f"{title}, {each} peers per band, worst state shown",
         height,
         draw,
         [

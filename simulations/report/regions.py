@@ -43,7 +43,7 @@ def _failover(found: FailOver) -> str:
     said = f"{found.service}, called from {found.region}: {many(found.calls, 'call')}"
     said += f" went to {', then to '.join(found.to)}, from second {found.at:,.0f}"
     if found.after is not None:
-        said += f", {_about([found.after])} after the last instance in {found.region} had ended"
+        said += f", {_about([found.after])} after the last instance in {found.region} was gone"
     if found.until is None:
         why = "although it had an" if found.missed_return else "since it had no"
         return f"{said}; they did not come back to {found.region}, {why} instance at the end"

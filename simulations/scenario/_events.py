@@ -193,8 +193,8 @@ def _repetition(table: Table, at: float, lasts: float | None, duration: float) -
     if last >= duration:
         raise table.error(
             "times",
-            f"the last of {times:,} times is at {last:g} s, not before the end at {duration:g} s: "
-            "leave it out to go on until the end",
+            f"the last of {times:,} times is at {last:g} s, not before the end at {duration:g} s:"
+            " omit it to repeat until the end",
             table.at("every"),
             table.at("at"),
             ("duration",),

@@ -279,7 +279,7 @@ def _check_capacity(peers: int, taken: int, drawn: int, rest: bool) -> None:
     if taken + drawn > peers:
         left = f"{peers - taken} of {peers:,}" if taken else f"{peers:,}"
         raise ScenarioError(
-            f"{drawn:,} peers are to be drawn from {left}: ask for fewer, or for more peers"
+            f"cannot pick {drawn:,} peers out of {left}: ask for fewer, or for more peers"
         )
     if rest and taken + drawn >= peers:
         raise ScenarioError(
@@ -399,8 +399,8 @@ def _draw(
             free = [name for name in names if hosts.get(name, name) not in taken]
             if count > len(free):
                 raise ScenarioError(
-                    f"{count:,} peers are to be drawn from {len(free):,}: "
-                    "ask for fewer, or for more peers"
+                    f"cannot pick {count:,} peers out of {len(free):,}: ask for fewer, or for more"
+                    " peers"
                 )
             for name in _sample(free, count, hosts, rng):
                 owner[name] = place

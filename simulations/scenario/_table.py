@@ -218,7 +218,7 @@ class Table:
         """Return a whole number from `least` to `most`."""
         value = self.values.get(key, default)
         if type(value) is not int:
-            raise self.error(key, f"must be a whole number, not {shown(value)}")
+            raise self.error(key, f"must be an integer, not {shown(value)}")
         if not least <= value <= most:
             raise self.error(key, f"must be from {least:,} to {most:,}, not {shown(value)}")
         return value

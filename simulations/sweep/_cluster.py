@@ -148,7 +148,7 @@ def _outcome(run: Run, future: Future, address: str) -> Outcome:
             return Failed(run, _reason(future.exception()))
         case _:
             # Only the scheduler cancels runs, and only when it ends.
-            raise SchedulerUnreachable(f"the Dask scheduler at {address} has ended")
+            raise SchedulerUnreachable(f"the Dask scheduler at {address} has shut down")
 
 
 def _reason(error: BaseException) -> str:

@@ -205,8 +205,8 @@ def _check(vary: Mapping[str, Sequence[str]], changes: Mapping[str, str], seeds:
     count = prod(map(len, vary.values())) * seeds
     if count > RUN_LIMIT:
         raise SweepError(
-            f"these are {count:,} runs, and a sweep has at most {RUN_LIMIT:,}:"
-            " vary fewer values, or use fewer seeds"
+            f"this makes {count:,} runs, and a sweep has at most {RUN_LIMIT:,}: vary fewer values,"
+            " or use fewer seeds"
         )
 
 

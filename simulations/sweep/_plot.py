@@ -172,7 +172,7 @@ def _captions(table: SweepTable, shown: Sequence[Measure]) -> list[str]:
         said = "Each point is one run; more --seeds give intervals"
     remarks = [table.model_warning(), said]
     if any(estimate.censored for estimate in found):
-        remarks.append("Arrow: more than this, since the wait was not over when a run ended")
+        remarks.append("Arrow: more than this, since a run ended first")
     remarks.append(left_out_finding(table.plan.runs[0].scenario.left_out))
     return [line for remark in remarks for line in wrap(remark, 110)]
 

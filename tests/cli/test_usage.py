@@ -128,7 +128,7 @@ def test_version_is_the_packages_own() -> None:
         (["forget", "a", "--dead"], "--dead"),
         (["members", "--http", "localhost"], "HOST:PORT"),
         (["members", "--http", "http://127.0.0.1:9/größe"], "ASCII"),
-        (["members", "--http", "a..b:8761"], "empty part"),
+        (["members", "--http", "a..b:8761"], "empty label"),
         (["members", "--http", "localhost:0"], "port 0"),
         (["members", "--http", "localhost:70000"], "70000"),
         (["members", "--http", "::1:8761"], "brackets"),

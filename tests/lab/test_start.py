@@ -244,7 +244,7 @@ def cause(lab: NetworkLab, why: str, seed: Host, host: Host, tmp_path: Path) -> 
     ("why", "sentence"),
     [
         pytest.param("refused", "refused", marks=only_lab),
-        ("nothing", "no answer"),
+        ("nothing", "does not respond"),
         pytest.param("tcp", "TCP", marks=only_lab),
         ("cluster", "cluster"),
         pytest.param("key", "key", marks=only_lab),

@@ -280,7 +280,9 @@ def test_a_mesh_goes_from_plain_text_to_a_key_in_steps() -> None:
     mesh.run_until(lambda: mesh.converged(peers), 10.0)
     for number, peer in enumerate(peers):
         if number == 5:
-            with pytest.raises(Conflict, match=r"key 1 is not accepted yet by p5 \(has not said"):
+            with pytest.raises(
+                Conflict, match=r"key 1 is not accepted yet by p5 \(has not announced"
+            ):
                 holders.use(peers[0], 1)
         holders.files[peer.name] = holders.default
         peer.leave()
@@ -315,7 +317,7 @@ def test_what_a_member_said_in_an_earlier_life_does_not_count(away: float) -> No
     peers[1].start([peers[0].address])
     mesh.run_for(3.0)
 
-    with pytest.raises(Conflict, match=r"by p1 \(has not said which keys it has\): add"):
+    with pytest.raises(Conflict, match=r"by p1 \(has not announced its keys\): add"):
         holders.use(peers[0], 1)
 
 
@@ -328,7 +330,7 @@ def test_plain_text_is_not_removed_while_a_member_sends_it() -> None:
     mesh.run_for(3.0)
     holders.use(peers[0], 1, force=True)
 
-    with pytest.raises(Conflict, match=r"plain text is still needed by p1 \(has not said"):
+    with pytest.raises(Conflict, match=r"plain text is still needed by p1 \(has not announced"):
         holders.remove(peers[0], PLAIN)
 
 
@@ -628,7 +630,7 @@ def test_a_record_that_is_no_updates_of_keys_is_counted(record: bytes) -> None:
     mesh.run_for(1.0)
 
     assert holders[peers[0]].refused == 1
-    with pytest.raises(Conflict, match=r"p1 \(has not said which keys it has\)"):
+    with pytest.raises(Conflict, match=r"p1 \(has not announced its keys\)"):
         holders.use(peers[0], 2)
 
 

@@ -150,7 +150,7 @@ async def test_who_is_not_gone_is_not_forgotten(autojump_clock: MockClock) -> No
             first.forget("p1")
         with pytest.raises(NotFound, match="did you mean p2"):
             first.forget("P-2")
-        with pytest.raises(NotFound, match="see which members there are"):
+        with pytest.raises(NotFound, match="see their names"):
             first.forget("p" * 1000)
         with pytest.raises(BadInput, match="either"):
             first.forget()

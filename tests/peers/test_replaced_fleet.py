@@ -28,7 +28,7 @@ async def test_loss_ends_if_the_seed_name_leads_only_to_live_members(is_replaced
         assert all(map(is_loss, green))
         await trio.sleep(300)
         assert {is_loss(peer) for peer in green} == {not is_replaced}
-        with pytest.raises(Unavailable, match="hears only 2 of 5"):
+        with pytest.raises(Unavailable, match="reaches only 2 of 5"):
             await green[0].kv.put("leader", "me", cas=0)
 
 

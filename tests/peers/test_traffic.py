@@ -205,7 +205,7 @@ def test_rules_limit_the_retries() -> None:
     with balancer.call(exclude=first) as second:
         pass
     with (
-        pytest.raises(NoInstanceError, match="have retries = 1: give up"),
+        pytest.raises(NoInstanceError, match="have retries = 1: do not retry"),
         balancer.call(exclude=[first, second]),
     ):
         pass

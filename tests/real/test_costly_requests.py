@@ -30,7 +30,7 @@ def _nacos(port: int) -> None:
         with pytest.raises(grpc.RpcError, match="larger than max"):
             ask(channel, "/Request/request", b"\x08\x01" * 5_000_000)
         said = decode(ask(channel, "/Request/request", b"\x08\x01" * 2_000_000))
-        assert "may have 128 fields" in said.body["message"]
+        assert "may have at most 128 fields" in said.body["message"]
         sent = queue.Queue[bytes | None]()
         sent.put(encode("ConnectionSetupRequest", b'{"abilityTable": {}}', {}))
         stream = converse(channel, "/BiRequestStream/requestBiStream", sent)

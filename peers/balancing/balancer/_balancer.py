@@ -425,7 +425,8 @@ class Balancer:
         barred = frozenset([x if isinstance(x, str) else name_of(x, home) for x in tried])
         if rules.retries is not None and len(barred) > rules.retries:
             raise NoInstanceError(
-                f"the traffic rules of {self._service} have retries = {rules.retries}: give up",
+                f"the traffic rules of {self._service} have retries = {rules.retries}: do not"
+                " retry",
                 field="exclude",
             )
         return barred
@@ -473,4 +474,6 @@ def _check_key(key: object) -> None:
 
 def _check_whole(field: str, value: object, least: int) -> None:
     if value is not None and (type(value) is not int or value < least):
-        raise BadInput(field, f"{field} must be an integer from {least}, not {show_value(value)}")
+        raise BadInput(
+            field, f"{field} must be an integer of at least {least}, not {show_value(value)}"
+        )

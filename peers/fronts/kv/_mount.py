@@ -64,8 +64,8 @@ from gossamer.peers.system.http import (
 from ._json_cache import EncodedList, ListCache, ListQuery, encode_event
 
 WHY = (
-    "in a partition the mesh would give a lock to both sides; use a lease of"
-    " Kubernetes, etcd, Consul or a database"
+    "in a partition the mesh would give a lock to both sides; use a Kubernetes lease, etcd, Consul"
+    " or a database"
 )
 ASKS_FOR_LOCK = frozenset({"acquire", "release", "session"})
 """Parameters by which clients of other stores request a lock."""
@@ -144,13 +144,15 @@ _ENDS = (
 _CAS = Parameter(
     "cas", "Only if the value has this stamp in the whole mesh; with 0, only if there is none."
 )
-_IF_MATCH = Parameter("If-Match", "The ETags of which the value must have one at this peer, or *.")
+_IF_MATCH = Parameter(
+    "If-Match", "Only if the value at this peer matches one of these ETags, or *."
+)
 _IF_NONE_MATCH = Parameter("If-None-Match", "With *: only if the key has no value at this peer.")
 _IF_NEWER = Parameter(
     "If-None-Match", "The ETag of a response that the client has: 304 if nothing changed."
 )
 _NO_INSTANCE = "There is no such instance."
-_NO_DISK = "The peer has no disk on which the change could be durable."
+_NO_DISK = "The peer has no data directory for durable writes."
 _CHANGED = "The value has another stamp, or there is one already."
 
 
@@ -174,7 +176,7 @@ class KeyValueMount:
     skips_empty = False
     remedies = Remedies(
         unknown_path="keys are at /v1/kv/KEY",
-        large_body=f"send less: a value or a batch may have {KV_VALUE_BYTES} bytes",
+        large_body=f"send less: a value or a batch may have at most {KV_VALUE_BYTES} bytes",
         body_bytes=KV_VALUE_BYTES,
     )
 
@@ -260,7 +262,7 @@ class KeyValueMount:
             if is_stream or wait or flags["history"] or flags["conflicts"]:
                 raise HttpError(
                     400,
-                    "Of another region you can read only the current keys and values; for their"
+                    "From another region you can read only the current keys and values; for their"
                     " history, or to wait for changes, ask a peer of that region.",
                     "region",
                 )

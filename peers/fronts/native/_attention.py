@@ -75,7 +75,7 @@ class ProblemJson(TypedDict):
     kind: Kind
     title: str
     cause: str
-    output: Annotated[str, "What a failing check or instance said."]
+    output: Annotated[str, "The output of a failing check or instance."]
     since: Annotated[str | None, "Null if the peer does not know it.", ("format", "date-time")]
     members: Annotated[list[str], "The first few of the members that it concerns."]
     member_count: int
@@ -220,7 +220,9 @@ def _silent_members(
         lost = sorted(service for each in together for service in gone.get(each.name, ()))
         if _is_partition(together, members, info):
             title = f"Partition: {_who(together, 'is', 'are')} unreachable"
-            cause = f"The network is cut, or these hosts died together.{_unverified(together)}"
+            cause = (
+                f"The network is partitioned, or these hosts died together.{_unverified(together)}"
+            )
             if lost:
                 cause += f" {_count(len(lost), 'service', 'is', 'are')} gone."
             if count := len(info.unreachable_services):
@@ -327,7 +329,7 @@ def _living_members(members: Sequence[MemberInfo], own: str, past: Past) -> Iter
         if len(names) > 1:
             title = f"{len(names):,} names are claimed by two processes each"
         other = format_address(rivals[names[0]])
-        cause = f"The second {names[0]} is at {other}. Give each peer a name of its own."
+        cause = f"The second {names[0]} is at {other}. Give each peer a unique name."
         yield Problem("warning", "conflict", title, cause, first("conflict", names), names)
 
     if group := [each for each in members if abs(each.clock_offset or 0) > _CLOCK_TOLERATED]:

@@ -130,7 +130,7 @@ class Batch:
             body=BatchJson,
             answer=ResultsJson,
             refusals={
-                409: "The peer has no disk on which the changes could be durable.",
+                409: "The peer has no data directory for durable writes.",
                 413: f"There are more than {_MOST}.",
             },
         )

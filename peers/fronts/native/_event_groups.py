@@ -73,7 +73,7 @@ class LineJson(TypedDict):
     at: Annotated[str, "The time of its latest event.", ("format", "date-time")]
     severity: Severity
     events: Annotated[int, "The number of events in the group."]
-    parts: Annotated[list[PartJson], "Its sentence."]
+    parts: Annotated[list[PartJson], "Its description."]
 
 
 def severity_of(event: HistoryEvent) -> Severity:

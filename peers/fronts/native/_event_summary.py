@@ -53,7 +53,7 @@ class EventLinesJson(TypedDict):
     """The history of the peer for people, the latest line first."""
 
     lines: list[LineJson]
-    total: Annotated[int, "How many there are, with those that the response leaves out."]
+    total: Annotated[int, "The total, including those omitted from the response."]
 
 
 class _Summary:

@@ -66,10 +66,10 @@ class RegistrationJson(RegistrationFields, total=False):
     rtt: float | None
 
 
-CHANGED = "The instance has another stamp, or is registered already."
+CHANGED = "The instance has a different stamp, or is registered already."
 IF_MATCH = Parameter(
     "If-Match",
-    "The ETags of which the instance must still have one, or *.",
+    "Only if the instance matches one of these ETags, or *.",
 )
 REGISTRATION = Contract(
     query=SECURING,

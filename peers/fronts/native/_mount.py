@@ -50,7 +50,7 @@ class NativeMount:
     prefixes = ("/v1", "/health")
     skips_empty = False
     remedies = Remedies(
-        unknown_path="/v1/openapi.json lists what there is",
+        unknown_path="/v1/openapi.json lists all routes",
         large_body=f"send less: a record may have {RECORD_BYTES},"
         f" and each metadata value {METADATA_VALUE_LENGTH} characters",
         foreign_host="use 127.0.0.1 or localhost, which a proxy must send as Host, or listen on"

@@ -70,7 +70,7 @@ class OverviewServiceJson(SummaryJson):
 class MemberChangesJson(TypedDict):
     """The members that differ from those of the given version."""
 
-    whole: Annotated[bool, "Whether these are all: then drop what you have."]
+    whole: Annotated[bool, "Whether this is a full snapshot, which replaces your state."]
     removed: list[str]
     changed: list[OverviewMemberJson]
 
@@ -88,9 +88,9 @@ class OverviewJson(TypedDict):
 
     version: Annotated[str, "Give it as `since` to get only what has changed."]
     info: InfoJson
-    problems: Annotated[list[ProblemJson], "The worst ones, the worst first."]
+    problems: Annotated[list[ProblemJson], "The most severe problems, worst first."]
     problem_count: int
-    delay: Annotated[float | None, "The latest median of the seconds in which changes arrived."]
+    delay: Annotated[float | None, "The latest median propagation delay, in seconds."]
     members: MemberChangesJson
     services: ServiceChangesJson
 

@@ -51,6 +51,6 @@ def query_route(operator: Operator) -> Route:
         ),
         body=bytes,
         answer=QueryResultJson,
-        refusals={404: "No member matches the choice."},
+        refusals={404: "No member matches the filters."},
     )
     return Route("POST", "/v1/queries/{name}", query, contract)

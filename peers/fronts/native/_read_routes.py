@@ -60,7 +60,7 @@ from ._lookup_json import AnswerCache, ChangeThrottle, EncodedLookup, send_event
 from ._shared import NAMESPACE, OF_LISTS, NativeLimits, read_wait, wait_parameter
 
 _WHOLE = re.compile(r"[0-9]{1,19}", re.ASCII)
-_ANY_NAMESPACE = NAMESPACE._replace(says="It changes nothing: all have the same members.")
+_ANY_NAMESPACE = NAMESPACE._replace(says="Ignored: all namespaces have the same members.")
 # Each key of the metadata is a parameter of its own, such as `meta.team`.
 _METADATA = "meta."
 _FILTERS = (
@@ -364,9 +364,7 @@ def _missing_in(region: str | None, found: Lookup) -> NotFound:
             return NotFound(reason.text, field="region")
     where = "any region" if region == ALL_REGIONS else f"region {region}"
     why = "; ".join(dict.fromkeys(reason.text for reason in found.reasons))
-    remedy = (
-        f", but {why}" if why else ": see which services there are; a region may export only some"
-    )
+    remedy = f", but {why}" if why else ": list the services; a region may export only some"
     return NotFound(
         f"there is no service {shorten(found.service)!r} in {where}{remedy}", field="service"
     )

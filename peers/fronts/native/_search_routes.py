@@ -487,10 +487,10 @@ def _read_search(query: Query, *, by_service: bool) -> _Search:
     words = text.split()
     if len(words) > _WORDS or len(text) > _SEARCH_LENGTH:
         raise HttpError(
-            400, f"A search may have {_WORDS} words and {_SEARCH_LENGTH} characters.", "q"
+            400, f"A search may have at most {_WORDS} words and {_SEARCH_LENGTH} characters.", "q"
         )
     if len(tags) > _WORDS:
-        raise HttpError(400, f"A search may have {_WORDS} tags.", "tag")
+        raise HttpError(400, f"A search may have at most {_WORDS} tags.", "tag")
     orders = [*(_SERVICE_ORDERS if by_service else _INSTANCE_ORDERS)]
     sort = query.get("sort") or orders[0]
     if sort.removeprefix("-") not in orders:

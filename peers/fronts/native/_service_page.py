@@ -72,7 +72,7 @@ class InterfacesJson(TypedDict):
     dns_domain: str
     tls: Annotated[bool, "Whether all interfaces but DNS speak TLS."]
     tokens: Annotated[bool, "Whether the peer has tokens."]
-    client_certificates: Annotated[bool, "Whether the peer asks for certificates of clients."]
+    client_certificates: Annotated[bool, "Whether the peer asks for client certificates."]
 
 
 class ServicePageMount:

@@ -37,7 +37,7 @@ _SERVICES = (
 _STATISTICS = (
     gauge("xds_clients", "clients", "Proxies and programs that follow services through this peer."),
     counter(
-        "xds_rejected", "responses", "Responses that a client has refused; the log has its reason."
+        "xds_rejected", "responses", "Responses that a client rejected; the log has its reason."
     ),
 )
 

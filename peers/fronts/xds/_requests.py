@@ -99,24 +99,24 @@ def can_exist(name: str, namespace: str) -> bool:
 def check_names(names: Collection[str], others: int = 0) -> None:
     """Raise 400 if a client has too many names of one type with `others`, or a too long one."""
     if (total := len(names) + others) > _NAMES_MOST:
-        sentence = f"A client may have {_NAMES_MOST} names of each type, not {total}."
+        sentence = f"A client may have at most {_NAMES_MOST} names of each type, not {total}."
         raise HttpError(400, sentence, "resource_names")
     if (length := max(map(len, names), default=0)) > _NAME_LENGTH:
-        sentence = f"A name may have {_NAME_LENGTH} characters, not {length}."
+        sentence = f"A name may have at most {_NAME_LENGTH} characters, not {length}."
         raise HttpError(400, sentence, "resource_names")
 
 
 def check_namespaces(namespaces: Collection[str]) -> None:
     """Raise 400 if the names of a client are in too many namespaces."""
     if len(namespaces) > _NAMESPACES_MOST:
-        sentence = f"A client may follow services of {_NAMESPACES_MOST} namespaces, not more."
+        sentence = f"A client may follow services in at most {_NAMESPACES_MOST} namespaces."
         raise HttpError(400, sentence, "resource_names")
 
 
 def check_answer(size: int) -> None:
     """Raise 400 if the resources of one answer have too many bytes."""
     if size > _ANSWER_BYTES:
-        sentence = f"A response may have {_ANSWER_BYTES} bytes; ask for fewer names."
+        sentence = f"A response may have at most {_ANSWER_BYTES} bytes; ask for fewer names."
         raise HttpError(400, sentence, "resource_names")
 
 
@@ -136,7 +136,9 @@ async def check_size(message: bytes, pace: Pacer) -> None:
     if is_small(message):
         return
     if len(message) > _MESSAGE_BYTES:
-        raise HttpError(400, f"A request may have {_MESSAGE_BYTES} bytes, not {len(message)}.")
+        raise HttpError(
+            400, f"A request may have at most {_MESSAGE_BYTES} bytes, not {len(message)}."
+        )
     at = other = 0
     for _ in range(_FIELDS_MOST):
         await pace.step()
@@ -148,10 +150,14 @@ async def check_size(message: bytes, pace: Pacer) -> None:
         at += number if tag & 7 == _BYTES else 0
         other += 0 if tag in _OF_TEXTS else at - begin
         if other > _OTHER_BYTES:
-            raise HttpError(400, f"A request may have {_OTHER_BYTES} bytes beside its names.")
+            raise HttpError(
+                400, f"A request may have at most {_OTHER_BYTES} bytes besides its names."
+            )
         if at >= len(message):
             return
-    raise HttpError(400, f"A client may have {_NAMES_MOST} names of each type; this has more.")
+    raise HttpError(
+        400, f"A client may have at most {_NAMES_MOST} names of each type; this has more."
+    )
 
 
 def _read_number(message: bytes, at: int) -> tuple[int, int]:

@@ -100,21 +100,21 @@ def _deregistered(result: Any, drain: float | None, **_: Any) -> str:
 
 def _gave_up(service: str | None, result: int, region: str | None = None, **_: Any) -> str:
     if region:
-        return f"gave up the lost region {region}, with its instances: {result}"
-    return f"gave up the lost instances of {service or 'all services'}: {result}"
+        return f"dropped the lost region {region}, with its instances: {result}"
+    return f"dropped the lost instances of {service or 'all services'}: {result}"
 
 
 def _parted(result: Any, **_: Any) -> str:
     names = ", ".join(each.name for each in result if each.parted)
-    return f"gave a mesh of their own to {names or 'no member'}"
+    return f"split off {names or 'no member'}"
 
 
 def _joined(seeds: Sequence[str], **_: Any) -> str:
-    return f"had this peer join {', '.join(seeds)}"
+    return f"made this peer join {', '.join(seeds)}"
 
 
 def _forgot(name: str | None, result: int, **_: Any) -> str:
-    return f"had the mesh forget {name or 'members that are gone'}: {result}"
+    return f"made the mesh forget {name or 'members that are gone'}: {result}"
 
 
 def _maintained(enabled: bool, **_: Any) -> str:
@@ -190,7 +190,7 @@ PEER: Operations = {
     "kept_broadcasts": _asks("read", subject=Scope.NONE),
     # Waiting until a change is safe
     "securing": _acts(ANYONE, subject=Scope.NONE),
-    "secure": _waits(late="the changes are not known to be secured"),
+    "secure": _waits(late="the changes are not confirmed as durable or replicated"),
     "replicated": _waits(late="fewer than {peers} other peers have {instance.id!r}"),
     # Queries
     "query": _waits("broadcast:{name}", "sent the query {name}", subject=Scope.NONE),
@@ -213,7 +213,7 @@ PEER: Operations = {
     "joined": _waits(late=_NOT_JOINED),
     "settled": _waits(late=_NOT_JOINED),
     "reload": _acts(),
-    "request_leave": _acts("operate", "had this peer leave", after_end=True, subject=Scope.NONE),
+    "request_leave": _acts("operate", "made this peer leave", after_end=True, subject=Scope.NONE),
     "leave": _waits(late=_NOT_LEFT, after_end=True),
     "left": _waits(late=_NOT_LEFT, after_end=True),
     "abort": _acts(after_end=True),
@@ -265,9 +265,9 @@ KEY_VALUES: Operations = {
 MESH_KEYS: Operations = {
     "list": _asks("read"),
     "add": _acts("operate", "added the keys in {path}"),
-    "add_plain": _acts("operate", "had this peer accept plain text"),
-    "use": _acts("operate", "had the mesh use key {key}"),
-    "remove": _acts("operate", "had the mesh remove key {key}"),
+    "add_plain": _acts("operate", "made this peer accept plain text"),
+    "use": _acts("operate", "made the mesh use key {key}"),
+    "remove": _acts("operate", "made the mesh remove key {key}"),
 }
 
 WATCH: Operations = {

@@ -172,7 +172,7 @@ def _toml(value: object) -> str:
 def _ring(path: StrPath, table: dict[str, object]) -> KeyRing:
     # The message does not even quote names, because a key may stand where a name belongs.
     if any(not _SETTING.fullmatch(name) or _is_mistyped(name) for name in table.keys() - _KNOWN):
-        raise _FILES.wrong(path, "has entries beside use, plain, decided and keys")
+        raise _FILES.wrong(path, "has entries other than use, plain, decided and keys")
     entries = table.get("keys")
     if not isinstance(entries, dict):
         raise _FILES.wrong(path, "has no [keys]")

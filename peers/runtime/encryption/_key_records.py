@@ -67,9 +67,9 @@ def _decode(data: bytes) -> KeyRecord:
         case [int(form), list(flat), int(use), used, removals, *_] if form == FORM:
             pass
         case _:
-            raise Malformed("a key record has another shape")
+            raise Malformed("a key record is malformed")
     if len(flat) % 2 or type(form) is not int:
-        raise Malformed("a key record has another shape")
+        raise Malformed("a key record is malformed")
     accepts = dict(named(flat[i], flat[i + 1]) for i in range(0, len(flat), 2))
     if type(use) is not int or use not in accepts:
         raise Malformed("a key is used that is not accepted")

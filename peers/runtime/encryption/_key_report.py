@@ -75,7 +75,7 @@ def _describe(member: Member, said: KeyRecord | None) -> str:
     status = member.status.label
     remarks: list[str] = [status] if status != "alive" else []
     if said is None:
-        remarks.append("has not said which keys it has")
+        remarks.append("has not announced its keys")
     return f"{member.name} ({', '.join(remarks)})" if remarks else member.name
 
 

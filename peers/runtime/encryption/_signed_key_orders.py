@@ -133,7 +133,7 @@ def parse_decisions(value: object) -> KeyDecisions:
             decided = [parse_decision(each, KeyVerb.ACCEPT, KeyVerb.REMOVE) for each in removals]
             return KeyDecisions(use, {each.key: each for each in decided})
         case _:
-            raise Malformed("decisions have another shape")
+            raise Malformed("decisions are malformed")
 
 
 def parse_decision(value: object, *verbs: KeyVerb) -> KeyDecision:
@@ -145,13 +145,13 @@ def parse_decision(value: object, *verbs: KeyVerb) -> KeyDecision:
         case [int(stamp), int(verb), key_id, fingerprint, signer_id, signer, bytes(proof)]:
             pass
         case _:
-            raise Malformed("a decision has another shape")
+            raise Malformed("a decision is malformed")
     if type(stamp) is not int or not 0 <= stamp <= STAMP_LIMIT:
         raise Malformed("a stamp is out of range")
     if type(verb) is not int or verb not in verbs:
         raise Malformed("a decision is of another kind")
     if len(proof) != PROOF_SIZE:
-        raise Malformed("a proof has another length")
+        raise Malformed("a proof has the wrong length")
     key, made_with = named(key_id, fingerprint), named(signer_id, signer)
     return KeyDecision(stamp, KeyVerb(verb), key, made_with, proof)
 
@@ -162,5 +162,5 @@ def named(key_id: object, fingerprint: object) -> Named:
         raise Malformed("a key's id is out of range")
     size = FINGERPRINT_SIZE if key_id != PLAIN else 0
     if type(fingerprint) is not bytes or len(fingerprint) != size:
-        raise Malformed("a fingerprint has another length")
+        raise Malformed("a fingerprint has the wrong length")
     return key_id, fingerprint

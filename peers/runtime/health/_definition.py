@@ -156,7 +156,7 @@ def read_check(given: object) -> CheckPlan:
     Raises `BadInput` that names the field.
     """
     if not isinstance(given, Mapping):
-        raise BadInput("check", 'a check must be fields and values, as in {"http": "/health"}')
+        raise BadInput("check", 'a check must be an object, as in {"http": "/health"}')
     fields = {
         name.replace("-", "_") if isinstance(name, str) else show_value(name): each
         for name, each in given.items()
@@ -170,7 +170,8 @@ def read_check(given: object) -> CheckPlan:
         found = " and ".join(kinds) or "none of them"
         raise BadInput(
             kinds[1] if kinds else "check",
-            f"a check has one of the fields {', '.join(_KINDS)}, and this one has {found}",
+            f"a check needs exactly one of the fields {', '.join(_KINDS)}, and this one has"
+            f" {found}",
         )
     kind = kinds[0]
     known = _KINDS[kind]
@@ -295,7 +296,7 @@ def _script(value: object, options: _Options) -> Check:
     needed = 1 if options.get("consul") else None
     words = ["/bin/sh", "-c", value] if isinstance(value, str) else value
     if not isinstance(words, list | tuple) or not words or not all(words[:needed]):
-        raise BadInput("script", "script must be a line for the shell, or a list of words")
+        raise BadInput("script", "script must be a shell command, or a list of arguments")
     return CommandCheck(tuple(words), warning=_WARNING)
 
 

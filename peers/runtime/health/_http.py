@@ -52,7 +52,10 @@ class HttpCheck(CheckAddress):
         CheckAddress.__post_init__(self)
         _check_path(self.path)
         if type(self.method) is not str or not _WORD.fullmatch(self.method):
-            raise BadInput("method", f"method must be such as GET, not {show_value(self.method)}")
+            raise BadInput(
+                "method",
+                f"method must be an HTTP method such as GET, not {show_value(self.method)}",
+            )
         _check_headers(self.headers)
         check_unicode("body", self.body)
         from ._http_request import make_request  # h11 takes 10 ms, which other peers can save
@@ -116,7 +119,7 @@ def _check_headers(headers: object) -> None:
     for name, value in headers.items():
         if not _WORD.fullmatch(name):
             raise BadInput(
-                "headers", f"the name of a header must be such as X-Token, not {show_value(name)}"
+                "headers", f"a header name must be a token such as X-Token, not {show_value(name)}"
             )
         if not (value.isascii() and value.replace("\t", " ").isprintable()):
             raise BadInput("headers", f"the header {name} must have only visible ASCII characters")

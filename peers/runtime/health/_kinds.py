@@ -139,7 +139,7 @@ class UdpCheck(CheckAddress):
                     answer = await socket.recv(_ANSWER_MOST)
                     return answer.decode(errors="replace").strip()
         except OSError as error:
-            raise CheckFailed(f"no way to {show(host, port)}: {reason(error)}") from None
+            raise CheckFailed(f"cannot reach {show(host, port)}: {reason(error)}") from None
         return ""
 
 
@@ -287,9 +287,7 @@ def _check_words(field: str, words: object, kind: str) -> None:
         except UnicodeEncodeError:
             is_whole = False
         if not is_whole:
-            raise BadInput(
-                field, f"a program cannot get the text {show_value(word)}: change {field}"
-            )
+            raise BadInput(field, f"cannot pass {show_value(word)} to a program: change {field}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -310,10 +308,10 @@ class CommandCheck:
         if isinstance(self.command, str):
             raise BadInput(
                 "command",
-                "command must be a list of words, as in ['pg_isready', '-q'];"
-                f" for a shell, write ['/bin/sh', '-c', {self.command!r}]",
+                "command must be a list of arguments, as in ['pg_isready', '-q']; for a shell,"
+                f" write ['/bin/sh', '-c', {self.command!r}]",
             )
-        _check_words("command", self.command, "a list of at least one word")
+        _check_words("command", self.command, "a list of at least one argument")
         if not isinstance(self.environment, Mapping):
             raise BadInput("environment", "environment must be a table of strings")
         for pair in self.environment.items():

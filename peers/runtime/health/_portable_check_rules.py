@@ -122,7 +122,7 @@ def _refusal(ip: str, home: str) -> str:
     if literal is not None and is_loopback(literal):
         return "" if is_loopback(home) else f"{ip} is a loopback address, and the mesh has others"
     if literal is None or not leads_elsewhere(literal):
-        return f"{ip} is a link-local address, or that of no host"
+        return f"{ip} is a link-local address, or not a host address"
     return ""
 
 

@@ -297,7 +297,8 @@ class CheckScheduler:
             raise NotFound(f"this peer runs no {whose}: {remedy}", field="check")
         if not isinstance(running.course.plan.check, TtlCheck):
             raise BadInput(
-                "check", f"the check {name!r} runs by itself: only a check with ttl takes reports"
+                "check",
+                f"the check {name!r} is run by the peer: only a check with ttl takes reports",
             )
         running.course.hear(status, output)
 

@@ -341,7 +341,7 @@ class SocketEndpoint:
                 # This is the error of an earlier datagram; the present one was not sent.
                 continue
             return
-        raise ConnectionRefusedError(errno.ECONNREFUSED, "one error after another")
+        raise ConnectionRefusedError(errno.ECONNREFUSED, "repeated errors")
 
     async def receive(self) -> list[tuple[bytes, Address]]:
         """Return at most `BATCH_LIMIT` datagrams; none if only errors have arrived."""

@@ -298,9 +298,11 @@ class Handlers:
                 if (given := run.read()) is not None:
                     await self._run(run, given)
             except trio.Cancelled:
-                self._warn(run.handler, "interrupted", "was interrupted: the peer stops")
+                self._warn(run.handler, "interrupted", "was interrupted: the peer is stopping")
                 for handler, count in Counter(waiting.handler for waiting in queue).items():
-                    self._warn(handler, "dropped", f"drops waiting runs ({count}): the peer stops")
+                    self._warn(
+                        handler, "dropped", f"drops waiting runs ({count}): the peer is stopping"
+                    )
                 raise
             finally:
                 run.done.set()
@@ -329,7 +331,7 @@ class Handlers:
             nonlocal errors
             errors = (errors + piece)[-_SHOWN:]
 
-        run.fault = "the peer stops"
+        run.fault = "the peer is stopping"
         try:
             with scope:
                 status = await run_command(

@@ -132,8 +132,8 @@ DRIVER: tuple[Statistic, ...] = (
         "gossamer_streams_total",
         Kind.COUNTER,
         "streams",
-        "Streams for syncs and probes: opened by this peer, accepted from others, refused"
-        " since too many were open, or failed to open; and accepted ones that said nothing valid.",
+        "Streams for syncs and probes: opened by this peer, accepted from others, refused since"
+        " too many were open, or failed to open; and accepted ones that sent nothing valid.",
         "outcome",
         {
             "streams_opened": "opened",

@@ -298,7 +298,7 @@ class Lifecycle:
             raise Conflict(
                 f"the name {gossip.name} is taken by a live peer at"
                 f" {format_address(gossip.rival)}: choose another with the setting name, and a"
-                " data directory of its own",
+                " separate data directory",
                 field="name",
             )
 

@@ -193,7 +193,7 @@ def dropped_conflicts(peer: str) -> Callable[[int, str], None]:
 
     def log(number: int, key: str) -> None:
         logger.warning(
-            "%d conflicting values were dropped before a day was over, the last one of the key %s:"
+            "%d conflicting values were dropped in less than a day, the last one of the key %s:"
             " each key keeps at most ten of them, and 1 MiB",
             number,
             key,

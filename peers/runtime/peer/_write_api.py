@@ -289,7 +289,7 @@ class Actions(Changing, Operator):
 
     def accept_loss(self, service: str | None = None, *, region: str | None = None) -> int:
         if region and service:
-            raise BadInput("region", "a region is given up as a whole: give no service with it")
+            raise BadInput("region", "a region is dropped as a whole: give no service with it")
         with self._life.acting() as now:
             if region:
                 return self._regions.start().give_up(check_region(read_region(region)), now)

@@ -101,7 +101,7 @@ def _matches(hint: Any, value: object) -> tuple[bool, str]:
         return type(value) is dict, "a table"
     if Sequence[str] in get_args(hint) and type(value) is list:
         return _is_list_of(str, value), "a string or a list of strings"
-    return type(value) is str, "text in quotes"
+    return type(value) is str, "a quoted string"
 
 
 def _is_list_of(item_type: type, value: object) -> bool:

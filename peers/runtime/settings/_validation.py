@@ -152,8 +152,8 @@ def make_absolute(label: str, path: StrPath) -> StrPath:
     except FileNotFoundError:
         raise ConfigError(
             label,
-            f"{label} {os.fspath(path)} is in the working directory, which was removed: give the"
-            " whole path",
+            f"{label} {os.fspath(path)} is in the working directory, which was removed: give an"
+            " absolute path",
         ) from None
     return str(whole) if isinstance(path, str) else whole
 
@@ -229,7 +229,9 @@ def parse_seed(text: object, field: str = "join") -> Seed:
         )
     if numeric(host) is None and host.rpartition(".")[2].isdigit():
         # No host name ends in a number, so this one would never resolve.
-        raise BadInput(field, f"{field} {text!r} has no IP address: one has four numbers up to 255")
+        raise BadInput(
+            field, f"{field} {text!r} is not a valid IP address: it needs four numbers up to 255"
+        )
     return Seed(str(text), SeedKind.ADDRESS, host, port)
 
 

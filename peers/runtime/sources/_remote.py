@@ -44,7 +44,7 @@ class ApiRefusal(ApiUnavailable):
     """An API answered with an error."""
 
     def __init__(self, status: int, said: str, after: float = 0.0) -> None:
-        super().__init__(f"it answers {status}{f' ({said})' if said else ''}")
+        super().__init__(f"it returned {status}{f' ({said})' if said else ''}")
         self.status = status
         self.after = after
 

@@ -173,7 +173,7 @@ class RegistryFile:
             if version > len(_MIGRATIONS):
                 raise UnusableFile("was written by a later version", "newer")
             if version and application != _APPLICATION:
-                raise UnusableFile("is not a file of this program", "damaged")
+                raise UnusableFile("is not a Gossamer database", "damaged")
             # On file systems without shared memory, SQLite keeps its older kind of log.
             run("PRAGMA journal_mode = WAL")
             run("PRAGMA fullfsync = ON")  # on macOS, a plain fsync leaves data in the drive's cache

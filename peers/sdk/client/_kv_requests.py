@@ -169,7 +169,7 @@ def sendable(key: str) -> str:
     try:
         key.encode(errors="surrogateescape")
     except UnicodeEncodeError:
-        raise BadInput("key", "key has characters that UTF-8 does not have") from None
+        raise BadInput("key", "key has characters that UTF-8 cannot encode") from None
     return key
 
 
@@ -187,5 +187,5 @@ def _values(reply: Reply) -> KeyTuple[KeyValue]:
 def _reasons(reply: Reply) -> tuple[Reason, ...]:
     """Return the reasons for which the peer may lack later values."""
     codes = reply.headers.get("x-gossamer-reasons")
-    why = "the peer that answered may lack a later value; see 'reasons' and 'regions' in its info"
+    why = "the peer that responded may lack a newer value; see 'reasons' and 'regions' in its info"
     return tuple(Reason(code, why) for code in codes.split(", ")) if codes else ()

@@ -295,7 +295,7 @@ def accept_loss(service: str | None = None, *, region: str | None = None) -> Api
     line = routes.accept_loss(service)
     if region is not None:
         if service is not None:
-            raise BadInput("service", "a region is given up as a whole: omit the service")
+            raise BadInput("service", "a region is dropped as a whole: omit the service")
         line = routes.accept_loss_of_region(check_region(read_region(region)))
     return ApiRequest(
         line,

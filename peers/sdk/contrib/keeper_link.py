@@ -266,7 +266,7 @@ class KeeperLink:
                 first.connect(self._name)
                 _start_keeper(link, self._hello.spec.service)
                 return first
-        raise NoKeeper("its socket takes no connection")
+        raise NoKeeper("its socket accepts no connections")
 
 
 def _start_keeper(listener: socket.socket, service: str) -> None:

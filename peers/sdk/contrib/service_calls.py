@@ -181,7 +181,7 @@ class ServiceCalls:
     ) -> None:
         """Raises `BadInput` that names the argument."""
         if type(retries) is not int or retries < 0:
-            raise BadInput("retries", f"retries must be an integer from 0, not {retries!r}")
+            raise BadInput("retries", f"retries must be a non-negative integer, not {retries!r}")
         self._retries = retries
         self._suffix = _read_suffix(suffix)
         self._peer = peer
@@ -234,5 +234,5 @@ def _read_suffix(suffix: object) -> str | None:
     if suffix is None:
         return None
     if not isinstance(suffix, str) or not suffix.strip("."):
-        raise BadInput("suffix", f"suffix must be the end of host names, as in 'mesh': {suffix!r}")
+        raise BadInput("suffix", f"suffix must be a domain suffix, as in 'mesh': {suffix!r}")
     return f".{suffix.strip('.').lower()}"

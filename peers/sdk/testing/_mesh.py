@@ -152,8 +152,8 @@ class MemoryMesh:
         while not self._agree():
             if trio.current_time() > ends_at:
                 raise WaitTimeout(
-                    f"the peers have not agreed after {_AGREED_WITHIN:g} s: heal the network, and"
-                    " resume the paused peers"
+                    f"the peers have not converged after {_AGREED_WITHIN:g} s: heal the network,"
+                    " and resume the paused peers"
                 )
             await trio.sleep(_POLL_INTERVAL)
 

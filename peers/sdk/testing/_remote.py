@@ -22,7 +22,7 @@ from ._mesh import MemoryMesh
 
 _MESH: Operations = {
     **dict.fromkeys(("cut", "heal", "crash", "resume", "host", "pause"), Operation(Runs.ACTS)),
-    "agreed": Operation(Runs.WAITS, late="the peers have not agreed"),
+    "agreed": Operation(Runs.WAITS, late="the peers have not converged"),
     "start": Operation(Runs.WAITS, late="the peer has not started"),
     "restart": Operation(Runs.WAITS, late="peer {peer} has not started"),
 }

@@ -89,7 +89,7 @@ _CHANGES = {
     "expired": "is {status}: its override has expired",
     "moved": "has moved to the peer {owner}",
     "unverified": "is unverified: its peer {owner} does not respond",
-    "verified": "is verified again: its peer {owner} answers",
+    "verified": "is verified again: its peer {owner} responds",
 }
 
 

@@ -188,8 +188,8 @@ class Decider:
             return "is alone, and its seeds may lead to a mesh (see 'gossamer info')"
         if not (votes := gossip.quorum.votes()).has_quorum:
             return (
-                f"hears only {votes.heard} of {votes.voters} members that count (if the others are"
-                " gone for good, run 'gossamer forget --dead')"
+                f"reaches only {votes.heard} of {votes.voters} members that count (if the others"
+                " are gone for good, run 'gossamer forget --dead')"
             )
         return None
 

@@ -299,8 +299,7 @@ _REMEDIES = {
     "interventions": "clear overrides that you do not need, or set them at other peers",
     "values": "delete keys, or start another peer",
     "earlier values": "the oldest will be dropped, and `gossamer kv history` shows fewer",
-    "deletions": "the oldest will be dropped before 48 hours are over: give short-lived keys a time"
-    " to live",
+    "deletions": "the oldest will be dropped in less than 48 hours: give short-lived keys a TTL",
 }
 
 

@@ -60,8 +60,8 @@ _COPIES_VALID_MS = END_REMEMBERED_MS - 2 * _HOUR_MS
 _OUTAGE = "\0outage"
 
 _WAITING = (
-    "this peer was away for long: it waits a minute for other peers before it shows all keys of"
-    " its disk"
+    "this peer was offline for a long time: it waits a minute for other peers before it shows all"
+    " keys of its disk"
 )
 
 Take = Callable[[str, Write, float], None]

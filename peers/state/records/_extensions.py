@@ -197,7 +197,7 @@ def write_tail(tail: bytes = b"", *, large: bool = False, **values: object) -> b
         written = _encode(items)
     if len(written) > TAIL_BYTES:
         raise TailTooLarge(
-            "the instance's record leaves no room for this change, since a later version wrote"
+            "the instance's record has no space left for this change, since a later version wrote"
             " fields into it: register the instance again"
         )
     return written

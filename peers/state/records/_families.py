@@ -104,9 +104,9 @@ def read_items(data: bytes, frozen: int, *, large: bool = False) -> tuple[list[o
             raise RecordRefused("a record is not an array of items")
         form = items[0]
         if type(form) is int and form > 0 and form != FORM:
-            raise RecordUnknown(f"a record of the form {form}")
+            raise RecordUnknown(f"a record in format {form}")
         if type(form) is not int or form != FORM or len(items) < frozen:
-            raise RecordRefused("a record has fewer items, or another form")
+            raise RecordRefused("a record has too few items, or a different format")
         return items[:frozen], split_tail(items, frozen, VALUE_LIMIT if large else TAIL_BYTES)
     except Malformed as error:
         raise RecordRefused(str(error)) from None
@@ -115,12 +115,12 @@ def read_items(data: bytes, frozen: int, *, large: bool = False) -> tuple[list[o
 def read_list(value: object) -> list[object]:
     """Return an array, or raise `RecordRefused`."""
     if type(value) is not list:
-        raise RecordRefused("an array is of another type")
+        raise RecordRefused("an array has the wrong type")
     return value
 
 
 def read_whole(value: object, most: int) -> int:
     """Return an integer from 0 to `most`, or raise `RecordRefused`."""
     if type(value) is not int or not 0 <= value <= most:
-        raise RecordRefused("an integer is out of range or of another type")
+        raise RecordRefused("an integer is out of range or of the wrong type")
     return value

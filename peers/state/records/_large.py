@@ -80,4 +80,4 @@ def split_names(value: bytes) -> tuple[str, str, bytes]:
     match read_items(value, 4, large=True)[0]:
         case [_, str(service), str(name), bytes(data)] if is_large_value(value):
             return service, name, data
-    raise RecordRefused("a large record has another shape")
+    raise RecordRefused("a large record is malformed")

@@ -246,7 +246,7 @@ class NoopDecisions:
         except ValueError:
             raise RecordUnknown(f"a repeat of the kind {word}") from None
         if len(names) != (1 if kind.startswith("delete") else 2):
-            raise RecordRefused("a repeat has another shape")
+            raise RecordRefused("a no-op record is malformed")
         noop = NoopDecision(stamp, peer, data)
         known = self.known[kind].get(names)
         if known is None or known.stamp < noop.stamp:
@@ -302,5 +302,5 @@ def _value(noop: NoopDecision) -> bytes:
 def _stamp_and_data(value: bytes) -> tuple[int, bytes]:
     (_, stamp, data), _ = read_items(value, _ITEMS)
     if type(data) is not bytes:
-        raise RecordRefused("a repeat has another shape")
+        raise RecordRefused("a no-op record is malformed")
     return read_whole(stamp, STAMP_LIMIT), data

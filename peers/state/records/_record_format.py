@@ -105,7 +105,7 @@ def read_override_items(value: object) -> Override | None:
     if value is None:
         return None
     if type(value) is not list or len(value) < _OVERRIDE_ITEMS:
-        raise RecordRefused("an override has another shape")
+        raise RecordRefused("an override is malformed")
     status, reason, by, ends = value[:_OVERRIDE_ITEMS]
     try:
         tail = split_tail(value, _OVERRIDE_ITEMS, TAIL_BYTES)
@@ -396,7 +396,7 @@ def _parse_small_key(key: str) -> InstanceKey:
     if not separator:
         raise RecordRefused(f"a key of the family {family} has no service or no id")
     if ("/" in service) != (family in PLAIN_FAMILIES) or not has_short_names((service, name)):
-        raise RecordRefused(f"a key of the family {family} has another form")
+        raise RecordRefused(f"a key of the family {family} is malformed")
     return _check_names(service, name)
 
 
@@ -523,7 +523,7 @@ def _read_texts(value: object) -> tuple[str, ...]:
             pass
         else:
             return tuple(value)
-    raise RecordRefused("an item is not an array of texts")
+    raise RecordRefused("an item is not an array of strings")
 
 
 # Cached, since the instances of a service often have the same port, tags and metadata. So they also

@@ -391,7 +391,7 @@ def _first(value: object, count: int) -> list[Any]:
 
 def _typed(value: object, kind: type[_T]) -> _T:
     if type(value) is not kind:
-        raise RecordRefused("an item is of another type")
+        raise RecordRefused("an item has the wrong type")
     return value
 
 

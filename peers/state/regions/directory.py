@@ -90,7 +90,7 @@ _DRIFT, _DRIFT_MS = 0.2, 5
 _NO_BRIDGE = Reason(
     "no-bridge",
     "no bridge of the local region responds, so the other regions seem lost, though they may be"
-    " healthy: start a bridge before you give one up",
+    " healthy: start a bridge before you drop one",
 )
 _NO_COPY = Reason(
     "region-partial",
@@ -298,7 +298,7 @@ class Directory:
             raise NotFound(self.other(name).reasons[-1].text, field="region")
         if known is None or known.shown is None or not known.lost or name == self.name:
             raise Conflict(
-                f"the region {name} is not lost: you can give it up only while it is",
+                f"the region {name} is not lost: only a lost region can be dropped",
                 field="region",
             )
         moment = max(known.lost, self._mesh.clock.time(now))
@@ -497,7 +497,7 @@ class Directory:
         is_evicted = not known.copies and len(self._known) > REGIONS_MOST
         if verdict.status is RegionStatus.GIVEN_UP:
             if is_shown:
-                self._report_change(name, known, "given-up", f"the lost region {name} was given up")
+                self._report_change(name, known, "given-up", f"the lost region {name} was dropped")
             self._hide(name, known)
         elif verdict.status is RegionStatus.UNKNOWN or is_evicted:
             known.lost = 0

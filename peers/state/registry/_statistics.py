@@ -12,7 +12,7 @@ REGISTRY: tuple[Statistic, ...] = (
     gauge(
         "instances_unverified",
         "instances",
-        "Instances whose owner does not answer this peer, so that they may be out of date.",
+        "Instances whose owner does not respond to this peer, so that they may be out of date.",
     ),
     gauge("services", "services", "Services that have an instance."),
     gauge("leases", "leases", "This peer's own instances that need heartbeats."),

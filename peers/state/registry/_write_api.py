@@ -147,7 +147,7 @@ class InstanceActions:
             subject, record
         ):
             raise TooLarge(
-                f"the instance lives with the peer {record.lives_with}, whose version cannot show"
+                f"the instance is owned by the peer {record.lives_with}, whose version cannot show"
                 " one so large: upgrade that peer, or shorten the metadata or tags",
                 field="metadata",
             )

@@ -213,7 +213,7 @@ class SecretFiles:
     def unusable(self, path: str | os.PathLike[str], what: str, error: OSError) -> ConfigError:
         """Return the error for a file that cannot be read or written."""
         if error.errno == errno.ENOENT and what == "cannot be read":
-            return self.wrong(path, "is not there")
+            return self.wrong(path, "does not exist")
         reason = error.strerror or str(error)
         return ConfigError(
             self.field,
@@ -228,7 +228,8 @@ class SecretFiles:
         if mode & 0o077 & ~for_group:
             raise ConfigError(
                 self.field,
-                f"{self.name} {path} is open to others (mode {mode:04o}): chmod 600 {path}",
+                f"{self.name} {path} is accessible to other users (mode {mode:04o}): chmod 600"
+                f" {path}",
             )
         if found.st_uid not in (0, os.geteuid()):
             raise ConfigError(

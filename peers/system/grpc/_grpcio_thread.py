@@ -198,7 +198,7 @@ class GrpcioServer(grpc.GenericRpcHandler):
         most = getattr(self._host.limits, kind)
         if self._open[kind] >= most:
             self._count(f"{kind}_refused")
-            sentence = f"All {most} {kind} that this peer may have are in use; use another peer."
+            sentence = f"All {most} {kind} that this peer allows are in use; use another peer."
             await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, sentence)
         self._open[kind] += 1
 

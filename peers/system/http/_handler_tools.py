@@ -67,7 +67,7 @@ def _apply_conditions(request: Request, answer: Response) -> Response:
         return answer
     wanted, known = (_read(request, name) or () for name in (b"if-match", b"if-none-match"))
     if wanted and not _matches(present, wanted):
-        raise HttpError(412, "This has another ETag now; ask without If-Match.", "If-Match")
+        raise HttpError(412, "The ETag has changed; retry without If-Match.", "If-Match")
     if _matches(present, [each.removeprefix("W/") for each in known]):
         return Response(304, headers=answer.headers, then=answer.then)
     return answer

@@ -258,7 +258,7 @@ class OpenConnections:
             remedy = "ask without waiting, or use another peer"
         else:
             number, most, field = self._answering - waiting, self._limits.acting, "acting"
-            what = f"{most} actions that take time, such as joins, may run at this peer"
+            what = f"{most} long-running operations, such as joins, may run at this peer"
             remedy = "try again later"
         if number >= most:
             self._counters["waits_refused"] += 1

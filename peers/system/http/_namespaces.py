@@ -141,7 +141,9 @@ def _text(value: bytes) -> str:
     try:
         return value.decode()
     except UnicodeDecodeError:
-        raise HttpError(400, "The request has a name that is not UTF-8; encode it so.") from None
+        raise HttpError(
+            400, "The request has a name that is not UTF-8; encode it as UTF-8."
+        ) from None
 
 
 def _once(name: str, values: Iterable[str]) -> set[str]:

@@ -93,12 +93,12 @@ def _union(choices: list[Schema]) -> Schema:
 
 # Refusals that are possible for any route.
 _EVERYWHERE = {
-    400: "The request cannot be used as it is.",
+    400: "The request is invalid.",
     401: "The request has no valid token.",
     403: "The token, or the origin of the request, does not allow it.",
     413: "The request is too large.",
     415: "The body has an encoding other than gzip, or a type that only web pages send.",
-    503: "The peer cannot do this now.",
+    503: "The peer is temporarily unavailable.",
 }
 # No API here has a name with other characters.
 _SEGMENT = {"type": "string", "pattern": r"^[^/\x00-\x1f\x7f]+$"}

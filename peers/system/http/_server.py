@@ -162,8 +162,8 @@ class HttpServer:
             await connection.refuse(
                 HttpError(
                     503,
-                    f"All {self._limits.connections} connections that this peer may have wait for"
-                    " their responses; close some, or use another peer.",
+                    f"All {self._limits.connections} connections that this peer allows have"
+                    " requests in flight; close some, or use another peer.",
                     "connections",
                     headers=((b"Retry-After", b"1"),),
                 )

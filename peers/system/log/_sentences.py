@@ -209,8 +209,8 @@ def _own_sentence(peer: str, event: Event) -> tuple[int, str | None, str] | None
         case ClockRefused(address, ahead):
             sentence = (
                 f"{format_address(address)} refuses this peer, which started with a clock"
-                f" {describe_time(ahead)} ahead of the mesh: set the clock, and the peer joins by"
-                " itself"
+                f" {describe_time(ahead)} ahead of the mesh: set the clock, and the peer joins"
+                " automatically"
             )
             return logging.ERROR, None, sentence
         case KeyRefused(address, key_id, held):

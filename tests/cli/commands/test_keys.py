@@ -182,7 +182,7 @@ def test_a_running_mesh_is_encrypted_in_steps(starter: Peers, tmp_path: Path) ->
     first = starter.start("k1", "--join", bare.gossip, "--key-file", files[1])
     eventually(partial(has_joined, first, 2), 30)
     early = gossamer("keys", "use", "1", http=first.http)
-    assert (early.code, "k0 (has not said which keys it has)" in early.err) == (2, True)
+    assert (early.code, "k0 (has not announced its keys)" in early.err) == (2, True)
     assert "still accepts plain text" in gossamer("keys", "list", http=first.http).err
 
     gossamer("leave", http=bare.http)

@@ -109,7 +109,7 @@ def test_commands_have_a_namespace_of_their_own(peer: RunningPeer) -> None:
 
 def test_rules_are_for_one_namespace(peer: RunningPeer) -> None:
     refused = gossamer("traffic", "orders", "--namespace", "*", http=peer.http)
-    assert refused.err.startswith("Error: The namespace '*' stands for all")
+    assert refused.err.startswith("Error: The namespace '*' means all")
 
 
 def test_a_service_shows_the_default_failover_unless_it_is_exempt(peer: RunningPeer) -> None:

@@ -306,7 +306,7 @@ async def test_a_check_leaves_out_the_instance_that_it_refuses(
     await RenderLoop(made, following, file).once(LIMIT)
     assert out.read_text().count("server") == 9
     assert made.left_out.keys() == {("orders", many[6].id), ("orders", twin.id)}
-    assert "the check refuses it" in made.left_out["orders", many[6].id]
+    assert "the check rejects it" in made.left_out["orders", many[6].id]
     assert reload.read_text() == "\n"
 
     pools.store_lookup(Lookup("orders", [*many[1:], twin]))

@@ -92,7 +92,7 @@ async def test_a_user_logs_in_when_a_server_wants_one() -> None:
 
         with pytest.raises(RegistryUnavailable, match="set NACOS_USERNAME and NACOS_PASSWORD"):
             await ask(None)
-        with pytest.raises(RegistryUnavailable, match="refuses NACOS_USERNAME") as refused:
+        with pytest.raises(RegistryUnavailable, match="rejects NACOS_USERNAME") as refused:
             await ask({"username": "nacos", "password": "wrong"})
         assert "wrong" not in str(refused.value)
         found = await ask({"username": "nacos", "password": "secret12"})

@@ -265,13 +265,13 @@ def _after(bench: Bench, reason: str) -> str:
     [
         ("refused", "refused the connection"),
         ("unreachable", "cannot be reached from this host"),
-        ("timeout", "gives no answer over TCP or UDP"),
-        ("", "gives no answer over TCP or UDP"),
+        ("timeout", "does not respond over TCP or UDP"),
+        ("", "does not respond over TCP or UDP"),
         ("cluster", "belongs to another cluster"),
         ("key", "uses another key"),
         ("key refused", "does not accept the key that this peer encrypts with"),
         ("garbage", "is not a Gossamer peer"),
-        ("whatever else", "ended the conversation without a reason"),
+        ("whatever else", "closed the connection without a reason"),
     ],
 )
 def test_each_failure_has_its_words(reason: str, said: str) -> None:
@@ -288,7 +288,7 @@ def test_a_seed_that_answers_datagrams_alone_is_told_apart() -> None:
     bench.hear("s", Ack(ping.told(Ping).sequence, ROOT), sender=SEEDS[0])
     bench.run(0.5)
     [line] = bench.events(NobodyMet)
-    assert line.failures == ("seed 10.1.1.1:1 gives no answer over TCP, but one over UDP",)
+    assert line.failures == ("seed 10.1.1.1:1 does not respond over TCP, but responds over UDP",)
 
 
 def test_a_peer_of_another_cluster_is_told_so() -> None:

@@ -196,7 +196,7 @@ def test_a_part_begins_again_if_the_log_does_not_reach_back() -> None:
 
 def test_a_broken_stream_is_named_as_the_cause() -> None:
     call = broken(gossip("other"), filled(), 2)
-    assert explain(call, "timeout") == "answers, but the stream stalled after 96 kB"
+    assert explain(call, "timeout") == "responds, but the stream stalled after 96 kB"
 
 
 def mesh(*zones: str) -> tuple[Link, list[Gossip]]:

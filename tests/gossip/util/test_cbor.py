@@ -235,7 +235,7 @@ def test_a_tail_is_refused_beyond_its_limit() -> None:
     items: list[object] = [1, b"x" * 10]
     size = len(split_tail(items, 1, 100))
     assert split_tail(items, 1, size)
-    with pytest.raises(Malformed, match="behind the first 1"):
+    with pytest.raises(Malformed, match="after the first 1"):
         split_tail(items, 1, size - 1)
 
 

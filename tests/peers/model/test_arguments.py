@@ -67,7 +67,7 @@ def test_help_says_what_arguments_mean(kind: type) -> None:
     for call, text in (
         ("register", "port: The port that consumers connect to."),
         ("set_status", "reason: Why you override the status."),
-        ("lookup", "zone: Return instances of this zone alone."),
+        ("lookup", "zone: Return only instances in this zone."),
     ):
         shown = inspect.getdoc(getattr(kind, call)) or ""
         assert text in shown

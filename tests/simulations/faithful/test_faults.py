@@ -119,7 +119,7 @@ def test_an_impossible_event_is_an_error(event):
 def test_a_partition_takes_whole_hosts():
     """A share is rounded up; naming half of a host is an error."""
     assert not run('at = 1, cut = ["10%", "rest"]', hosts=3).converged
-    with pytest.raises(ScenarioError, match="cannot divide a host"):
+    with pytest.raises(ScenarioError, match="cannot split a host"):
         run('at = 1, cut = ["p0", "rest"]', hosts=3)
 
 

@@ -149,7 +149,7 @@ def test_a_dead_process_takes_no_commands(mesh: Mesh, command: Any) -> None:
 
 def test_a_process_is_started_once(mesh: Mesh) -> None:
     """You cannot start a running peer; a peer that never started has no core."""
-    with pytest.raises(RuntimeError, match="runs already"):
+    with pytest.raises(RuntimeError, match="is already running"):
         mesh["p0"].start()
     idle = mesh.add("idle", start=False)
     assert idle.state is State.NEW

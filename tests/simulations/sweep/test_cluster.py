@@ -136,7 +136,7 @@ def test_a_scheduler_that_goes_away_ends_the_sweep(plan: SweepPlan, tmp_path: Pa
             started.close()
             yield from running
 
-        with pytest.raises(SchedulerUnreachable, match="has ended"):
+        with pytest.raises(SchedulerUnreachable, match="has shut down"):
             run_sweep(plan, tmp_path, interrupted)
     kept = (tmp_path / "runs.jsonl").read_text().count("\n") - 1
     assert kept >= 1

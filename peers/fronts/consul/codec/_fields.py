@@ -88,7 +88,7 @@ def check_texts(fields: Fields, *names: str) -> Fields:
 def read_fields(value: object, what: str) -> Fields:
     """Return an object with its field names in the form that Consul compares."""
     if not isinstance(value, dict):
-        raise BadInput("service", f"{what} must be fields and values in braces")
+        raise BadInput("service", f"{what} must be a JSON object")
     return {name.replace("_", "").lower(): each for name, each in value.items()}
 
 

@@ -158,7 +158,7 @@ class _Parser:
             for words, is_wanted in _WORDS[operator].items():
                 if self._skip_words(*words):
                     return self._compare(first, operator, is_wanted)
-        _refuse(f"{shorten(first[1])!r} needs an operator such as == behind it")
+        _refuse(f"{shorten(first[1])!r} needs an operator such as == after it")
 
     def _next(self) -> tuple[str, str]:
         kind, text = self._tokens[self._at]
@@ -179,7 +179,7 @@ class _Parser:
             "is empty": isinstance(kind, list) or is_map,
         }.get(operator, kind is str or kind == [str] or is_map)
         if not fits:
-            _refuse(f"{operator!r} is no operator for {shorten(selector[1])!r}")
+            _refuse(f"{operator!r} is not an operator for {shorten(selector[1])!r}")
         test: Predicate
         if is_search := operator == "matches":
             test = partial(_with_patterns, _with_patterns(self._patterns.compile, other[1]))
@@ -243,4 +243,4 @@ def _unquote(text: str) -> str:
     try:
         return str(json.loads(text))
     except ValueError:
-        _refuse(f"{shorten(text)} has an escape that is not known")
+        _refuse(f"{shorten(text)} has an unknown escape sequence")

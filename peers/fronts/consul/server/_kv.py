@@ -45,8 +45,8 @@ from ._indexes import UNWRITTEN, Indexes, Version, modify_index, stamp_of
 from ._requests import Steps, in_slices, read_flag, read_query, read_wait
 
 WHY_NO_LOCKS = (
-    "In a partition, the mesh would give a lock to both sides: use a lease of Kubernetes,"
-    " etcd or a database"
+    "In a partition, the mesh would give a lock to both sides: use a Kubernetes lease, etcd or a"
+    " database"
 )
 _LOCKS = ("acquire", "release")
 _FLAGS_MOST = (1 << 64) - 1

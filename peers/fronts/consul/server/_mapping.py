@@ -229,14 +229,16 @@ def _read_more(fields: Fields) -> Document:
             for each in ports
         ]
     if not _has_form(more, _KEPT["more"]):
-        raise HttpError(400, "Request decode failed: a field has a value of another type")
+        raise HttpError(400, "Request decode failed: a field has the wrong type")
     return more
 
 
 def read_all_checks(fields: Fields) -> list[Fields]:
     given = [*as_list(fields.get("check")), *as_list(fields.get("checks"))]
     if len(given) > _CHECKS_MOST:
-        raise HttpError(400, f"A request may have {_CHECKS_MOST} checks: send fewer", "checks")
+        raise HttpError(
+            400, f"A request may have at most {_CHECKS_MOST} checks: send fewer", "checks"
+        )
     return [_without_null(read_fields(each, "a check")) for each in given]
 
 
@@ -339,7 +341,7 @@ def _read_map(fields: Fields, field: str, form: object) -> Document:
     """Return a map of names to values of one type; raise 400 for anything else."""
     found: Document = fields.get(field) or {}
     if not _has_form(found, {...: form}):
-        raise HttpError(400, f"Request decode failed: {field} has values of another type", field)
+        raise HttpError(400, f"Request decode failed: {field} has values of the wrong type", field)
     return found
 
 
@@ -357,7 +359,7 @@ def unpack(foreign: str) -> Document:
         kept: Document = json.loads(foreign.removeprefix(FOREIGN_MARK))
         if _has_form(kept, _KEPT):
             return kept
-    raise BadInput("foreign", "its field foreign begins with 'consul', but has another form")
+    raise BadInput("foreign", "its field foreign begins with 'consul', but has an invalid format")
 
 
 def _has_form(value: object, form: Any) -> bool:

@@ -159,8 +159,8 @@ class ConsulMount:
     prefixes = ("/", "/v1")
     skips_empty = False
     remedies = Remedies(
-        unknown_path="docs/reference/consul-api.md lists the paths of Consul that a peer has",
-        large_body=f"a value may have {KV_VALUE_BYTES} bytes",
+        unknown_path="docs/reference/consul-api.md lists the supported Consul endpoints",
+        large_body=f"a value may have at most {KV_VALUE_BYTES} bytes",
         body_bytes=KV_VALUE_BYTES,
         own_hosts=rb"consul\.service\.(?:[\w-]+\.)?consul\.?(?::\d*)?",
     )

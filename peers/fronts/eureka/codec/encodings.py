@@ -47,7 +47,7 @@ class _Builder(TreeBuilder):
         self._depth += 1
         self._count += 1
         if self._depth > DEPTH or self._count > ELEMENTS:
-            raise ValueError(f"more than {ELEMENTS} elements, or {DEPTH} within each other")
+            raise ValueError(f"more than {ELEMENTS} elements, or {DEPTH} levels of nesting")
         return super().start(tag, attrs)
 
     def end(self, tag: str, /) -> Element:

@@ -214,7 +214,7 @@ def read_metadata(value: object) -> dict[str, str]:
     if not isinstance(value, Mapping):
         raise BadInput("metadata", f"metadata format incorrect:{str(value)[:80]}")
     if len(value) > _PAIRS_MOST:
-        raise BadInput("metadata", f"metadata may have {METADATA_PAIRS} pairs; send fewer")
+        raise BadInput("metadata", f"metadata may have at most {METADATA_PAIRS} pairs; send fewer")
     return {name: _as_text(each) for name, each in value.items() if each is not None}
 
 

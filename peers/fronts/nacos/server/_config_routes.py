@@ -42,10 +42,12 @@ def check_kept(fields: Mapping[str, object]) -> None:
     """Raise `BadInput` if a request is about something that a peer cannot keep."""
     if any(fields.get(name) for name in _FOR_SOME):
         raise BadInput(
-            "betaIps", "a text for some clients alone is not possible here: publish it for all"
+            "betaIps", "beta releases to selected clients are not supported: publish to all"
         )
     if fields.get("encryptedDataKey"):
-        raise BadInput("encryptedDataKey", "a peer does not keep keys of encrypted texts")
+        raise BadInput(
+            "encryptedDataKey", "a peer does not store the keys of encrypted configurations"
+        )
 
 
 class ConfigurationRequests:
@@ -163,7 +165,7 @@ class ConfigurationRequests:
             }
         number = read_number(fields, "nid")
         if number >= len(found):
-            raise NotFound("there is no such text in the history")
+            raise NotFound("there is no such version in the history")
         return found[number]
 
     # Waiting for changes
@@ -176,7 +178,8 @@ class ConfigurationRequests:
         if text.count(_LINE) + (not text.endswith(_LINE)) > _LISTENED_MOST:
             raise BadInput(
                 "Listening-Configs",
-                f"a request may listen to {_LISTENED_MOST} configurations; divide it into several",
+                f"a request may listen to at most {_LISTENED_MOST} configurations; split it into"
+                " several",
             )
         wait, held = request.header(b"long-pulling-timeout"), 0.0
         if wait is not None and request.header(b"long-pulling-timeout-no-hangup") != b"true":

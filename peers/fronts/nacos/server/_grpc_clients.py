@@ -210,7 +210,7 @@ class Client:
         """End the connection if the client is silent, and ask it before."""
         now = trio.current_time()
         if now - self.asked_at > _ANSWER_TIME:
-            self._stream.drop("You have been silent for too long; connect again.")
+            self._stream.drop("The connection was idle for too long; reconnect.")
         elif now - self.heard_at > _ASK_AFTER and self.asked_at == inf:
             self.asked_at = now
             number = str(next(self._numbers))
@@ -284,7 +284,9 @@ class Clients:
             async for message in stream:
                 try:
                     if len(message) > SMALL_BYTES:  # its sender is not known
-                        raise Oversized(f"a message in a stream may have {SMALL_BYTES} bytes")
+                        raise Oversized(
+                            f"a message in a stream may have at most {SMALL_BYTES} bytes"
+                        )
                     payload = read_payload(message)
                 except Malformed as error:
                     stream.drop(f"This message cannot be read: {error}")

@@ -93,7 +93,7 @@ def read_envelope(data: bytes) -> Envelope:
     try:
         parts = dict(_fields(data))
         if len(parts.get(2, b"")) > SMALL_BYTES:
-            raise Oversized(f"the headers of a message may have {SMALL_BYTES} bytes")
+            raise Oversized(f"the headers of a message may have at most {SMALL_BYTES} bytes")
         type_, headers = "", {}
         for number, value in _fields(parts.get(2, b"")):
             if number == 3:
@@ -125,7 +125,7 @@ def _count_values(body: bytes) -> None:
         values = sum(map(outside.count, (b",", b"[", b"{")))
         if values <= _VALUES_MOST and len(outside) <= _BYTES_OUTSIDE_TEXTS:
             return
-    raise Oversized(f"a message may have {_VALUES_MOST} values; divide it into several")
+    raise Oversized(f"a message may have at most {_VALUES_MOST} values; split it into several")
 
 
 def write_payload(type: str, fields: Mapping[str, object] | bytes) -> bytes:
@@ -141,7 +141,7 @@ def _fields(data: bytes, most: int = _FIELDS_MOST) -> Iterator[tuple[int, bytes]
         if at >= len(data):
             return
         if seen == most:
-            raise Oversized(f"a part of a message may have {most} fields")
+            raise Oversized(f"a part of a message may have at most {most} fields")
         key, at = _read_number(data, at)
         if key & 7 == _BYTES:
             length, at = _read_number(data, at)

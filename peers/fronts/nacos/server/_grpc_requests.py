@@ -293,7 +293,7 @@ def _text(fields: Fields, name: str) -> str:
     """Return a text; clients also write null for an empty one."""
     value = fields.get(name)
     if isinstance(value, list | dict):
-        raise BadInput(name, f"Param '{name}' is illegal, it should be a text.")
+        raise BadInput(name, f"Param '{name}' is illegal, it should be a string.")
     return "" if value is None else str(value)
 
 

@@ -60,7 +60,7 @@ class NacosMount:
     skips_empty = True
     remedies = Remedies(
         unknown_path="a peer has only the paths that Nacos' clients and scripts use",
-        large_body=f"a configuration may have {KV_VALUE_BYTES} bytes",
+        large_body=f"a configuration may have at most {KV_VALUE_BYTES} bytes",
         # A form needs three bytes for some characters.
         body_bytes=3 * KV_VALUE_BYTES,
         takes_multipart=True,

@@ -20,7 +20,7 @@ def read_parts(body: bytes, boundary: bytes, most: int) -> Iterator[tuple[str, s
     """Yield the name and the value of each field; raises 400."""
     _, *parts = (b"\r\n" + body).split(b"\r\n--" + boundary, most + 1)
     if not parts or not parts.pop().startswith(b"--"):
-        raise HttpError(400, f"The form has no end, or more than {most} parameters")
+        raise HttpError(400, f"The form is truncated, or has more than {most} parameters")
     for part in parts:
         head, mark, value = part.partition(b"\r\n\r\n")
         name = _NAME.search(head[:_HEAD_BYTES])

@@ -242,7 +242,7 @@ class Naming:
         try:
             found = self._own.find(name, str(sent.id))
             if found.source == IMPORT:
-                raise NotFound("the client is to register it here")
+                raise NotFound("the client must register it here")
             self._catalog.heartbeat(name, found.id)
             self._beaten.add(sent.namespace or "")
         except NotFound:

@@ -99,12 +99,14 @@ def _read_body(request: Request, only: Collection[str] | None) -> Iterator[tuple
 
 def _read_form(text: bytes, only: Collection[str] | None) -> Iterator[tuple[str, str]]:
     if text.count(b"&") >= _PARAMETERS_MOST:
-        raise HttpError(400, f"A request may have {_PARAMETERS_MOST} parameters; send fewer")
+        raise HttpError(
+            400, f"A request may have at most {_PARAMETERS_MOST} parameters; send fewer"
+        )
     is_strict = text.count(b"%") >= _MANY_ESCAPES
     for pair in filter(None, text.split(b"&")):
         written, _, value = pair.partition(b"=")
         if len(written) > _NAME_BYTES:
-            raise HttpError(400, f"The name of a parameter may have {_NAME_BYTES} bytes")
+            raise HttpError(400, f"The name of a parameter may have at most {_NAME_BYTES} bytes")
         name = _decode(written, is_strict)
         if only is None or name in only:
             yield name, _decode(value, is_strict)

@@ -257,7 +257,7 @@ async def test_locks_are_refused_with_the_reason(wire: Wire) -> None:
     for target in ("/v1/kv/key?acquire=x", "/v1/session/create", "/v1/lock/a"):
         refused = await wire.ask("PUT", target, b"")
         assert refused.status in {400, 404}
-        assert "would give a lock to both sides; use a lease of" in refused.json["error"]
+        assert "would give a lock to both sides; use a Kubernetes lease" in refused.json["error"]
 
 
 async def test_scopes_are_prefixes(peer: Peer, tmp_path: Path, autojump_clock: MockClock) -> None:

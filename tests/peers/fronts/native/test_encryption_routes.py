@@ -174,7 +174,7 @@ async def test_no_answer_tells_what_files_there_are(
 
     assert {(reply.status, reply.error) for reply in replies} == {(400, replies[0].error)}
     assert "the peer's log has the reason" in replies[0].error
-    for reason in ("none is not there", "open is open to others", "text is not TOML"):
+    for reason in ("none does not exist", "open is accessible to other users", "text is not TOML"):
         assert reason in caplog.text
 
 

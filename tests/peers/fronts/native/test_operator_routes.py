@@ -269,7 +269,7 @@ async def test_what_is_not_there_is_404(wire: Wire, path: str, autojump_clock: M
     """Paths must match exactly. The error refers to the API's description."""
     reply = await wire.get(path)
     assert reply.status == 404
-    assert "/v1/openapi.json lists what there is" in reply.json["error"]
+    assert "/v1/openapi.json lists all routes" in reply.json["error"]
 
 
 async def test_answers_are_utf_8(wire: Wire, peer: Peer, autojump_clock: MockClock) -> None:

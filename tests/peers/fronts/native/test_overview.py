@@ -171,7 +171,7 @@ async def test_faults_of_living_members(autojump_clock) -> None:
         found = find_problems(peer.info(), members, [], [], Past())
     assert [(each.title, each.cause) for each in found] == [
         ("Two processes claim the name c",
-         "The second c is at 10.0.0.9:7. Give each peer a name of its own."),
+         "The second c is at 10.0.0.9:7. Give each peer a unique name."),
         ("Faulty path to 2 members", "Seen from p1: udp blocked."),
         ("a has a wrong clock", "a is 90 s behind the mesh."),
     ]  # fmt: skip

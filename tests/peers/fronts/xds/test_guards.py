@@ -260,7 +260,7 @@ async def test_an_address_is_sent_once(
         ({"initial_resource_versions": {"x" * 785: "1"}}, "784 characters"),
         ({"resource_names_subscribe": list(map(str, range(20_001)))}, "20000 names"),
         ({"resource_names_subscribe": [f"{each}/s" for each in range(257)]}, "256 namespaces"),
-        ({"node": {"id": "x" * 300_000}}, "beside its names"),
+        ({"node": {"id": "x" * 300_000}}, "besides its names"),
     ],
 )
 async def test_a_request_beyond_a_limit_is_refused(
@@ -271,7 +271,7 @@ async def test_a_request_beyond_a_limit_is_refused(
     assert re.match(f"400 .*{said}", await stream.refusal())
 
 
-@pytest.mark.parametrize(("token", "said"), [("", "401"), (MAIN, "400 .* beside its names")])
+@pytest.mark.parametrize(("token", "said"), [("", "401"), (MAIN, "400 .* besides its names")])
 async def test_a_large_message_is_not_parsed(
     autojump_clock: MockClock, connect: Connect, token: str, said: str
 ) -> None:

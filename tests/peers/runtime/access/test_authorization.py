@@ -270,7 +270,7 @@ async def test_changes_are_logged_with_their_authors(
         "refused a client: reader may not do this; it needs the scope register:orders.",
         "orders set the status of b of orders to DOWN",
         "orders deregistered b of orders",
-        "ops gave up the lost instances of all services: 0",
+        "ops dropped the lost instances of all services: 0",
     ]
 
 
@@ -310,10 +310,10 @@ async def test_what_is_done_to_the_peer_is_logged(
         "orders reported a of orders as DOWN",
         "orders set the status of a of orders to UP",
         "orders cleared the status of a of orders",
-        "ops had this peer join 10.0.0.2:7940",
-        "ops gave a mesh of their own to p2",
-        "ops had the mesh forget p2: 1",
-        "ops had this peer leave",
+        "ops made this peer join 10.0.0.2:7940",
+        "ops split off p2",
+        "ops made the mesh forget p2: 1",
+        "ops made this peer leave",
     ]
 
 

@@ -58,7 +58,7 @@ def test_a_file_with_a_mistake_is_refused(tmp_path: Path, text: str, says: str) 
 
 def test_a_file_that_others_may_open_is_refused(tmp_path: Path) -> None:
     """The token file needs the same permissions as the key file."""
-    with pytest.raises(ConfigError, match="is open to others"):
+    with pytest.raises(ConfigError, match="is accessible to other users"):
         read_tokens(write(tmp_path / "tokens.toml", GOOD, 0o644))
 
 

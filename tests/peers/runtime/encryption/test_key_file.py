@@ -93,7 +93,9 @@ def test_a_linked_file_is_replaced_where_it_stands(path: Path, tmp_path: Path) -
 def test_a_file_that_others_may_open_is_refused(path: Path, mode: int) -> None:
     """If other users may open the key file, the error names its mode and the remedy."""
     write(path, GOOD, mode)
-    with pytest.raises(ConfigError, match=rf"open to others \(mode {mode:04o}\): chmod 600"):
+    with pytest.raises(
+        ConfigError, match=rf"accessible to other users \(mode {mode:04o}\): chmod 600"
+    ):
         read_key_file(path)
 
 
@@ -157,7 +159,7 @@ def test_digest_may_let_a_group_read_its_file() -> None:
         (GOOD.replace("use = 1\n", ""), "has no use"),
         (GOOD.replace("use = 1", 'use = "plain"'), "plain text is not accepted"),
         (GOOD.replace("false", '"no"'), "must have true or false"),
-        (GOOD.replace("plain", "plane"), "has entries beside use, plain, decided and keys"),
+        (GOOD.replace("plain", "plane"), "has entries other than use, plain, decided and keys"),
         (GOOD.replace("1 = ", "x = "), "must be a number"),
         (GOOD.replace("1 = ", "01 = "), "must be a number"),
         (GOOD.replace("1 = ", "300 = "), "from 1 to 255, not 300"),
@@ -165,7 +167,7 @@ def test_digest_may_let_a_group_read_its_file() -> None:
         (GOOD.replace("AA", "!!", 1), "key 1 is not the base64 of 32 bytes"),
         (GOOD.replace('"' + "A" * 43 + '="', "7"), "key 1 is not the base64 of 32 bytes"),
         (GOOD.replace("1 = ", "A" * 43 + " = "), "must be a number"),
-        ("A" * 43 + " = 1\n" + GOOD, "has entries beside"),
+        ("A" * 43 + " = 1\n" + GOOD, "has entries other than"),
         ("keys = " + "[" * 5000, "is not TOML"),
         ("use = " + "1" * 5000, "is not TOML"),
         ("#" * 70_000, "more than 65536 bytes"),
@@ -197,7 +199,7 @@ def test_arbitrary_bytes_are_refused_in_one_sentence(
 
 def test_what_is_no_file_is_refused(tmp_path: Path) -> None:
     """A missing file, a directory and a pipe are refused without blocking."""
-    with pytest.raises(ConfigError, match="is not there: make one with 'gossamer keygen"):
+    with pytest.raises(ConfigError, match="does not exist: make one with 'gossamer keygen"):
         read_key_file(tmp_path / "none")
     directory = tmp_path / "directory"
     directory.mkdir(0o700)
@@ -213,7 +215,7 @@ def test_a_file_that_cannot_be_written_stays_as_it_was(path: Path) -> None:
     write_key_file(path, ring(ONE))
     held = KeyFile(path)
     path.rename(path.with_name("moved.key"))
-    with pytest.raises(ConfigError, match="is not there"):
+    with pytest.raises(ConfigError, match="does not exist"):
         held.save(ring(ONE, TWO), NOTHING)
 
     assert held.ring == ring(ONE)

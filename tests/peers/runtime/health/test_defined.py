@@ -76,7 +76,7 @@ async def test_a_word_for_a_check_is_refused_unless_somebody_waits_for_it(
             there.report_check("orders", "a", "beat", "passing")
         with pytest.raises(NotFound, match=r"no check 'other'.*it has beat, alias"):
             here.report_check("orders", "a", "other", "passing")
-        with pytest.raises(BadInput, match="runs by itself"):
+        with pytest.raises(BadInput, match="is run by the peer"):
             here.report_check("orders", "a", "alias", "passing")
         with pytest.raises(BadInput, match="passing, warning or critical"):
             here.report_check("orders", "a", "beat", "starting")

@@ -222,7 +222,7 @@ async def test_udp_fails_only_if_the_host_says_that_nobody_listens() -> None:
             assert await UdpCheck(send="ping").run(target) == "PING"
     socket.close()
     said = await failure(UdpCheck(), target)
-    assert said == f"no way to 127.0.0.1:{target.port}: connection refused"
+    assert said == f"cannot reach 127.0.0.1:{target.port}: connection refused"
 
 
 @pytest.mark.sockets
@@ -373,7 +373,7 @@ async def test_what_a_command_leaves_running_is_killed_too() -> None:
         (lambda: HttpCheck("/", headers={"Content-Length": "x"}), "check", "cannot be sent"),
         (lambda: HttpCheck("/", body="\udfff"), "body", "must be a string"),
         (lambda: UdpCheck(send=b"ping"), "send", "must be a string"),  # type: ignore[arg-type]
-        (lambda: CommandCheck(["echo", "a\0b"]), "command", "a program cannot get the text"),
+        (lambda: CommandCheck(["echo", "a\0b"]), "command", "to a program: change"),
         (lambda: CommandCheck(["env"], environment={"A": 1}), "environment", "table of strings"),  # type: ignore[dict-item]
         (lambda: HttpCheck(port=0), "port", "65535"),
         (lambda: TcpCheck(address="a b"), "address", "host name"),

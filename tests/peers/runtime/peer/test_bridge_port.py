@@ -96,7 +96,7 @@ async def test_an_address_that_does_not_resolve_names_the_bridges_setting(autoju
     [
         (f"{EU}:7940", "is an ordinary gossip port"),
         (f"{EU}:7951", "no bridge listens there"),
-        ("10.9.0.1:7950", "gives no answer"),
+        ("10.9.0.1:7950", "does not respond"),
         ("nowhere.example:7950", "does not resolve"),
     ],
 )
@@ -121,7 +121,7 @@ async def test_good_seeds_cause_no_warning(autojump_clock, caplog):
 async def test_a_peer_that_joins_at_a_bridges_port_is_told_so(autojump_clock, caplog):
     async with open_regions(eu=1) as world:
         peer = await world.start("eu", join=[f"{EU}:7950"])
-        await until(lambda: logged(caplog, peer.name, "port that a bridge has"), 10)
+        await until(lambda: logged(caplog, peer.name, "bridge's inter-region port"), 10)
         assert alive(peer) == 1
 
 

@@ -130,7 +130,7 @@ def test_variables_replace_the_defaults_of_commands(export: Export) -> None:
     [
         ("bind", "change the setting bind", "change GOSSAMER_BIND"),
         ("http", "change the setting http", "change --http"),
-        ("key_file", "key file /k is not there", "GOSSAMER_KEY_FILE: key file /k is not there"),
+        ("key_file", "key file /k does not exist", "GOSSAMER_KEY_FILE: key file /k does not exist"),
     ],
 )
 def test_an_error_of_the_start_names_what_the_user_wrote(

@@ -30,7 +30,7 @@ async def test_a_refusal_has_the_reason_and_the_time_to_wait(
     listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
     await nursery.start(server.serve, listeners)
     async with Api(listeners[0].socket.getsockname()).stream("/") as stream:
-        with pytest.raises(ApiRefusal, match=r"it answers 429 \(too many requests\)") as refused:
+        with pytest.raises(ApiRefusal, match=r"it returned 429 \(too many requests\)") as refused:
             await stream.next()
     assert refused.value.after == pytest.approx(after, abs=5)
 

@@ -99,11 +99,11 @@ def test_a_definition_means_what_it_means_to_consul(tmp_path: Path) -> None:
             {"services": [{"name": "a", "port": 1}, {"name": "b", "port": 2, "check": {"os": 1}}]},
             "a.json, service 2: .* check with 'os'",
         ),
-        ({"service": {"name": "a", "port": 1, "check": "x"}}, "a check must be fields and"),
+        ({"service": {"name": "a", "port": 1, "check": "x"}}, "a check must be a JSON object"),
         ({"service": {"name": "a", "port": 1, "tags": "x"}}, "service 1: tags must be a list"),
         ({"check": {"service_id": "x", "ttl": "5s"}}, "for the service 'x': move it"),
         ({"service": {"namespace": "a", "check": {"namespace": "b"}}}, "'a' and 'b' are both"),
-        ([], "the file must be fields and values"),
+        ([], "the file must be a JSON object"),
     ],
 )
 def test_a_mistake_is_named_with_its_service(tmp_path: Path, document: Any, said: str) -> None:

@@ -157,7 +157,7 @@ async def test_the_smaller_side_of_a_cut_refuses(has_just_joined, autojump_clock
         assert await outcome(mesh.peers[0], key, "1", 0) == "refused"
         await trio.sleep(60)
         began = trio.current_time()
-        with pytest.raises(Unavailable, match="hears only 1 of 3 members"):
+        with pytest.raises(Unavailable, match="reaches only 1 of 3 members"):
             await mesh.peers[0].kv.put(key, "1", cas=0)
         assert trio.current_time() == began, "the client can ask another peer at once"
         assert await outcome(mesh.peers[2], key, "1", 0) == "written"

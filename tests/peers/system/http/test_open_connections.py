@@ -182,7 +182,7 @@ async def test_actions_that_take_time_leave_places_to_others(
         refused = await lab.connect().ask("POST", "/act")
 
         assert (refused.status, refused.json["field"]) == (503, "acting")
-        assert "At most 1 actions that take time" in refused.error
+        assert "At most 1 long-running operations" in refused.error
         for _ in range(5):
             assert (await lab.connect().get("/echo/a")).status == 200
         counters = lab.statistics()

@@ -18,7 +18,7 @@ spec:
         fsGroup: 7940
       initContainers:
         # With `restartPolicy` (Kubernetes 1.29 or later), the peer starts before the service, and
-        # leaves after the service has ended.
+        # leaves after the service has exited.
         - name: peer
           restartPolicy: Always
           image: gossamer:0.13.0

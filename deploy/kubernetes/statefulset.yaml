@@ -31,7 +31,7 @@ spec:
       labels:
         app: gossamer
     spec:
-      # With enough nodes, the failure of one node ends only one peer.
+      # With enough nodes, the failure of one node stops only one peer.
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -64,7 +64,7 @@ spec:
               command: [gossamer, ready]
             periodSeconds: 10
             timeoutSeconds: 10
-          # Restart a peer only if it does not answer, not if it is alone.
+          # Restart a peer only if it does not respond, not if it is alone.
           livenessProbe:
             exec:
               command: [gossamer, info]

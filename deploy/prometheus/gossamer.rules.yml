@@ -1,4 +1,4 @@
-# Alerts for the peers, with the first steps of a repair.  The scrape job must be named `gossamer`.
+# Alerts for the peers, with first troubleshooting steps.  The scrape job must be named `gossamer`.
 groups:
   - name: gossamer
     rules:
@@ -8,7 +8,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not respond to Prometheus."
-          action: Start the peer again, or repair the network to its HTTP address. Other peers answer lookups meanwhile.
+          action: Restart the peer, or fix the network to its HTTP address. Other peers serve lookups meanwhile.
 
       - alert: GossamerServiceUnavailable
         # Prometheus adds `exported_` if the target has a label of the same name, as in Kubernetes.
@@ -28,8 +28,8 @@ groups:
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: "Peers of {{ $labels.job }} list different numbers of living members: a network partition is likely."
-          action: Compare "gossamer members" at different peers to find the parts, and repair the network between them. The parts merge by themselves. A peer that is alone needs a running seed (--join).
+          summary: "Peers of {{ $labels.job }} list different numbers of live members: a network partition is likely."
+          action: Compare "gossamer members" at different peers to find the sides, and fix the network between them. They merge automatically. A peer that is alone needs a running seed (--join).
 
       - alert: GossamerMemberDead
         expr: max by (job) (gossamer_members{status="dead"}) > 0
@@ -37,7 +37,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} peers of {{ $labels.job }} have been dead for 10 minutes."
-          action: Start them again ("gossamer members" lists them), or remove them with "gossamer forget NAME".
+          action: Restart them ("gossamer members" lists them), or remove them with "gossamer forget NAME".
 
       - alert: GossamerDegraded
         expr: gossamer_degraded > 0
@@ -53,7 +53,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Peers of {{ $labels.job }} have lost the region {{ $labels.region }}: its instances are unverified."
-          action: Run "gossamer regions" here and there. Start the bridges again, or repair the network between them. If the region is gone for good, run "gossamer accept-loss --region NAME".
+          action: Run "gossamer regions" in both regions. Restart the bridges, or fix the network between them. If the region is gone for good, run "gossamer accept-loss --region NAME".
 
       - alert: GossamerRegionProblem
         expr: max by (job, region) (gossamer_region_problems and gossamer_region_up == 1) > 0
@@ -61,7 +61,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Something is wrong with the region {{ $labels.region }} in {{ $labels.job }}; for example, not all its services fit."
-          action: Run "gossamer regions"; it names the problem and its remedy.
+          action: Run "gossamer regions"; it names the problem and how to fix it.
 
       - alert: GossamerCertificateExpiring
         expr: gossamer_tls_expiring == 1
@@ -78,7 +78,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has not had the same state as any other peer for 10 minutes."
+          summary: "{{ $labels.instance }} has been out of sync with all other peers for 10 minutes."
           action: See "reasons" and "missing" in "gossamer info" at this peer. If registrations change all the time, find the service that registers so often.
 
       - alert: GossamerSlowRegistrations
@@ -89,14 +89,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One in 20 registrations takes {{ $value | humanizeDuration }} or more to reach other peers of {{ $labels.job }}."
-          action: Look for peers that are overloaded or lose packets (GossamerBusy, GossamerSuspected), and for clocks that differ (CLOCK in "gossamer members").
+          action: Look for peers that are overloaded or lose packets (GossamerBusy, GossamerSuspected), and for clock skew (CLOCK in "gossamer members").
 
       - alert: GossamerSuspected
         expr: increase(gossamer_refutations_total[10m]) > 3
         labels: {severity: warning}
         annotations:
           summary: "Other peers suspected {{ $labels.instance }} {{ $value | humanize }} times in 10 minutes, although it is alive."
-          action: Check whether its host has too little processor time, or loses UDP packets on port 7940.
+          action: Check whether its host has too little CPU time, or loses UDP packets on port 7940.
 
       - alert: GossamerBusy
         expr: >-
@@ -105,14 +105,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The event loop of {{ $labels.instance }} is often blocked for {{ $value | humanizeDuration }}."
-          action: Read in the peer's log what ran ("the event loop stood still"). Give the process more processor time, or move that work to a thread.
+          action: Search the peer's log for "event loop was blocked" to see what ran. Give the process more CPU time, or move that work to a thread.
 
       - alert: GossamerFull
         expr: increase(gossamer_actions_refused_total[5m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses registrations, because it has reached a limit."
-          action: The error of the refused request names the setting. Raise it, or register at several peers.
+          summary: "{{ $labels.instance }} rejects registrations, because it has reached a limit."
+          action: The error of the rejected request names the setting. Raise it, or register at several peers.
 
       - alert: GossamerNearlyFull
         expr: gossamer_room_taken_ratio{kind!="earlier values"} >= 0.8
@@ -127,7 +127,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses datagrams, because it does not accept their key."
+          summary: "{{ $labels.instance }} rejects datagrams, because it does not accept their key."
           action: Compare "gossamer keys" at all peers. If they are equal, a program outside the mesh sends to this port.
 
       - alert: GossamerHttpFails
@@ -135,7 +135,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} answers {{ $value | humanize }} requests a second with a 5xx status."
+          summary: "{{ $labels.instance }} fails {{ $value | humanize }} requests a second with a 5xx status."
           action: Find the routes with gossamer_http_route_answers_total, and read the peer's log.
 
       - alert: GossamerComponentFails

@@ -89,12 +89,12 @@ function findings(member, info, members, page) {
   const cutOff = members.filter((each) => each.cut_off);
   const cause = cutOff.includes(member)
     ? `, together with ${counted(cutOff.length - 1, "other member")}: this looks like a partition, so it may still be running`
-    : ": it has stopped, or the network to it is cut";
+    : ": it has stopped, or the network to it is down";
   const found = [
     status === "dead" && ["bad", `It has been unreachable${when}${cause}.`],
     status === "suspect" && ["warn", `It has been suspect${when}: it does not respond, and may soon be declared dead.`],
     status === "left" && ["off", `It left the mesh${since ? ` at ${moment(since)}` : ""}.`],
-    conflict && ["bad", `Another process, at ${conflict}, claims its name. Give each peer a name of its own.`],
+    conflict && ["bad", `Another process, at ${conflict}, claims its name. Give each peer a unique name.`],
     maintenance && [
       "off",
       html`It has been in maintenance since ${moment(maintenance.since)}, set by ${maintenance.by}${maintenance.reason && html`: <bdi>${maintenance.reason}</bdi>`}.
@@ -102,7 +102,7 @@ function findings(member, info, members, page) {
       ${!isOwn && !isGone(member) && html` To end this, run <code>gossamer maintenance off</code> on its host.`}`,
     ],
     ...(page ? ofInstances(member, page) : []),
-    standing(member, info).state === "behind" && ["warn", "It was out of sync with this peer when they last compared, so lookups there may give other results."],
+    standing(member, info).state === "behind" && ["warn", "It was out of sync with this peer when they last compared, so lookups there may give different results."],
     !isGone(member) && member.path && ["warn", `The path between it and this peer has a fault: ${member.path}.`],
     !isGone(member) && clockFault(member) && ["warn", `Its clock is ${clockFault(member)}.`],
     isOwn && info.reasons.length > 0 && ["warn", html`Its responses may be out of date; <a href=${link()}>the overview</a> says why.`],
@@ -219,7 +219,7 @@ function Ended({ member: { name, status, instances: known }, shown }) {
       },
     },
   ];
-  const none = known ? `${counted(known, "instance")} ended with it, but the history of this peer does not reach back so far.` : "This peer knows no instance that was removed with it.";
+  const none = known ? `${counted(known, "instance")} disappeared with it, but the history of this peer does not go back that far.` : "This peer knows no instance that was removed with it.";
   return html`<${Card} title="What ran there">
     ${found.rows.length
       ? html`<${Table} caption="What ran there" columns=${columns} rows=${found.rows} keyOf=${(row) => row.service} size=${20} prefix="ended-" />`

@@ -11,7 +11,7 @@ const REMEDIES = [
   ["unreachable", "No packet reaches the address that it announces. Set its --advertise."],
   ["blocked", "Open the gossip port for both UDP and TCP."],
   ["no direct path", "The two reach each other only through other members. Check routes and firewalls."],
-  ["not heard", "This peer knows it only from its disk. Check the seeds if this stays."],
+  ["not heard", "This peer knows it only from its disk. Check the seeds if this persists."],
   ["large", 'Make the MTU of both hosts fit the path, or let ICMP "fragmentation needed" pass.'],
 ];
 const NAMED = 8;

@@ -97,7 +97,7 @@ function Drawing({ plan, width, info, back }) {
   const reached = own && all.length <= THREADS ? all.filter(({ member }) => member.status === "alive" && member.rtt != null && !member.path) : [];
   return html`
     <svg width=${width} height=${height} class=${`${places.size <= GLIDING ? "gliding" : ""} ${isRoomy ? "roomy" : ""}`} role="group"
-      aria-label=${`The members as ${info.name} sees them. The arrow keys lead from one to the next.`}
+      aria-label=${`The members as ${info.name} sees them. Use the arrow keys to move between them.`}
       onPointerOver=${show} onPointerLeave=${hide} onfocusin=${show} onfocusout=${hide} onKeyDown=${move}>
       ${sides.length > 1 && html`<${Rift} sides=${sides} cards=${cards} />`}
       ${own && html`<${RoundTrips} plan=${plan} home=${own.card} />`}

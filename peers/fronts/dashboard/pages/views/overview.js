@@ -234,7 +234,7 @@ function Names({ view, label, names, count }) {
 
 /** What the peer has looked at, when it found nothing. */
 function Checked() {
-  const checked = ["All members respond", "No partition, no faulty path", "No wrong clock or name conflict", "No instance fails"];
+  const checked = ["All members respond", "No partition, no faulty path", "No clock skew or name conflict", "No instance fails"];
   return html`<ul class="checked small">
     ${checked.map((text) => html`<li><span aria-hidden="true">✓</span> ${text}</li>`)}
   </ul>`;

@@ -49,7 +49,7 @@ export function Traffic({ service }) {
         ${document && html`<button class="small" onClick=${() => change(name, latest)}>Add rules</button>`}
       </header>
       ${document
-        ? html`<p>There are none${failover && " within a region"}: each caller decides by itself.</p>
+        ? html`<p>There are none${failover && " within a region"}: each caller uses its own defaults.</p>
             <p class="quiet small">For example:<br /><code>timeout = "2s"<br />retries = 1<br />canary = "v2 5%"</code></p>`
         : html`<p class="quiet">${error ?? "Loading …"}</p>`}
       ${failover}

@@ -55,7 +55,7 @@ _SHOWN = 5
     "--out",
     type=click.Path(path_type=Path, file_okay=False),
     metavar="DIR",
-    help="Keep results and findings in this directory.  [default: ./outages-FILE-…]",
+    help="Output directory.  [default: ./outages-FILE-…]",
 )
 @json_option
 def find_outages(
@@ -75,10 +75,9 @@ def find_outages(
     gossamer simulate find-outages mine.toml
 
     Each host, zone, region and link fails completely, and with 80 % packet loss; then everything
-    restarts. Each finding is saved as a scenario that repeats it. To resume an interrupted search,
-    run the same command again.
+    restarts. Each finding is saved as a scenario. Rerun the command to resume.
 
-    The exit code is 1 if there is a finding, or if a run failed or was inconclusive.
+    Exits with 1 on a finding, or on a failed or inconclusive run.
     """
     from gossamer.cli.common.progress import ProgressLine
     from gossamer.simulations.outages import OutageSearch

@@ -32,10 +32,7 @@ _Estimates = Callable[[str], Mapping[str, float]]
 
 
 @click.command("from-mesh", cls=Command, short_help="Print your running mesh as a scenario.")
-@several_peers(
-    "Each peer measures only its own round trips, and estimates the others: give a peer of each"
-    " zone to have all measured."
-)
+@several_peers("Repeat it with a peer in each zone for measured, not estimated, round trips.")
 def from_mesh(peers: Sequence[PeerAt]) -> None:
     """Print a running mesh as a scenario: its members, hosts, zones, services and settings.
 
@@ -44,10 +41,8 @@ def from_mesh(peers: Sequence[PeerAt]) -> None:
     gossamer simulate find-outages mine.toml
     gossamer simulate zone-loss --mesh mine.toml
 
-    Peers do not know who calls a service, so the file has callers at every peer: edit them.
-    With regions, ask peers of one region.
-
-    Whatever is unknown, simplified or left out is listed on stderr, and by each run of the file.
+    Callers are unknown, so the file puts them at every peer: edit them. Ask peers of one region
+    only. Anything unknown, simplified or omitted is listed on stderr, and by each run.
     """
     mesh = _ask(peers)
     click.echo(mesh_file(mesh), nl=False)

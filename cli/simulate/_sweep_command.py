@@ -57,7 +57,7 @@ _workers_option = click.option(
     "--workers",
     type=click.IntRange(1, 1024),
     metavar="N",
-    help="Use N processes.  [default: one for each core]",
+    help="Use N processes.  [default: one per core]",
 )
 _scheduler_option = click.option(
     "--scheduler",
@@ -104,7 +104,7 @@ def sweep_errors() -> Iterator[None]:
     multiple=True,
     metavar="NAME=V1,V2,…",
     callback=_vary,
-    help="Try these values.  If you repeat the option, every combination is run.",
+    help="Try these values; repeatable.",
 )
 @click.option(
     "--seeds",
@@ -122,9 +122,9 @@ def sweep_errors() -> Iterator[None]:
     "--out",
     type=click.Path(path_type=Path, file_okay=False),
     metavar="DIR",
-    help="Keep the results in this directory.  [default: ./sweep-SCENARIO-…]",
+    help="Output directory.  [default: ./sweep-SCENARIO-…]",
 )
-@click.option("--wide", is_flag=True, help="Print one table with all columns, however wide it is.")
+@click.option("--wide", is_flag=True, help="Print all columns in one table.")
 @json_option
 def sweep(
     scenario: str,
@@ -145,14 +145,13 @@ def sweep(
     \b
     gossamer simulate sweep partition --vary loss=0,0.05,0.1 --seeds 10
 
-    A table shows the mean of each combination, with its 95 % confidence interval. If the runs are
-    too few for one, it shows the lowest and the highest, as in 398(190..605).
+    Prints each combination's mean with its 95 % confidence interval or, with too few runs, its
+    range, as in 398(190..605).
 
-    Results are saved as they come, in DIR/runs.jsonl. To continue an interrupted sweep, run the
-    same command again. With more values or seeds, it runs only the new ones.
-    DIR also gets table.json and, if you vary a number, the plots sweep.png and sweep.svg.
+    DIR gets runs.jsonl, table.json and, if you vary a number, sweep.png and sweep.svg. A rerun does
+    only the missing runs, so you can resume, or add values and seeds.
 
-    The exit code is 1 if a run failed, and 3 if the scheduler cannot be reached.
+    Exits with 1 if a run could not finish, or 3 if the scheduler is unreachable.
     """
     from gossamer.simulations.sweep import default_directory, make_plan
 

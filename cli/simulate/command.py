@@ -131,8 +131,8 @@ def changing_the_scenario(command: Callable[..., None]) -> Callable[..., None]:
     """Add the options that change a scenario; the command gets them as `changes` and `mesh`."""
 
     @click.option("--peers", metavar="N", help="Start with N peers.")
-    @click.option("--loss", metavar="P", help="Lose this share of all packets, such as 0.05.")
-    @click.option("--latency", metavar="MS", help="Mean latency of packets, in milliseconds.")
+    @click.option("--loss", metavar="P", help="Packet loss, such as 0.05.")
+    @click.option("--latency", metavar="MS", help="Mean latency, in milliseconds.")
     @click.option(
         "--set",
         "changes",
@@ -140,7 +140,7 @@ def changing_the_scenario(command: Callable[..., None]) -> Callable[..., None]:
         metavar="NAME=VALUE",
         callback=_changes,
         shell_complete=suggest_parameters,
-        help="Change another value of the scenario; repeatable.",
+        help="Set another scenario parameter; repeatable.",
     )
     @click.option(
         "--mesh",
@@ -169,8 +169,8 @@ model_option = click.option(
     default="auto",
     metavar="MODEL",
     show_default=True,
-    help="'faithful' runs the real protocol code, 'fast' a model for large meshes, and 'auto'"
-    " chooses by the size of the mesh.",
+    help="'faithful' runs the real protocol code, 'fast' models large meshes, 'auto' chooses by"
+    " size.",
 )
 
 
@@ -204,7 +204,7 @@ class _RunScenario(Command):
 
 @click.command(_RUN, cls=_RunScenario)
 @click.argument("scenario", shell_complete=suggest_scenarios)
-@click.option("--seed", metavar="S", help="Seed of all random choices.")
+@click.option("--seed", metavar="S", help="Random seed.")
 @changing_the_scenario
 @model_option
 @cost_option
@@ -240,11 +240,10 @@ def run(
 ) -> None:
     """Run SCENARIO, and report what callers got and how fast the mesh converged.
 
-    SCENARIO is a name from 'gossamer simulate list', or the path of a TOML file.
-    The same seed gives the same report; --verbose shows its digest.
+    SCENARIO is a name from 'gossamer simulate list', or the path of a TOML file. The same seed
+    gives the same report; --verbose shows its digest.
 
-    The exit code is 1 if the peers did not agree at the end, or an expectation of the scenario
-    was missed or not measured.
+    Exits with 1 if the mesh did not converge, or an expectation was missed or not measured.
     """
     from gossamer.simulations.report import document_text, unmet_finding
 
@@ -397,10 +396,9 @@ def simulate() -> None:
     gossamer simulate partition
     gossamer simulate crash --peers 200 --loss 0.05
 
-    The simulator runs the real protocol code on a virtual clock. A minute of a hundred peers takes
-    seconds, and the same seed repeats a run packet by packet.
+    Runs the real protocol code on a virtual clock: a minute of 100 peers takes seconds, and the
+    same seed repeats a run exactly.
 
-    SCENARIO is one of the names below, or the path of a TOML file (docs/reference/scenarios.md).
-    The exit code is 1 if the peers did not agree at the end, or an expectation of the scenario
-    was missed or not measured.
+    SCENARIO is a name below or a TOML file (docs/reference/scenarios.md). Exits with 1 if the mesh
+    did not converge, or an expectation was missed or not measured.
     """

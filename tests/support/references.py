@@ -10,7 +10,6 @@ import inspect
 import json
 import os
 import re
-from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import MISSING, Field, fields
 from itertools import pairwise
@@ -34,7 +33,6 @@ from gossamer.peers.runtime.settings._variables import variable_for
 _DOCS: Final = Path(__file__).resolve().parents[2] / "docs"
 _NOTICE: Final = "<!-- `make references` writes this page from the code. Do not edit it. -->"
 _CONNECTION: Final = "Which peer to call"
-_COMMON_FROM: Final = 6  # an option of this many commands is described at the top
 _EXPERIMENT_SWITCHES: Final = (
     "probe_schedule",
     "nacks",
@@ -126,6 +124,7 @@ def _table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 def _markdown(text: str) -> str:
     """Return a text of `--help` on one line, with code as code, and with links to pages."""
+    text = re.sub(r"([\d.]+)<=x<=([\d.]+)", r"\1 to \2", text).replace("x>=", "at least ")
     code = r"(?<!\w)'(\S[^']*)'(?!\w)|(?<![\w-])(--[a-z][\w-]*|[\w/.]*[<*][\w<=/.]*\w)"
     text = re.sub(code, lambda found: f"`{found[1] or found[2]}`", " ".join(text.split()))
     text = text.replace("] [", "; ")  # or Markdown takes two notes for a link
@@ -143,6 +142,7 @@ class _HelpSections(click.HelpFormatter):
         super().__init__(width=200)
         self.sections: dict[str, list[tuple[str, str]]] = {}
         context.command.format_options(context, self)
+        self.sections.pop("Commands", None)
 
     def write_heading(self, heading: str) -> None:
         self._rows = self.sections[heading] = []
@@ -168,41 +168,33 @@ def _path(context: click.Context) -> str:
     return f"{_path(context.parent)} {context.info_name}" if context.parent else "gossamer"
 
 
-def _options(heading: str, rows: Iterable[tuple[str, str]]) -> str:
-    # In code, GitHub needs a backslash before a bar, and MkDocs would show it.
-    cells = (("`" + "` or `".join(name.split("|")) + "`", _markdown(text)) for name, text in rows)
-    return _table((heading, "meaning"), cells)
+def _options(rows: Iterable[_Option]) -> str:
+    return "\n".join(f"- `{name}`: {_markdown(text)}" for name, text in rows)
+
+
+def _flag(option: _Option) -> str:
+    return option[0].split()[0]
 
 
 def _commands() -> Iterator[str]:
     yield "# Commands"
-    yield "`--help` after a command prints the same text."
-    links = {
-        section: ", ".join(f"[{name}](#gossamer-{name})" for name in names)
-        for section, names in SECTIONS.items()
-    }
-    yield _table(("group", "commands"), links.items())
-    connection = _HelpSections(next(_contexts(["lookup"]))).sections[_CONNECTION]
-    uses = Counter(
-        row
-        for context in _contexts(COMMANDS)
-        for rows in _HelpSections(context).sections.values()
-        for row in rows
-    )
-    common = [row for row, count in uses.items() if count >= _COMMON_FROM and row not in connection]
+    yield "`gossamer --help` lists the commands, and `--help` after one prints its section."
+    lookup = _HelpSections(next(_contexts(["lookup"]))).sections
+    connection = lookup[_CONNECTION]
+    by_flag = {_flag(row): row for rows in lookup.values() for row in rows}
+    shared = [by_flag["--json"], *connection]
     yield "## Shared options"
-    yield (
-        'Each command lists these after "Also"; `--http` stands for the whole first table.\n'
-        "An option that only a few commands share links to its description."
-    )
-    yield _options(_CONNECTION, connection)
-    yield _options("Options", common)
-    described = dict.fromkeys([*connection, *common], "")
+    yield "Every command takes `--json` and these connection options, unless it says otherwise."
+    yield _options(shared)
+    yield 'A command lists other shared options after "Also". The most common one is:'
+    yield _options([by_flag["--namespace"]])
+    described = {by_flag["--namespace"]: ""}
     for section, names in SECTIONS.items():
         yield f"## {section}"
         for context in _contexts(names):
             yield from _description(context)
-            yield from _command_options(context, connection, described)
+            yield from _command_options(context, shared, described)
+            yield from _unsupported_options(context, connection)
 
 
 def _description(context: click.Context) -> Iterator[str]:
@@ -218,29 +210,44 @@ def _description(context: click.Context) -> Iterator[str]:
 
 
 def _command_options(
-    context: click.Context, connection: Sequence[_Option], described: dict[_Option, str]
+    context: click.Context, shared: Sequence[_Option], described: dict[_Option, str]
 ) -> Iterator[str]:
     """Yield a command's options, and record in `described` the link to each new one."""
     sections = _HelpSections(context).sections
-    sections.pop("Commands", None)
+    scenarios = sections.pop("Scenarios", None)
     flags_by_link: dict[str, list[str]] = {}
+    new = []
     for heading, rows in sections.items():
-        new = []
         for row in rows:
-            flag = row[0].split()[0]
-            if _is_in_settings_page(context, heading, flag):
+            if _is_in_settings_page(context, heading, _flag(row)):
                 described[row] = "settings.md#the-peer"
-            if row not in described:
+            if row in described:
+                flags_by_link.setdefault(described[row], []).append(f"`{_flag(row)}`")
+            elif row not in shared:
                 described[row] = "#" + _path(context).replace(" ", "-")
                 new.append(row)
-            elif connection[0] not in rows or row not in connection[1:]:
-                flags_by_link.setdefault(described[row], []).append(f"`{flag}`")
-        if new:
-            yield _options(heading, new)
+    if scenarios:
+        yield _table(("scenario", "question"), ((f"`{name}`", text) for name, text in scenarios))
+    if new:
+        yield _options(new)
     unlinked = flags_by_link.pop("", [])
     links = [f"[{', '.join(flags)}]({link})" for link, flags in flags_by_link.items()]
     if links or unlinked:
         yield f"Also: {', '.join([*links, *unlinked])}"
+
+
+def _unsupported_options(context: click.Context, connection: Sequence[_Option]) -> Iterator[str]:
+    """Yield a line with the shared options that a command does not take."""
+    flags = {_flag(row) for rows in _HelpSections(context).sections.values() for row in rows}
+    if not flags and isinstance(context.command, click.Group):
+        return
+    missing = [f"`{_flag(row)}`" for row in connection if _flag(row) not in flags]
+    if len(missing) == len(connection):
+        missing = ["connection options"]
+    if "--json" not in flags:
+        missing.append("`--json`")
+    if missing:
+        yield f"Not accepted: {', '.join(missing)}."
 
 
 def _is_in_settings_page(context: click.Context, heading: str, flag: str) -> bool:
@@ -310,7 +317,7 @@ def _settings() -> Iterator[str]:
 def _variables() -> Iterator[str]:
     yield from _ABOUT_VARIABLES.split("\n\n")
     yield "### Option defaults"
-    yield _table(("variable", "option"), _option_variables().items())
+    yield ", ".join(f"{name} ({flag})" for name, flag in _option_variables().items()) + "."
     yield "### Other variables"
     others = (
         ("`" + "`, `".join(names.split()) + "`", _OTHER_VARIABLES[names])

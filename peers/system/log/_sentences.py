@@ -112,8 +112,8 @@ def _sentence(peer: str, event: Event) -> tuple[int, str | None, str] | None:
             return logging.INFO, member.name, f"{by or 'a member'} suspects {member.name}"
         case MemberFailed(member, by, definite):
             how = "on evidence" if definite else "after silence"
-            sentence = f"{member.name} was declared dead {how} by {by}"
-            return logging.WARNING, member.name, sentence
+            accuser = f" by {by}" if by else ""  # a death learned by sync names none
+            return logging.WARNING, member.name, f"{member.name} was declared dead {how}{accuser}"
         case MemberLeft(member, by):
             how = f"was removed at {by}" if by else "left"
             return logging.INFO, member.name, f"{member.name} {how}"

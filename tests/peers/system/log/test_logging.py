@@ -92,3 +92,9 @@ async def test_a_frequent_line_is_built_only_if_it_is_written(
     assert make_record.call_count == len(caplog.records) == 31
     assert caplog.messages[-2:] == ["wrote %s29", "wrote %s99 (69 similar lines suppressed)"]
     assert caplog.records[-1].created <= ended
+
+
+def test_a_death_without_a_known_accuser_names_none(caplog, monkeypatch):
+    monkeypatch.setattr(logging.getLogger("gossamer"), "propagate", True)
+    log_event("a", MemberFailed(member("p4"), "", definite=True))
+    assert caplog.messages == ["p4 was declared dead on evidence"]

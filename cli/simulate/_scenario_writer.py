@@ -24,7 +24,7 @@ from gossamer.simulations.scenario import (
     toml_value,
 )
 
-from ._mesh_facts import Kind, Mesh, Region, RoundTrip, Service
+from ._mesh_facts import Gaps, Kind, Mesh, Peer, Region, RoundTrip, Service
 
 # Longer lists of names are shortened.
 _NAMES: Final = 4
@@ -96,7 +96,13 @@ def mesh_file(mesh: Mesh) -> str:
 def left_out(mesh: Mesh) -> list[str]:
     """Return the parts of the mesh that its scenario lacks, in words."""
     _, rest = _choose(mesh)
-    gaps = {f"services beyond the limit of {SERVICE_LIMIT:,}": [service.name for service in rest]}
+    peers = {peer.name: peer for peer in mesh.peers}
+    gaps: Gaps = {}
+    for service in rest:
+        gap = f"services beyond the limit of {SERVICE_LIMIT:,}"
+        if _redundancy(service, peers).zones == 1:
+            gap += " that one fault could end, since each is in one zone or on one host"
+        gaps.setdefault(gap, []).append(service.name)
     said = [
         f"{gap} ({harmless(listed([*dict.fromkeys(names)]))})"
         for gap, names in (gaps | mesh.gaps).items()
@@ -117,16 +123,26 @@ def left_out(mesh: Mesh) -> list[str]:
 def _choose(mesh: Mesh) -> tuple[list[Service], list[Service]]:
     """Return the services for the file, and the rest; those that fail most easily come first."""
     peers = {peer.name: peer for peer in mesh.peers}
-
-    def redundancy(service: Service) -> tuple[int, int, int]:
-        if any(kind.host for kind in service.instances):
-            return 1, 1, service.size
-        owners = [peers[name] for name in service.owners]
-        hosts = {peer.host or peer.name for peer in owners}
-        return len({peer.zone for peer in owners}), len(hosts), service.size
-
-    ranked = sorted(mesh.services, key=redundancy)
+    ranked = sorted(mesh.services, key=lambda service: _redundancy(service, peers))
     return ranked[:SERVICE_LIMIT], ranked[SERVICE_LIMIT:]
+
+
+class _Redundancy(NamedTuple):
+    zones: int
+    hosts: int
+    instances: int
+
+
+def _redundancy(service: Service, peers: Mapping[str, Peer]) -> _Redundancy:
+    if any(kind.host for kind in service.instances):
+        return _Redundancy(1, 1, service.size)
+    zones = {
+        kind.zone or peers[owner].zone
+        for kind, owners in service.instances.items()
+        for owner in owners
+    }
+    hosts = {peers[owner].host or owner for owner in service.owners}
+    return _Redundancy(len(zones), len(hosts), service.size)
 
 
 # The lookups of a service per second at each peer.

@@ -114,11 +114,12 @@ def test_other_regions_are_written_as_the_own_one_sees_them(
 def described(monkeypatch, tmp_path):
     """Return a function that runs `from-mesh` on a and b, which share a host, and c."""
 
-    def describe(instances, responses=()):
+    def describe(instances, responses=(), dead=()):
         members = [
             {"name": name, "address": f"10.0.0.{host}:7", "zone": "z", "status": "alive", "rtt": 0}
             for name, host in (("a", 1), ("b", 1), ("c", 2))
         ]
+        members += [members[0] | {"name": name, "status": "dead"} for name in dead]
         base = {**make_instance().to_json(), "owner": "a", "address": "10.0.0.1"}
         defaults = {
             "/v1/info": {"name": "a", "profile": "lan"},
@@ -176,6 +177,12 @@ def test_a_canary_is_not_read_as_a_parameter(described):
     rule = {"key": "gossamer/traffic/db", "value": 'canary = "$v2 5%"'}
     responses = {routes.kv_items("gossamer/traffic/").path: {"items": [rule]}}
     assert "canaries" in described([{"tags": ["$v2"]}], responses).left_out
+
+
+def test_dead_members_are_named_and_not_simulated(described):
+    scenario = described([{}, {"owner": "d"}], dead=["d"])
+    assert scenario.peers == 3
+    assert "dead members (d)" in scenario.left_out
 
 
 def test_hosts_are_kept_and_unknowns_are_named(described):
@@ -247,6 +254,23 @@ def test_services_that_one_fault_ends_are_kept_first(
     scenario = scenario_of(tmp_path, peers=peers, services=services)
     assert {each.name for each in scenario.services} == {"one-zone", "one-host"}
     assert scenario.left_out == "services beyond the limit of 2 (web)"
+
+
+def test_omitted_services_are_named_as_fragile_if_they_are(tmp_path, monkeypatch):
+    monkeypatch.setattr("gossamer.cli.simulate._scenario_writer.SERVICE_LIMIT", 1)
+    both = {"a": 1, "b": 1}
+    services = [
+        Service("web", at(**both)),
+        Service("kept", at(a=1)),
+        Service("db", at(a=2)),
+        Service("one-host", {Kind(external=True, host="10.0.0.9"): both}),
+        Service("one-zone", {Kind(external=True, zone="z"): both}),
+    ]
+    scenario = scenario_of(tmp_path, peers=[Peer("a", "x"), Peer("b", "y")], services=services)
+    fragile, redundant = scenario.left_out.split("; ")
+    assert "one fault could end" in fragile
+    assert fragile.endswith("(db, one-host and one-zone)")
+    assert redundant == "services beyond the limit of 1 (web)"
 
 
 def test_a_run_on_the_mesh_says_what_was_left_out(tmp_path: Path) -> None:

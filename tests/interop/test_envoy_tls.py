@@ -1,5 +1,6 @@
 """Mutual TLS with real sidecars. The programs are threads of the test, which sees what they get."""
 
+import re
 import socket
 import ssl
 import threading
@@ -266,13 +267,22 @@ def test_an_optional_sidecar_serves_plain_calls_while_its_issuer_is_expired(mesh
 def test_a_required_caller_avoids_an_optional_instance_that_has_expired(mesh: Mesh) -> None:
     files = issue(mesh.folder / "valid", "orders.service.gossamer", AUTHORITY)
     valid = Sidecar(mesh, "orders", *files)
-    expiring, web = mesh.secure("orders", "--tls", "optional"), mesh.secure("web")
+    expiring = mesh.secure("orders", "--tls", "optional")
+    metrics = f"127.0.0.1:{free_port()}"
+    web = mesh.secure("web", "--metrics", metrics)
+
+    def endpoint_updates():
+        with urlopen(f"http://{metrics}/metrics") as response:
+            return re.findall(rb"envoy_cluster_update_success.*orders.*", response.read())
+
     mesh.hub.ask("POST", "/v1/kv", {"values": {"gossamer/traffic/orders": "retries = 0"}})
     eventually(lambda: web.call("orders") and valid.got and expiring.got, LIMIT)
     issuer = identity("issuer", AUTHORITY, seconds=6)
     mesh.files("orders", issuer, AUTHORITY)
     with (mesh.folder / "orders" / "cert").open("ab") as chain:
         chain.write(issuer.public)
+    before = endpoint_updates()
     eventually(lambda: "optional" not in str(mesh.hub.ask("GET", "/v1/services/orders")), LIMIT)
-    time.sleep(1)  # for the update to reach Envoy; trial calls would trigger outlier detection
+    # Trial calls would trigger outlier detection, which also avoids the instance.
+    eventually(lambda: endpoint_updates() != before, LIMIT)
     assert {web.call("orders")[0] for _ in range(20)} == {200}

@@ -143,7 +143,10 @@ async def measure(scenario, seed):
                     if not (scenario.bridges and caller == "passing")  # it never fails over
                 ]
 
-            assert {call.server for call in await call_all()} == scenario.preferred
+            before = await call_all()
+            for caller in {call.caller for call in before}:
+                servers = {call.server for call in before if call.caller == caller}
+                assert servers == scenario.preferred, caller
             fault_at = trio.current_time()
             scenario.inject(site)
             for pause in [0.5] * 20 + [5] * 5:

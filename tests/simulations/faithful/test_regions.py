@@ -95,10 +95,15 @@ def test_the_advice_puts_a_further_instance_on_another_host(tmp_path: Path) -> N
 @pytest.mark.long
 def test_a_retry_goes_on_in_the_next_region(tmp_path: Path) -> None:
     """As with real balancers, no call fails while the registry still lists the dead instance."""
-    report = run(tmp_path, 'event = [{ at = 1.3, crash = "p0" }]', duration=4)
-    assert report.reach[0].unreached == 0 < report.reach[0].retried
-    [said] = failover_findings(report.regions, 5)
-    assert said.endswith("since it had no instance at the end")
+    retried = []
+    for second in (1, 1.3, 1.7):
+        report = run(tmp_path, f'event = [{{ at = {second}, crash = "p0" }}]', duration=4)
+        assert report.reach[0].unreached == 0
+        [finding] = failover_findings(report.regions, 5)
+        assert finding.endswith("since it had no instance at the end")
+        retried.append(report.reach[0].retried)
+    # A crash just before a probe is detected before the next call.
+    assert retried.count(0) <= 1
 
 
 @pytest.mark.long

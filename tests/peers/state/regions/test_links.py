@@ -52,7 +52,8 @@ def test_a_frozen_copy_is_degraded_and_ages_until_the_link_is_fixed(above):
     assert world.codes(eu[2], "us") == {"region-stale"}
     world.mesh.run_for(52)
     region = info(world, eu[2], "us")
-    assert (region.status, region.age) == ("up", pytest.approx(62, abs=3))
+    assert region.status == "up"
+    assert 60 <= region.age <= 62  # it counts from the last confirmation before the fault
     assert {reason.code for reason in region.reasons} == {"region-stale", "bridge-path"}
     for rule in rules:
         rule.remove()

@@ -74,7 +74,7 @@ def last_tried(load: Load, address: str) -> float:
 
 def gone(condition: Callable[[], bool]) -> float:
     """Wait until a condition is false, and return the time."""
-    eventually(lambda: not condition(), LIMIT)
+    eventually(lambda: not condition(), LIMIT, pause=0.01)
     return time.monotonic()
 
 

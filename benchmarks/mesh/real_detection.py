@@ -95,7 +95,9 @@ class Mesh:
         time.sleep(random.random())  # a random moment of the probe period
         eventually(lambda: tiers() == {HEALTHY}, _TIMEOUT, what=f"{victim.name} to be healthy")
         victim.signal(fault)
-        seconds = eventually(lambda: min(tiers()) >= tier, _TIMEOUT, what=f"{victim.name} to fail")
+        seconds = eventually(
+            lambda: min(tiers()) >= tier, _TIMEOUT, pause=0.01, what=f"{victim.name} to fail"
+        )
         victim.process.kill()
         victim.wait()
         self._others.append(self._start(victim.name, victim.gossip))

@@ -126,7 +126,9 @@ def measure(
     newcomer = start(root, host, f"newcomer-{case}", case, seeds)
     began = time.monotonic()
     if case == "cut":
-        eventually(lambda: counter([newcomer], "stream_bytes_received") > copy / 2, limit)
+        eventually(
+            lambda: counter([newcomer], "stream_bytes_received") > copy / 2, limit, pause=0.01
+        )
         with lab.drop(None, host, transport="tcp"), lab.drop(host, None, transport="tcp"):
             time.sleep(_CUT_FOR)
     while not (joined := has_all(newcomer, count)) and time.monotonic() < began + limit:

@@ -27,9 +27,12 @@ GOSSAMER = [sys.executable, "-c", "from gossamer.cli import main; main()"]
 
 
 def eventually(
-    condition: Callable[[], Any], limit: float, *, pause: float = 0.01, what: str = ""
+    condition: Callable[[], Any], limit: float, *, pause: float | None = None, what: str = ""
 ) -> float:
-    """Wait until `condition` is true; return the seconds that it took, or fail after `limit`."""
+    """Wait until `condition` is true; return the seconds that it took, or fail after `limit`.
+
+    Most conditions cost a request, so polling backs off. To measure time, pass a fixed `pause`.
+    """
     began = time.monotonic()
     while True:
         found = condition()
@@ -37,7 +40,8 @@ def eventually(
         if found:
             return took
         assert took < limit, f"not within {limit} s: {what or condition}"
-        time.sleep(pause)
+        backoff = min(0.01 + took / 5, 0.2, limit - took)
+        time.sleep(backoff if pause is None else pause)
 
 
 def throughout(condition: Callable[[], Any], seconds: float, *, pause: float = 0.1) -> None:

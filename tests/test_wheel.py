@@ -95,10 +95,10 @@ def updated_checkout(container_context: Path) -> Path:
 def bin_folder(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the scripts of an environment with only the wheel and its dependencies."""
     base = tmp_path_factory.mktemp("installed")
-    run(sys.executable, "-m", "venv", base / "venv", cwd=base)
+    run(sys.executable, "-m", "venv", "--without-pip", base / "venv", cwd=base)
     folder = base / "venv" / "bin"
-    pip = (folder / "python", "-m", "pip", "--quiet", "--disable-pip-version-check")
-    run(*pip, "install", wheel, cwd=base)
+    pip = (sys.executable, "-m", "pip", "--python", folder / "python")
+    run(*pip, "install", "--quiet", "--disable-pip-version-check", "--no-compile", wheel, cwd=base)
     return folder
 
 

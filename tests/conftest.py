@@ -51,9 +51,21 @@ settings.register_profile("ci", _common, derandomize=True, max_examples=40)
 settings.load_profile("ci" if os.environ.get("CI") else "dev")
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector):
+    """Let every second worker collect backwards, so that it compiles other files than the first."""
+    report = yield
+    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+    if worker % 2 and isinstance(collector, pytest.Directory):
+        report.result.reverse()
+    return report
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Put long files first, and the short ones of `gossip` last: a file occupies one worker."""
     top = Path(__file__).parent
+    items.sort(key=lambda item: item.path.parts)  # all workers need the same order
     items.sort(key=lambda item: (item.path.parent != top, item.path.is_relative_to(top / "gossip")))
 
 

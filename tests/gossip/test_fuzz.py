@@ -150,6 +150,7 @@ def test_damaged_frames_change_nothing(seed: int) -> None:
     assert state(core) == before
 
 
+@pytest.mark.long
 @fuzzing(0.1)
 @given(seeds)
 def test_resealed_damaged_bodies_leave_a_core_whole(seed: int) -> None:

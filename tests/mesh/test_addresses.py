@@ -115,6 +115,7 @@ def test_a_peer_at_a_wrong_address_is_up_to_date_within_seconds() -> None:
         mesh.run_until(lambda k=own: _holders(peers, lost, k) == 16, 2.0)  # type: ignore[misc]
 
 
+@pytest.mark.long
 def test_the_death_of_a_peer_at_a_wrong_address_is_found_by_its_silence() -> None:
     """The other members do not accuse such a peer while it sends, but they do after its crash."""
     mesh = Mesh(5)
@@ -130,6 +131,7 @@ def test_the_death_of_a_peer_at_a_wrong_address_is_found_by_its_silence() -> Non
     assert not any(peer.gossip.blocked_paths for peer in others)
 
 
+@pytest.mark.long
 def test_a_right_address_ends_it() -> None:
     """With a reachable address, the fault ends and a crash is detected as fast as usual."""
     mesh = Mesh(6)

@@ -17,6 +17,7 @@ def test_what_is_kept_does_not_grow_with_who_has_gone() -> None:
     come_and_go(9, ROUNDS)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("farewell", ["crash", "leave"])
 def test_newcomers_do_not_keep_the_gone_alive_in_lists(farewell: str) -> None:
     """A gone member is forgotten in time, even if no peer lives as long as its entry."""

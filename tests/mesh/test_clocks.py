@@ -43,6 +43,7 @@ def test_a_restart_with_a_clock_three_days_ahead_is_told(seed: int) -> None:
     assert sum(isinstance(event, EpochLowered) for _, event in wrong.history) == 1
 
 
+@pytest.mark.long
 def test_an_epoch_that_was_kept_too_high_is_given_up() -> None:
     """A peer with a right clock joins within seconds, even if its disk has next year's epoch."""
     mesh, peers = _mesh(4, 1)

@@ -78,6 +78,7 @@ def test_ordinary_loss_raises_no_doubt(mesh):
     assert mesh.events(DoubtChanged, MemberFailed) == []
 
 
+@pytest.mark.long
 def test_doubts_about_many_members_end_together():
     """Reviews share their times, so a partition does not wake a peer once for each member."""
     mesh = Mesh(1, trace=False)

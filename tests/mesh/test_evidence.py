@@ -53,6 +53,7 @@ def test_small_meshes_know_it_too(peers: int) -> None:
             assert when - crashed < 6.0
 
 
+@pytest.mark.long
 def test_a_host_that_goes_with_its_process_leaves_silence() -> None:
     """A host without power gives no evidence, so its peer is suspected first."""
     mesh = Mesh(2, trace=False)
@@ -88,6 +89,7 @@ def test_who_is_only_slow_or_half_cut_off_is_never_definitely_dead(fault: str) -
         assert not any(event.definite for event in told)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(4))
 def test_a_process_that_is_back_at_once_is_not_taken_for_dead(seed: int) -> None:
     """A restarted peer is alive to all members, whatever they concluded about its earlier life."""

@@ -109,6 +109,7 @@ def test_forged_datagrams_never_raise(bodies: list[tuple[object, ...]], to_epoch
         assert 0 < address[1] < 65_536
 
 
+@pytest.mark.long
 @given(st.lists(anything, max_size=6))
 def test_forged_frames_never_raise(items: list[object]) -> None:
     """Whatever a stream contains, the core keeps its records, and the exchange can end."""
@@ -124,6 +125,7 @@ def test_forged_frames_never_raise(items: list[object]) -> None:
     assert dict(core.parts["me"].records) == {"orders": b"here"}
 
 
+@pytest.mark.long
 @given(
     st.lists(
         st.one_of(

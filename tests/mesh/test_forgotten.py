@@ -47,6 +47,7 @@ def test_a_partition_outlasts_the_memory_of_the_dead(seed: int) -> None:
     assert _repairs(mesh) == quiet
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_a_departed_peer_returns_with_its_clock_set_back(seed: int) -> None:
     """A peer that returns with an epoch below its last one takes a higher one."""
@@ -68,6 +69,7 @@ def test_a_newcomer_with_a_clock_far_behind_joins() -> None:
     mesh.run_until(lambda: _settled(mesh), 10.0)
 
 
+@pytest.mark.long
 def test_a_newcomer_with_a_clock_far_ahead_is_not_joined() -> None:
     """A peer whose epoch all others refuse does not report that it has joined."""
     mesh = _mesh(1)

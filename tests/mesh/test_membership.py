@@ -147,6 +147,7 @@ def test_leaving_across_a_partition_ends() -> None:
     assert completed.acknowledged == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [2, 5, 16])
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_a_stopped_peer_comes_back(count: int, seed: int) -> None:

@@ -182,6 +182,7 @@ def test_the_only_seed_is_cut_off(seed: int) -> None:
     assert new.gossip.joined
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_one_side_restarts_during_the_partition(seed: int) -> None:
     """Peers that restart behind a partition are listed in their new lives after healing."""
@@ -214,6 +215,7 @@ def test_a_flapping_link(seed: int) -> None:
     assert set(mesh.record(mesh["p1"], "n").values()) == {b"19"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_a_held_link_delivers_late(seed: int) -> None:
     """Packets that a switch delivers 20 s late cause no lasting harm."""
@@ -264,6 +266,7 @@ def test_a_slow_member_harms_nobody_else(seed: int) -> None:
     assert set(mesh.accused()) <= {slow.name}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_streams_blocked(seed: int) -> None:
     """If only datagrams pass, members stay alive and small changes spread."""

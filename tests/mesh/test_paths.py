@@ -141,6 +141,7 @@ def test_changes_pass_by_stream_before_the_fault_is_sure() -> None:
     assert other.gossip.parts[one.name].records == {"a": b"1"}
 
 
+@pytest.mark.long
 def test_two_faults_of_one_path_are_named_together_and_end_apart() -> None:
     """A fault that is found while the other transport is tested counts too."""
     mesh = Mesh(4, trace=False)

@@ -1,9 +1,12 @@
 """The traffic of probes during a partition."""
 
+import pytest
+
 from gossamer.gossip import Status
 from gossamer.simulations import Mesh
 
 
+@pytest.mark.long
 def test_extra_probes_of_confirmed_suspects_use_no_relays():
     mesh = Mesh(1, trace=False, suspicion_multiplier=2, suspicion_max_multiplier=1)
     peers = mesh.settle(16)

@@ -68,6 +68,7 @@ def test_detection_has_no_long_tail(zones: str) -> None:
         assert mesh.accused() == [victim.name], seed
 
 
+@pytest.mark.long
 def test_a_path_fault_does_not_send_probes_to_other_zones() -> None:
     mesh = mesh_of(1, "aaaabbbb")
     context, faulty = mesh["p0"].gossip.inside.context, mesh["p1"].gossip.inside

@@ -79,6 +79,7 @@ def test_a_removed_member_that_was_only_stopped_comes_back_at_once() -> None:
     mesh.run_until(lambda: mesh.complete() and mesh.converged(), 5.0)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("wait", [5.0, 120.0])
 def test_a_removed_member_that_lives_comes_back_by_itself(wait: float) -> None:
     """A removed member that was only cut off takes a new epoch, and all get its records again."""

@@ -36,6 +36,7 @@ def test_the_slow_take_no_healthy_member_with_them(each: float, seed: int) -> No
     assert mesh.converged()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("says_so", [True, False])
 def test_who_says_that_it_is_overloaded_outlives_a_longer_silence(says_so: bool) -> None:
     """A peer that announced an overload survives 9 s of silence, as it has twice the time."""

@@ -33,6 +33,7 @@ async def series(lab, status):
     }
 
 
+@pytest.mark.long
 async def test_a_loss_lasts_until_return_acceptance_or_expiry(autojump_clock, monkeypatch):
     monkeypatch.setattr(_lost_services, "REPORT_FOR", 20)
     async with open_town() as town:
@@ -102,6 +103,7 @@ async def test_a_service_deregistered_during_a_restart_is_not_lost(autojump_cloc
         assert lost(b) == {}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_disk", [False, True])
 async def test_a_peer_that_was_down_learns_of_a_loss(autojump_clock, tmp_path, has_disk):
     settings = {"data_dir": tmp_path} if has_disk else {}

@@ -145,6 +145,7 @@ async def test_lookups_are_counted_and_doubts_named(autojump_clock: MockClock) -
     }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 2])
 def test_counters_never_go_down(seed: int) -> None:
     """Counters only grow while a peer runs, also during partitions and crashes."""

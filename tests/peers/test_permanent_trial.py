@@ -50,6 +50,7 @@ async def start(town, peers, instances=1, **first):
     return mesh, seen
 
 
+@pytest.mark.long
 async def test_it_stays_up_while_its_owner_restarts(firewall, autojump_clock, tmp_path):
     firewall.allowed = {"p1", "p2"}
     async with open_town() as town:
@@ -68,6 +69,7 @@ async def test_it_stays_up_while_its_owner_restarts(firewall, autojump_clock, tm
         assert firewall.tried.keys() == owners  # a check that has passed here counts at once
 
 
+@pytest.mark.long
 async def test_the_former_owner_tries_first_after_an_edit_elsewhere(firewall, autojump_clock):
     async with open_town() as town:
         mesh, seen = await start(town, 5)

@@ -45,6 +45,7 @@ async def read_on(peer: Peer, service: str = "orders") -> list[tuple[int, bool, 
     return list(dict.fromkeys(seen))
 
 
+@pytest.mark.long
 async def test_after_joined_a_peer_shows_instances_keys_and_rules(
     autojump_clock: MockClock,
 ) -> None:
@@ -65,6 +66,7 @@ async def test_after_joined_a_peer_shows_instances_keys_and_rules(
         assert new.traffic("orders") == first.traffic("orders") is not None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [1, 250])
 async def test_after_joined_a_peer_shows_the_keys_of_an_earlier_peer_with_its_name(
     count: int, autojump_clock: MockClock

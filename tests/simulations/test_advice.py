@@ -79,6 +79,7 @@ def test_a_lease_is_proposed_if_only_the_process_of_the_peer_ended() -> None:
     assert lease not in found[1]
 
 
+@pytest.mark.long
 def test_large_scenarios_are_tried_on_request() -> None:
     """Without a request, the report only says that changes were not tried."""
     report = simulate(SCENARIO)
@@ -88,6 +89,7 @@ def test_large_scenarios_are_tried_on_request() -> None:
     assert advise(SCENARIO, large, wanted=False) == large
 
 
+@pytest.mark.long
 def test_a_single_failed_call_needs_no_advice() -> None:
     """In a small mesh, one call can be more than one in a hundred."""
     report = simulate(SCENARIO)

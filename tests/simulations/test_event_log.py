@@ -21,6 +21,7 @@ def of_kind(log, kind):
     return [event for event in log if event["kind"] == kind]
 
 
+@pytest.mark.long
 def test_recording_does_not_change_the_run(recorded):
     assert recorded[0].digest == simulate(PARTITION).digest
 

@@ -172,6 +172,7 @@ def test_a_name_in_another_spelling_is_answered_with_the_one_that_was_meant(
         assert ended.err.endswith("did you mean orders?\n")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("hint", "said"),
     [("it was lost and given up", "it was lost and given up;"), ("it knows eu", "it knows eu,")],

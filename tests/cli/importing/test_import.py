@@ -477,6 +477,7 @@ class Consul:
         return Answer(self.index, answers[path])
 
 
+@pytest.mark.long
 async def test_a_lower_index_of_consul_ends_nothing() -> None:
     """After a restart, or at another agent, instances may only be missing."""
     consul = Consul("one", "two", "three")

@@ -464,6 +464,7 @@ def test_the_fast_model_begins_with_what_it_ignores() -> None:
     assert "zones" not in first
 
 
+@pytest.mark.long
 def test_python_gives_the_figures_of_the_command() -> None:
     """It needs the same cost table, which each report names."""
     printed = gossamer(

@@ -48,6 +48,7 @@ def test_an_overloaded_peer_gives_the_reason_until_half_a_minute_has_passed() ->
     assert len(bench.events(ConditionChanged)) == 1
 
 
+@pytest.mark.long
 def test_others_are_told_at_most_once_in_ten_minutes() -> None:
     """However often a peer lags, it announces an overload at most once in ten minutes.
 

@@ -185,6 +185,7 @@ def test_a_message_is_read_by_the_items_that_are_known(
     assert decode_body(body_of(later_message(items, *further))).messages == [message]
 
 
+@pytest.mark.long
 @given(_names, _epochs, st.lists(_messages, max_size=8), st.lists(st.binary(max_size=30)), _further)
 def test_a_body_is_read_by_the_items_that_are_known(
     source: str,

@@ -47,6 +47,7 @@ def _after(done: list[Operation]) -> dict[str, bytes]:
     return {key: value for key, value in state.items() if value is not None}
 
 
+@pytest.mark.long
 @given(operations, st.data())
 def test_deltas_in_any_order_and_number(done: list[Operation], data: st.DataObject) -> None:
     """However deltas are cut, shuffled and repeated, the replica ends equal to its owner's part."""
@@ -368,6 +369,7 @@ def test_what_we_know_of_ourselves_is_no_updates() -> None:
     assert not bench.events()
 
 
+@pytest.mark.long
 @settings(max_examples=30)
 @given(operations, operations, st.data())
 def test_two_lives_in_any_interleaving(

@@ -98,6 +98,7 @@ def test_ranking_is_a_total_order(
         assert one.rank <= three.rank
 
 
+@pytest.mark.long
 @given(
     st.lists(member_updates(), max_size=15).flatmap(
         lambda n: st.tuples(st.just(n), st.permutations(n))
@@ -124,6 +125,7 @@ def test_ordered_views_are_those_of_the_rows(actions: list[MemberUpdate | str]) 
         check(table, "c")
 
 
+@pytest.mark.long
 @given(st.lists(member_updates(), min_size=1, max_size=15))
 def test_a_removed_member_leaves_nothing(pieces: list[MemberUpdate]) -> None:
     """After all members are removed, a table equals a new one."""

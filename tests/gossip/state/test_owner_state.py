@@ -51,6 +51,7 @@ def deliveries(draw: st.DrawFn) -> tuple[list[Operation], list[tuple[int, int]]]
     return history, draw(st.lists(bounds, max_size=12))
 
 
+@pytest.mark.long
 @given(deliveries())
 def test_a_replica_is_always_a_prefix_of_its_owner(
     drawn: tuple[list[Operation], list[tuple[int, int]]],
@@ -68,6 +69,7 @@ def test_a_replica_is_always_a_prefix_of_its_owner(
         assert state(replica) == state(part_of(history[: replica.version]))
 
 
+@pytest.mark.long
 @given(deliveries(), st.randoms(use_true_random=False))
 def test_replicas_converge_whatever_came_before(
     drawn: tuple[list[Operation], list[tuple[int, int]]], random: Random

@@ -2,6 +2,7 @@
 
 from itertools import pairwise
 
+import pytest
 from virtual.cores import EPOCH, NOW, Bench, converse, delta, gossip
 
 from gossamer.gossip import ConditionChanged, MissingChanged, Status
@@ -108,6 +109,7 @@ def test_many_missing_parts_are_told_as_one() -> None:
     assert len(bench.events(MissingChanged)) == 1
 
 
+@pytest.mark.long
 def test_parts_that_are_looked_after_are_bounded() -> None:
     """Of a flood of heads, 1,024 are tracked; comparing digests finds the others."""
     names = [f"p{number}" for number in range(1100)]

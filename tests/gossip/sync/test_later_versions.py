@@ -65,6 +65,7 @@ def _ended(exchange: Exchange) -> bool:
     return exchange.finished
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("owners", [3, 300], ids=["heads at once", "buckets first"])
 def test_longer_frames_and_entries_say_what_they_said(owners: int) -> None:
     """Two peers have equal state after an exchange of longer frames, in either direction."""

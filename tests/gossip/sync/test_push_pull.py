@@ -112,6 +112,7 @@ def test_after_one_exchange_both_hold_the_same(
     assert held(b)["b"][2] == {"mine": b"b"}
 
 
+@pytest.mark.long
 @given(st.integers(0, 5), st.integers(0, 5), st.integers(1, 90), st.integers(1, 90))
 def test_a_newer_life_wins_in_either_direction(older: int, newer: int, n: int, m: int) -> None:
     """If the two sides have different epochs, both end with the higher one at any version."""

@@ -112,6 +112,7 @@ def _documents(draw: st.DrawFn) -> str:
     return "\n".join(parts)
 
 
+@pytest.mark.long
 @given(_documents())
 def test_the_walk_finds_what_tomllib_reads(text: str) -> None:
     """For any valid text, `find_lines` has a line for each path that tomllib reads."""

@@ -241,6 +241,7 @@ def test_the_same_seed_gives_the_same_tables(epidemics_found: ExperimentResult) 
     assert epidemics(_QUICK).text("x") == epidemics_found.text("x")
 
 
+@pytest.mark.long
 def test_the_same_seed_gives_the_same_trials() -> None:
     """Crashes and blocks repeat exactly, in meshes that share nothing."""
     trial = Trial("SWIM", 2, 2048, 256, 1, members=8, lasts=5.0)

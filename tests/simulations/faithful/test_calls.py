@@ -76,6 +76,7 @@ def test_calls_to_a_dead_host_reach_another_instance_on_a_retry() -> None:
     assert given_up.unreached > 0
 
 
+@pytest.mark.long
 def test_the_system_asks_for_a_connection_until_the_time_out() -> None:
     """The attempts that still wait when the cut ends reach their instance, which is a retry."""
     found = reach(CUT, ("p0",), timeout=60.0, retries=0, duration=25.0)

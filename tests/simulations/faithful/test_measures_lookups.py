@@ -166,6 +166,7 @@ def test_what_ended_is_told_as_verified_then_marked_or_behind_a_partition() -> N
     assert 0 < found.dead_verified_for.max < 60
 
 
+@pytest.mark.long
 def test_living_instances_behind_a_partition_are_counted_apart() -> None:
     """An answer with instances beyond a partition is not wrong; the report counts its warnings."""
     world, answers = make(6)

@@ -410,6 +410,7 @@ def test_zones_are_blocks() -> None:
     assert report.timeline[0].what == "cut a (6 peers) from b (2 peers)"
 
 
+@pytest.mark.long
 def test_the_bytes_between_zones_are_counted() -> None:
     """With a zone for each peer, these are all bytes and their headers; with one zone, none."""
     apart = run(duration=2.0, zones=tuple(Zone(name=name) for name in "abcdefgh")).traffic
@@ -505,6 +506,7 @@ def test_a_merge_that_forgets_removals_shows(monkeypatch: pytest.MonkeyPatch) ->
     assert report.series.wrong[-1] > 0
 
 
+@pytest.mark.long
 def test_a_merge_that_ignores_what_it_is_sent_shows(monkeypatch: pytest.MonkeyPatch) -> None:
     """Changes that are never merged stay incomplete, and digests stay different."""
     monkeypatch.setattr(Replicas, "merge_delta", lambda *_: False)

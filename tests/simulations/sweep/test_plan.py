@@ -25,6 +25,7 @@ varied = st.dictionaries(
 )
 
 
+@pytest.mark.long
 @given(varied, st.integers(1, 4), st.integers(0, 1000))
 def test_a_plan_is_the_cross_product_with_the_seeds(
     vary: dict[str, list[str]], seeds: int, first: int

@@ -99,6 +99,7 @@ def test_the_ring_gives_nobody_more_than_its_bound(
             assert each.outstanding <= ceil((1 + spare) * share)
 
 
+@pytest.mark.long
 @given(st.integers(2, 8), st.lists(st.text("abc"), min_size=1, max_size=30), st.integers(0, 7))
 @settings(max_examples=25)
 def test_a_key_stays_when_others_go(count: int, keys: list[str], gone: int) -> None:

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import pytest
 import trio
 from trio.testing import MockClock
 from vendors.consul import Client, open_client
@@ -212,6 +213,7 @@ async def test_the_nearest_services_come_first(
             assert [entry["Service"]["ID"] for entry in found] == [first, *({"a", "b"} - {first})]
 
 
+@pytest.mark.long
 async def test_a_dead_peer_is_critical_and_its_preserved_services_are_called(
     town: Town, peer: Peer, client: Client, autojump_clock: MockClock
 ) -> None:

@@ -123,6 +123,7 @@ async def test_a_service_of_another_region_is_found_without_its_capitals(
     assert await answers(eu, name) == ["0.2.3"]
 
 
+@pytest.mark.long
 async def test_kept_replies_follow_the_fail_over_and_the_other_region(
     autojump_clock: MockClock, world: Regions
 ) -> None:

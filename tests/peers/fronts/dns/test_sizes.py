@@ -103,6 +103,7 @@ async def received(resolver: Resolver, host: str, queries: int) -> tuple[int, in
     return sum(len(answer or b"") for answer in answers), queries * len(query)
 
 
+@pytest.mark.long
 async def test_who_may_be_somebody_else_gets_no_flood(
     resolver: Resolver, autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -34,6 +34,7 @@ ANYTHING = st.recursive(
 DOCUMENTS = st.fixed_dictionaries({}, optional=dict.fromkeys(instance(), ANYTHING))
 
 
+@pytest.mark.long
 @given(metadata=METADATA)
 def test_metadata_survive_xml(metadata: dict[str, str]) -> None:
     """Keys that are not valid as element names are escaped, so that every parser reads them."""

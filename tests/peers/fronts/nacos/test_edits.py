@@ -92,6 +92,7 @@ async def test_an_instance_without_a_port_can_be_edited(
     assert (await client.read("v1/ns/catalog/services"))["serviceList"][0]["ipCount"] == 1
 
 
+@pytest.mark.long
 async def test_an_edit_ends_a_minute_after_its_instance(
     peer: Peer, client: Client, autojump_clock: MockClock
 ) -> None:

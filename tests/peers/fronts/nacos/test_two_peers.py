@@ -1,11 +1,13 @@
 """Clients of version 1, which send each request to any server of their list."""
 
+import pytest
 import trio
 from trio.testing import MockClock
 from vendors.nacos import open_client
 from virtual.whole_peers import Town
 
 
+@pytest.mark.long
 async def test_beats_may_reach_another_peer_than_the_registration(
     town: Town, autojump_clock: MockClock
 ) -> None:

@@ -353,6 +353,7 @@ async def test_long_polls_gather_changes_as_well(
     assert len(ports) <= 6
 
 
+@pytest.mark.long
 async def test_a_large_service_is_answered_in_slices(
     lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:

@@ -51,6 +51,7 @@ async def test_a_new_address_is_told_with_the_instances(autojump_clock: MockCloc
         assert all(alive(peer) == 4 and not peer.info().degraded for peer in (*others, mover))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("setting", ["advertise", "bind"])
 async def test_an_address_that_was_given_stays_and_is_complained_of(
     setting: str, autojump_clock: MockClock, caplog: pytest.LogCaptureFixture

@@ -160,6 +160,7 @@ async def test_a_peer_that_has_ended_secures_nothing(
             await peer.secure(durable=True)
 
 
+@pytest.mark.long
 async def test_a_peer_whose_new_seed_was_a_member_lets_newcomers_in(
     autojump_clock: MockClock, tmp_path: Path
 ) -> None:

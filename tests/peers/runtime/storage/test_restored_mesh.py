@@ -308,6 +308,7 @@ async def _restart_with_former_owner(
     return peers[0], peers[1], again
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("former", [1, 3])
 async def test_a_heartbeat_before_joining_reaches_the_present_owner(
     autojump_clock: MockClock, tmp_path: Path, former: int
@@ -322,6 +323,7 @@ async def test_a_heartbeat_before_joining_reaches_the_present_owner(
         assert [(each.owner, each.tags) for each in first.lookup("orders")] == [("p2", ("v2",))]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("former", [1, 3])
 async def test_heartbeats_do_not_bring_back_the_values_of_a_disk(
     autojump_clock: MockClock, tmp_path: Path, former: int

@@ -12,6 +12,7 @@ from gossamer.peers.state.history._convergence import SAMPLES, between, quantile
 BOUNDS = (0.01, 0.1, 1.0)
 
 
+@pytest.mark.long
 async def test_samples_tell_of_a_partition(autojump_clock: MockClock) -> None:
     """Samples count the changes of other peers with their delays.
 

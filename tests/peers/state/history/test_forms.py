@@ -115,6 +115,7 @@ async def test_what_a_peer_did_itself_is_told_at_once(autojump_clock: MockClock)
         assert peer.events(last=1)[0].key == "key"
 
 
+@pytest.mark.long
 async def test_large_instances_do_not_shorten_the_history(autojump_clock):
     async with memory_mesh(1) as mesh:
         [peer] = mesh.peers

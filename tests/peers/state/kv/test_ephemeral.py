@@ -48,6 +48,7 @@ def test_a_key_ends_with_its_instance(mesh: InstantMesh) -> None:
     assert len({peer.gossip.root for peer in mesh.peers.values()}) == 1
 
 
+@pytest.mark.long
 def test_an_instance_that_comes_later_is_another_one(mesh: InstantMesh) -> None:
     """A renewed registration is the same instance, even with other fields.
 

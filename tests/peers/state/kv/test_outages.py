@@ -150,6 +150,7 @@ async def test_an_ordinary_restart_degrades_no_other_peer(
         assert [each for each in one.events() if "keys on its disk" in each.text] == []
 
 
+@pytest.mark.long
 async def test_the_doubt_ends_with_the_peer_whose_disk_has_the_keys(
     autojump_clock: MockClock, tmp_path: Path
 ) -> None:

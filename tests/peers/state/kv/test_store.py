@@ -113,6 +113,7 @@ def test_a_restarted_peer_has_its_keys_back(mesh: InstantMesh) -> None:
     assert all_agree(mesh)
 
 
+@pytest.mark.long
 def test_large_values_are_read_at_all_peers_and_outlive_their_writer(mesh: InstantMesh) -> None:
     """The pieces of a large value are taken over like its write, and removed when it expires."""
     large = random.Random(1).randbytes(KV_VALUE_BYTES)
@@ -202,6 +203,7 @@ def test_a_value_with_a_damaged_piece_waits_for_a_sound_one(mesh: InstantMesh) -
     assert write.id in {each.stamp for each in mesh["d"].kv.history("key")}
 
 
+@pytest.mark.long
 def test_both_sides_of_a_partition_write_and_the_later_write_wins(mesh: InstantMesh) -> None:
     """Of two concurrent writes, the earlier one becomes a conflict copy at all peers.
 

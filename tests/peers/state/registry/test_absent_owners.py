@@ -92,6 +92,7 @@ def _forgetful_mesh() -> InstantMesh:
     return InstantMesh(*"abcd", protocol={"part_for": 60.0})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("leaves", [True, False])
 def test_an_override_outlives_its_writer_and_the_peer_that_copied_it(leaves: bool) -> None:
     """The owner adopts it after a cut that is longer than peers keep the parts of the others."""

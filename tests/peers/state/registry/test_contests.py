@@ -178,6 +178,7 @@ def test_the_end_of_the_later_lease_brings_the_reserve_forward(
     assert shown(mesh) == {("a", 8080)}
 
 
+@pytest.mark.long
 def test_a_partition_between_two_owners_changes_nothing(contested: InstantMesh) -> None:
     """Each side lists the service that it can reach. Afterwards, all list the later one again."""
     contested.cut("ac", "bde")

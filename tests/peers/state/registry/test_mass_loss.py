@@ -198,6 +198,7 @@ def test_a_single_member_is_preserved_no_longer_when_it_is_replaced() -> None:
     assert mesh["a"].ids() == mesh["c"].ids() == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_accepted", [False, True])
 def test_a_newcomer_that_may_be_cut_off_preserves_what_its_seed_does(is_accepted: bool) -> None:
     """The time counts from the loss, and not from its start."""

@@ -38,6 +38,7 @@ def test_a_lease_that_is_over_does_not_begin_again(
     never(mesh, "abcde", 5.0)
 
 
+@pytest.mark.long
 def test_a_restart_leaves_of_a_lease_what_was_left(mesh: InstantMesh) -> None:
     """After a restart of its owner, a lease expires when it would have expired without it."""
     mesh["b"].register(ttl=100)
@@ -103,6 +104,7 @@ def test_what_ended_at_a_later_owner_does_not_return_with_the_earlier(
     never(mesh, "abcde", 5.0)
 
 
+@pytest.mark.long
 def test_a_stopped_owner_hears_that_its_instance_has_ended(mesh: InstantMesh) -> None:
     """A suspended owner drops an instance that ended elsewhere, even if its lease still runs."""
     mesh["b"].register(ttl=60)
@@ -116,6 +118,7 @@ def test_a_stopped_owner_hears_that_its_instance_has_ended(mesh: InstantMesh) ->
     assert ids(mesh) == {()}
 
 
+@pytest.mark.long
 def test_an_owner_whose_service_beats_keeps_the_instance(mesh: InstantMesh) -> None:
     """An owner with heartbeats keeps the instance.
 
@@ -186,6 +189,7 @@ def test_a_deregistered_instance_does_not_return_through_a_peer_that_missed_it(
     assert not any(peer.registry.statistics()["overrides_waiting"] for peer in mesh.peers.values())
 
 
+@pytest.mark.long
 def test_an_instance_that_is_registered_anew_is_another(mesh: InstantMesh) -> None:
     """The stored end of an instance does not affect a later registration, at any owner."""
     mesh["b"].register(ttl=600)
@@ -203,6 +207,7 @@ def test_an_instance_that_is_registered_anew_is_another(mesh: InstantMesh) -> No
         assert ids(mesh) == {("one",)}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ttl", [None, 600])
 def test_a_status_is_not_lost_with_an_owner_that_restarts_behind_a_partition(
     mesh: InstantMesh, ttl: float | None

@@ -123,6 +123,7 @@ def test_both_sides_of_a_partition_keep_it_and_the_first_owner_keeps_it_afterwar
     assert not any(peer.told for peer in running(mesh))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("at", "ac")
 def test_a_deregistration_on_either_side_of_a_partition_ends_all_copies(
     mesh: InstantMesh, at: str

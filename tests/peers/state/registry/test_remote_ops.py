@@ -71,6 +71,7 @@ def test_an_override_ends_everywhere_at_its_time(mesh: InstantMesh) -> None:
         assert found.override is None
 
 
+@pytest.mark.long
 def test_a_late_status_does_not_revive_what_was_deregistered(mesh: InstantMesh) -> None:
     """A status from a peer without the removal does not bring the instance back."""
     mesh["a"].register()

@@ -14,6 +14,7 @@ def cut_off_owner(count: int) -> InstantMesh:
     return mesh
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [2, 100])
 def test_lookups_wait_for_the_changes_of_an_owner_that_returns(count: int) -> None:
     mesh = cut_off_owner(count)

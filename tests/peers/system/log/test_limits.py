@@ -4,6 +4,7 @@ import logging
 from collections.abc import Iterable
 from typing import NamedTuple
 
+import pytest
 from hypothesis import given, strategies as st
 
 from gossamer.peers.system.log import Line, LineLimits
@@ -97,6 +98,7 @@ floods = st.lists(
 )
 
 
+@pytest.mark.long
 @given(floods)
 def test_an_hour_has_a_bounded_number_of_lines(
     course: list[tuple[int, float, str, int, float]],

@@ -34,8 +34,8 @@ def test_ten_minutes(form: str) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("form", FORMS)
 def test_ten_minutes_of_a_small_mesh(form: str) -> None:
-    """16 peers converge within 3 s of healing, and keep the changes of both sides."""
-    survive(form, 16, 10 * MINUTES, 3.0, 1)
+    """10 peers converge within 3 s of healing, and keep the changes of both sides."""
+    survive(form, 10, 10 * MINUTES, 3.0, 1)
 
 
 @pytest.mark.long

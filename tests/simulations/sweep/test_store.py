@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Generator, Sequence
+from copy import deepcopy
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +30,10 @@ def planned(*losses: str, seeds: int = 2, **changes: str) -> SweepPlan:
     return make_plan("propagate", {"loss": losses}, seeds=seeds, changes={**SMALL, **changes})
 
 
+# These tests are about the store, so each scenario is simulated only once.
+_results = {}
+
+
 class Here:
     """A backend that runs everything in this process, and records the runs."""
 
@@ -44,7 +49,10 @@ class Here:
             if len(self.ran) <= self.failing:
                 yield Failed(run, "no luck")
             else:
-                yield outcome(run, attempt(run.scenario, run.model))
+                key = repr(run.scenario), run.model
+                if key not in _results:
+                    _results[key] = attempt(run.scenario, run.model)
+                yield outcome(run, deepcopy(_results[key]))
 
 
 def lines(directory: Path) -> list[dict[str, Any]]:
@@ -62,6 +70,7 @@ def test_an_interrupted_sweep_goes_on_with_what_is_missing(tmp_path: Path) -> No
     assert len(lines(tmp_path / "a")) == 1 + 3
     table = run_sweep(plan, tmp_path / "a", second)
     assert sorted(first.ran + second.ran) == sorted(map(plan.describe, plan.runs))
+    _results.clear()
     assert table.digest == run_sweep(plan, tmp_path / "b", Here(plan)).digest
     assert json.loads((tmp_path / "a/table.json").read_text())["digest"] == table.digest
 

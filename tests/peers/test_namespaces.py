@@ -53,7 +53,7 @@ async def test_some_names_have_a_meaning(namespace: str, autojump_clock: MockClo
     """Nacos calls the default namespace `public`: its clients would not find another one."""
     async with open_town() as town:
         peer = await town.start(1)
-        with pytest.raises(BadInput, match=r"stands for all|omit it"):
+        with pytest.raises(BadInput, match=r"means all namespaces|omit it"):
             peer.register("orders", port=1, namespace=namespace)
 
 

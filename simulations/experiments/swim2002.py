@@ -282,11 +282,7 @@ def _load(options: Options, result: ExperimentResult) -> None:
         about=f"n = {n}, {periods} periods. Derived from the protocol with q = 1 - loss: load "
         "1+q+(1-q²)k(1+q+q²+q³), failed probes (1-q²)(1-q⁴)ᵏ. The paper's own formula for false "
         "detections multiplies the latter by e^q/(e^q-1), the periods that a detection takes.",
-        why=(
-            "With many relays and heavy loss, the load is a little lower than derived, and probes "
-            "fail a little more often: members under suspicion are not used as relays, so some "
-            "probes have fewer than k relays."
-        ),
+        why="At 1 % loss only about ten probes fail, so that row differs by chance.",
     )  # fmt: skip
     runs = options.trials(
         load, [(mesh_seed(options, "loss", p, k), n, p, k, periods) for p, k in losses]
@@ -375,8 +371,7 @@ def _limits(options: Options, result: ExperimentResult) -> None:
         why=(
             "The paper's expression counts periods, with two sends of a member in each, and "
             "stops a rumor by time; here, as in its implementation, each member stops after a "
-            "number of sends. So from 6 sends on, more members are missed than the expression "
-            "predicts, while at the paper's own limit hardly any rumor misses a member."
+            "number of sends. At the paper's own limit, hardly any rumor misses a member."
         ),
     )  # fmt: skip
     for limit in (6,) if options.quick else (4, 6, 8, 10, 12, 14, 16):

@@ -20,6 +20,7 @@ A removal ends records with a lower stamp. The tombstone of a withdrawn record a
 with an equal one.
 """
 
+from collections.abc import Container
 from typing import Protocol
 
 from gossamer.gossip import STAMP_LIMIT, HybridClock
@@ -102,9 +103,16 @@ def takeover_stamp(copied: int, repeated: int) -> int:
     return min(max(copied + 1, repeated), STAMP_LIMIT)
 
 
-def tie_break_stamp(shared: int) -> int:
-    """For the active one of two leased records with the same stamp."""
-    return shared + 1
+def tie_break_stamp(shared: int, taken: Container[int] = ()) -> int:
+    """For the active one of two leased records with the same stamp.
+
+    It skips the stamps of other records. A standby's next stamp is that of the absent owner, which
+    cannot break a new tie when it resumes its record.
+    """
+    stamp = shared + 1
+    while stamp in taken and stamp < STAMP_LIMIT:
+        stamp += 1
+    return stamp
 
 
 def survivor_stamp(removal: int, *, has_heartbeat: bool) -> int:

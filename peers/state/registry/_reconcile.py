@@ -36,6 +36,7 @@ from gossamer.peers.state.records import (
     written_at,
 )
 
+from ._conflict_resolution import shown_until
 from ._earlier_peers import outgrown_owner
 from ._entry import Decision, Entry
 from ._own_records import OwnRecords
@@ -359,7 +360,7 @@ class OwnRecordReconciler:
             case Action.END_WITH_PROCESS:
                 self._own.withdraw(subject, now)
             case Action.BREAK_TIE:
-                self._amend(subject, replace(mine, stamp=tie_break_stamp(mine.stamp)), now)
+                self._break_tie(subject, entry, now)
             case Action.MERGE:
                 self._merge(subject, entry, report, now)
                 if not facts.is_standby and len(entry.records) > 1:
@@ -402,6 +403,13 @@ class OwnRecordReconciler:
         self._amend(subject, replace(record, stamp=stamp), now)
         if record.ttl_ms is not None and record.ttl_ms != facts.mine.ttl_ms:
             self._own.leases.renew(subject, record.ttl_ms, now, facts.heartbeat_ms)
+
+    def _break_tie(self, subject: InstanceKey, entry: Entry, now: float) -> None:
+        mine, provenance = entry.records[self._me], self._own.provenance
+        stamp = tie_break_stamp(mine.stamp, {record.stamp for record in entry.records.values()})
+        is_resumed = provenance[subject].resumed == mine.stamp
+        if self._amend(subject, replace(mine, stamp=stamp), now) and is_resumed:
+            provenance.set(subject, resumed=stamp)  # its values are still those of the disk
 
     def _merge(self, subject: InstanceKey, entry: Entry, report: StatusReport, now: float) -> None:
         mine = entry.records[self._me]
@@ -517,21 +525,32 @@ class OwnRecordReconciler:
 
     # A record may come to be shown just before its lease ends, while the heartbeats went to the
     # former owner. That peer forwards the next one; or its lease ends too, and it withdraws.
+    # If that peer is gone, the service has one TTL to send its heartbeats elsewhere.
     def _extend_for_reserve(self, subject: InstanceKey, mine: Record, now: float) -> bool:
         """Extend an ended lease a little, by one more in all, if a peer has it in reserve."""
         entry, renewed_ms = self._view.entry(subject), self._own.leases.renewed_ms(subject)
         if entry is None or mine.ttl_ms is None or self.rivals.above(subject) is not None:
             return False
-        if self._clock.time(now) - renewed_ms >= 2 * mine.ttl_ms or not any(
-            name != self._me
-            and self._view.is_here(name)
-            and record.has_same_values(mine)
-            and not entry.has_ended(record)
-            for name, record in entry.records.items()
-        ):
+        if self._clock.time(now) - renewed_ms >= 2 * mine.ttl_ms:
+            return False
+        if not any(self._may_have_heartbeats(subject, entry, name, now) for name in entry.records):
             return False
         self._own.leases.renew(subject, ceil(mine.ttl_ms * _RECHECK_SHARE), now, renewed_ms)
         return True
+
+    def _may_have_heartbeats(
+        self, subject: InstanceKey, entry: Entry, name: str, now: float
+    ) -> bool:
+        """Whether another owner may have received later heartbeats for an own instance."""
+        record, owner = entry.records[name], self._view.owner(name)
+        if name == self._me or owner is None or entry.has_ended(record):
+            return False
+        if not record.has_same_values(entry.records[self._me]):
+            return False
+        if self._view.is_here(name):
+            return True
+        has_moved_here = self._own.provenance[subject].taken_from == name
+        return not has_moved_here and now < shown_until(owner, record)
 
     def _owner_before(self, subject: InstanceKey, mine: Record) -> str | None:
         entry = self._view.entry(subject)

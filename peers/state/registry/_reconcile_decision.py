@@ -84,7 +84,9 @@ def _must_break_tie(facts: Facts) -> bool:
     mine, provenance = facts.mine, facts.provenance
     if facts.is_standby or not mine.leased:
         return False
-    if mine.stamp >= STAMP_LIMIT or provenance.may_be_outdated(mine.stamp):
+    if mine.stamp >= STAMP_LIMIT or mine.stamp == provenance.copied:
+        return False
+    if mine.stamp == provenance.resumed and not facts.has_heartbeat:
         return False
     if facts.has_withdrawn_twin:
         # A record from this peer's previous run may be the very one that was withdrawn.

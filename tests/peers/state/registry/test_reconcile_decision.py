@@ -45,6 +45,8 @@ NEW, FROM_DISK, TAKEN = Provenance(), Provenance(resumed=10), Provenance(taken_f
         (Facts(LEASED, NEW, has_live_twin=True), Action.BREAK_TIE),
         (Facts(LEASED, NEW, has_live_twin=True, is_standby=True), Action.MERGE),
         (Facts(LEASED, Provenance(copied=10), has_live_twin=True), Action.MERGE),
+        (Facts(LEASED, FROM_DISK, has_live_twin=True), Action.MERGE),
+        (Facts(LEASED, FROM_DISK, has_live_twin=True, has_heartbeat=True), Action.BREAK_TIE),
         (Facts(PLAIN, NEW, has_live_twin=True), Action.MERGE),
         (Facts(replace(LEASED, stamp=STAMP_LIMIT), NEW, has_live_twin=True), Action.MERGE),
         (Facts(LEASED, NEW, has_withdrawn_twin=True), Action.BREAK_TIE),

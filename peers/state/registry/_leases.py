@@ -174,14 +174,17 @@ class ForwardedHeartbeats:
             self._mesh.renew(member.name, mark, _gathering(shown.ttl), now)
 
     def replay(self, now: float) -> None:
-        """Forward the heartbeats from before this peer joined, unless their leases are over."""
+        """Forward the heartbeats from before this peer joined."""
         while self._early:
-            subject, received_at = self._early.popitem()
-            shown = self._view.find(subject)
-            if shown is None or shown.owner == self._mesh.name:
-                continue
-            if shown.ttl is not None and now < received_at + shown.ttl:
-                self._mesh.renew(shown.owner, mark_of(subject), 0.0, now)
+            self.resend(*self._early.popitem(), now)
+
+    def resend(self, subject: InstanceKey, received_at: float, now: float) -> None:
+        """Forward an earlier heartbeat to the current owner, unless its lease is over."""
+        shown = self._view.find(subject)
+        if shown is None or shown.owner == self._mesh.name:
+            return
+        if shown.ttl is not None and now < received_at + shown.ttl:
+            self._mesh.renew(shown.owner, mark_of(subject), 0.0, now)
 
     def acknowledge(self, event: RenewalsHeard) -> None:
         """Handle an owner's acknowledgement of renewed leases."""

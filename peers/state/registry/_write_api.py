@@ -327,8 +327,11 @@ class InstanceActions:
         """Take over the leased instances whose owners do not acknowledge heartbeats."""
         for subject, owner, renewed_at in self._heartbeats.unanswered(now):
             shown = self._view.find(subject)
-            if shown is None or (shown.owner, shown.ttl is None) != (owner, False):
-                continue  # another peer owns it now
+            if shown is None or shown.ttl is None:
+                continue
+            if shown.owner != owner:
+                self._heartbeats.resend(subject, renewed_at, now)
+                continue
             mine = self._own.get(subject)
             is_full = mine is None and len(self._own) >= self._limit
             if is_full or (mine is not None and mine.place != (shown.address, shown.port)):

@@ -8,7 +8,7 @@ from gossamer.simulations import Mesh
 from gossamer.simulations.mesh.disks import Disks
 
 TTL = 10
-SERVICE = Registration(service="orders", id="one", address="10.1.0.1", port=80, ttl=TTL)
+SERVICE = {"service": "orders", "id": "one", "address": "10.1.0.1", "port": 80, "ttl": TTL}
 
 
 class Site:
@@ -19,9 +19,10 @@ class Site:
         self.registries = Registries(self.mesh, disks=Disks(lambda _: True))
         self.observer, *self.others = self.mesh.settle(4)
 
-    def register(self, *peers):
+    def register(self, *peers, tags=()):
+        wanted = Registration(**SERVICE, tags=tags)
         for peer in peers:
-            self.registries.act(peer, lambda registry, now: registry.register(SERVICE, now))
+            self.registries.act(peer, lambda registry, now: registry.register(wanted, now))
             self.mesh.run_for(0.1)
 
     def heartbeat(self, peer):
@@ -77,3 +78,21 @@ def test_a_restarted_owner_outlives_a_record_with_its_stamp():
     assert site.stays_listed(1)
     site.restart(winner)
     assert site.stays_listed(3)
+
+
+def test_a_heartbeat_that_missed_the_owner_goes_to_its_standby():
+    site = Site()
+    forwarder, standby, owner = site.others
+    site.register(standby, tags=["old"])
+    site.register(owner)
+    owner.leave()
+    assert site.stays_listed(1)
+    site.restart(owner)
+    assert site.stays_listed(4)
+    site.heartbeat(forwarder)
+    owner.leave()
+    assert site.stays_listed(4)
+    site.restart(owner)  # its lease still counts from before the first restart
+    assert site.stays_listed(TTL - 4)
+    site.mesh.run_for(TTL / 2)
+    assert not site.is_listed()

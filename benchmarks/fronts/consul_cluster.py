@@ -162,7 +162,7 @@ def measure_load(changes: int, seconds: int) -> list[tuple[str, Figures]]:
     samples = defaultdict[tuple[str, str], list[float]](list)
     with ExitStack() as stack:
         clusters = [stack.enter_context(cluster(system)) for system in SYSTEMS]
-        time.sleep(10.0)
+        time.sleep(10.0)  # memory is measured when idle
         for turn in zip(*(sample_load(hosts, changes, seconds) for hosts in clusters), strict=True):
             for system, (label, value) in zip(SYSTEMS, turn, strict=True):
                 samples[system, label].append(value)

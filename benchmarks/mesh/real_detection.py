@@ -6,7 +6,7 @@ watch at each peer reports the changes. The victim of a trial is restarted befor
 - killed process: SIGKILL, until its instance is gone or unverified at all other peers;
 - silent host: SIGSTOP, until it is at least `suspect` at all of them.
 
-On a few cores, a restart can starve some peers. An `overloaded` peer raises no doubts by design,
+On a few cores, a restart can starve some peers. An `overloaded` peer marks nothing `suspect`,
 so the next trial waits until they have recovered. The last line counts these waits.
 """
 
@@ -88,7 +88,7 @@ class Mesh:
         def tiers() -> set[int | None]:
             return {watched.tiers.get(victim.name) for watched in (self._seed, *self._others)}
 
-        time.sleep(1)
+        time.sleep(1)  # the load of the last restart
         if self._is_overloaded():
             self.overloads += 1
             eventually(lambda: not self._is_overloaded(), 2 * _TIMEOUT, pause=3, what="recovery")

@@ -527,7 +527,7 @@ class OwnRecordReconciler:
     # former owner. That peer forwards the next one; or its lease ends too, and it withdraws.
     # If that peer is gone, the service has one TTL to send its heartbeats elsewhere.
     def _extend_for_reserve(self, subject: InstanceKey, mine: Record, now: float) -> bool:
-        """Extend an ended lease a little, by one more in all, if a peer has it in reserve."""
+        """Extend an expired lease, by up to one TTL, while another owner may have heartbeats."""
         entry, renewed_ms = self._view.entry(subject), self._own.leases.renewed_ms(subject)
         if entry is None or mine.ttl_ms is None or self.rivals.above(subject) is not None:
             return False

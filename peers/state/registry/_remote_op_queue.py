@@ -121,8 +121,9 @@ class RemoteOpQueue:
         """
         known = self._view.owner(owner)
         epoch = 0 if known is None else known.epoch
-        written_ms = self._mesh.clock.time(now)
-        self._write(subject, RemoteOp(stamp, kind, owner, epoch, override, written_ms, tail), now)
+        remote_op = RemoteOp(stamp, kind, owner, epoch, override, self._mesh.clock.time(now), tail)
+        if not self._would_lose_decision(subject, remote_op):
+            self._write(subject, remote_op, now)
 
     def resume(
         self, subject: InstanceKey, value: bytes, now: float, *, extra_days: int = 0
@@ -134,7 +135,8 @@ class RemoteOpQueue:
         remote_op = decode_remote_op(value)
         remote_op = replace(remote_op, written_ms=remote_op.written_ms + extra_days * _DAY_MS)
         known = self._written.get(subject)
-        if known is None or known.stamp < remote_op.stamp:
+        is_later = known is None or known.stamp < remote_op.stamp
+        if is_later and not self._would_lose_decision(subject, remote_op):
             age = (self._mesh.clock.time(now) - remote_op.written_ms) / 1000
             self._write(subject, remote_op, now, age=max(age, 0.0))
             self._resumed[subject] = remote_op.stamp
@@ -284,6 +286,25 @@ class RemoteOpQueue:
         if len(self._written) > self._config.overrides:
             self.dropped += 1
             self._drop(next(iter(self._settling or self._written)), now)
+
+    def _would_lose_decision(self, subject: InstanceKey, removal: RemoteOp) -> bool:
+        """Whether a removal of outdated records would replace the only copy of an override.
+
+        Such a removal is expendable: leases expire, and `OwnerReminders` repeats deregistrations.
+        """
+        pending, entry = self._written.get(subject), self._view.entry(subject)
+        if pending is None or entry is None:
+            return False
+        if pending.kind is RemoteOpKind.REMOVE or removal.kind is not RemoteOpKind.REMOVE:
+            return False
+        if removal.lapsed_ms is None and removal.stamp >= pending.stamp:
+            return False  # a later deregistration
+        adopted = [
+            record.override_stamp >= pending.stamp
+            for owner, record in entry.records.items()
+            if owner != self._mesh.name and not removal.ends(record) and not entry.has_ended(record)
+        ]
+        return bool(adopted) and not any(adopted)
 
     def _check_adoption(self, subject: InstanceKey, now: float) -> None:
         remote_op = self._written[subject]

@@ -42,7 +42,7 @@ from gossamer.peers.state.records import (
     with_names,
 )
 
-from ._entry import Entry
+from ._entry import NO_DECISION, Entry
 from ._overrides import corrected_override
 from ._remote_op_format import (
     RemoteOp,
@@ -196,13 +196,14 @@ class RemoteOpQueue:
             self._inherit(writer, now)
 
     def _has_ended(self, subject: InstanceKey, status: RemoteOp, now: float) -> bool:
-        """Whether an override has expired, or was adopted and then replaced.
+        """Whether an override has expired, or was adopted and then cleared.
 
         The record with the later decision may end first, and the override must not return then.
         """
         entry = self._view.entry(subject)
-        is_replaced = entry is not None and entry.decision().stamp > status.stamp
-        if is_replaced and self._is_done(subject, status):
+        latest = NO_DECISION if entry is None else entry.decision()
+        is_cleared = latest.stamp > status.stamp and latest.override is None
+        if is_cleared and self._is_done(subject, status):
             return True
         return self._view.is_over(subject, status.stamp, now)
 

@@ -300,12 +300,14 @@ class InstanceActions:
     def take_over(self, subject: InstanceKey, owner: str, now: float, *, age: float = 0.0) -> None:
         """Become the owner of a leased instance, which was renewed `age` seconds ago.
 
-        The service's last report keeps its stamp.
+        The service's last report keeps its stamp, unless a registration here has repeated it.
         """
         entry = self._view.entry(subject)
         assert entry is not None
         theirs, decision = entry.records[owner], entry.decision()
         report = entry.report(theirs.place) or theirs.report
+        repeated = self._own.provenance[subject].repeated
+        report = StatusReport(max(report.stamp, repeated), report.status, report.output)
         try:
             # No peer runs its checks any more.
             record = with_checks(with_report(theirs, report), (), 0)
@@ -315,7 +317,7 @@ class InstanceActions:
             record = replace(theirs, status=report.status)
         record = replace(
             with_owner(renewed(record, 0), owner, self._me),
-            stamp=takeover_stamp(theirs.stamp, self._own.provenance[subject].repeated),
+            stamp=takeover_stamp(theirs.stamp, repeated),
             override=decision.override,
             override_stamp=decision.stamp,
         )

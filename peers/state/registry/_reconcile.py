@@ -414,6 +414,9 @@ class OwnRecordReconciler:
     def _merge(self, subject: InstanceKey, entry: Entry, report: StatusReport, now: float) -> None:
         mine = entry.records[self._me]
         self.rivals.note(subject, mine, now)
+        active = self.rivals.above(subject)
+        if active is not None and active.owner == self._own.provenance[subject].taken_from:
+            self._own.provenance.set(subject, taken_from=None)  # the service has moved back
         mine = self._follow(subject, entry, mine, now)
         decision = self._view.decision_for(subject, entry, mine.registered_ms)
         if decision != entry.decision():

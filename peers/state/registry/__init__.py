@@ -38,6 +38,7 @@ When other things change:
     _readiness            says whether lookups show all records that have arrived
     _tombstones           remembers removals, for other peers that restart with ended instances
     _expiry_grace         keeps showing a lease that expired elsewhere, until its owner responds
+    _standbys             keeps showing the latest values, until the next owner has copied them
     _hide_until_synced    hides the instances of an owner that is back, until its changes are here
     _quarantine           sets aside records on which this peer's code fails
     _statistics           lists the metrics

@@ -15,7 +15,7 @@ from ._entry import Entry, Owner, plain
 from ._lookup_index import LookupIndex
 
 # In seconds. A lost response waits less than this for anti-entropy.
-_GRACE = 10.0
+GRACE = 10.0
 
 
 class ExpiryGraces:
@@ -38,7 +38,7 @@ class ExpiryGraces:
         self, subject: InstanceKey, entry: Entry, remembered: Remembered, now: float
     ) -> tuple[Entry, Resolution | None]:
         """Return the entry that counts for lookups, and its winner."""
-        deadline = self._deadlines.pop(subject, now + _GRACE)
+        deadline = self._deadlines.pop(subject, now + GRACE)
         winner = resolve(entry, self._owners, remembered, now)
         if winner is not None or not entry.remote_ops or now >= deadline:
             return entry, winner

@@ -16,7 +16,7 @@ from math import ceil, inf
 from typing import NamedTuple
 
 from gossamer.gossip import Quarantine, RecordTooLarge, frozen
-from gossamer.peers.model import OWN_SOURCES, format_address
+from gossamer.peers.model import format_address
 from gossamer.peers.state.records import (
     ANY_PEER,
     InstanceKey,
@@ -25,10 +25,8 @@ from gossamer.peers.state.records import (
     StatusReport,
     TailTooLarge,
     instance_record_key,
-    located,
     read_tail,
     renewed,
-    standby_stamp,
     surviving_override_stamp,
     survivor_stamp,
     tie_break_stamp,
@@ -41,11 +39,13 @@ from ._earlier_peers import outgrown_owner
 from ._entry import Decision, Entry
 from ._own_records import OwnRecords
 from ._reconcile_decision import Action, Facts, decide
+from ._record_builder import with_report
 from ._remote_op_format import RemoteOp, RemoteOpKind, expiry_tail, removal_tail
 from ._remote_op_queue import OwnerReminders, RemoteOpQueue
+from ._standbys import following, follows
 from ._tombstones import InstanceTombstones
 from ._view import RegistryView
-from ._write_api import with_override, with_report
+from ._write_api import with_override
 
 
 @frozen
@@ -396,7 +396,7 @@ class OwnRecordReconciler:
         record, expired = facts.mine, removal.expired
         if expired is not None and facts.has_heartbeat:
             with suppress(TailTooLarge):
-                record = _following(record, expired, self._me)
+                record = following(record, expired, self._me)
             if expired.override_stamp > record.override_stamp:
                 record = with_override(record, Decision(expired.override_stamp, expired.override))
         stamp = survivor_stamp(removal.stamp, has_heartbeat=facts.has_heartbeat)
@@ -451,14 +451,11 @@ class OwnRecordReconciler:
             for name, record in entry.records.items()
             if record.place == mine.place and not entry.has_ended(record)
         )
-        # A file or a container defines its instance here, and would register it again.
-        is_defined = mine.source != "process" and mine.source in OWN_SOURCES
-        if name == self._me or is_defined or stamp < self._own.provenance[subject].repeated:
+        is_latest = name == self._me or stamp < self._own.provenance[subject].repeated
+        if is_latest or not follows(mine, entry.records[name]):
             return mine
-        if mine.permanent and (entry.records[name].permanent or entry.records[name].leased):
-            return mine  # it is withdrawn as a spare copy, or outlives that lease as it is
         try:
-            record = _following(mine, entry.records[name], self._me)
+            record = following(mine, entry.records[name], self._me)
             if record.has_same_values(mine):
                 return mine
             if record.ttl_ms == mine.ttl_ms:
@@ -575,26 +572,3 @@ class OwnRecordReconciler:
             self._own.unpublished += 1
             return False
         return True
-
-
-def _following(mine: Record, theirs: Record, me: str) -> Record:
-    """Return an own record with the registered values of a later one; raises `TailTooLarge`."""
-    tail = write_tail(
-        theirs.tail,
-        source=mine.source,
-        renewed=mine.renewed_ms,
-        lives_with="" if theirs.leased else mine.lives_with,
-        checks=mine.checks,
-        held_since=mine.held_since,
-        guest=mine.guest,
-        portable_checks=mine.portable_checks,
-    )
-    record = replace(
-        theirs,
-        stamp=standby_stamp(theirs.stamp, mine.stamp),
-        override=mine.override,
-        override_stamp=mine.override_stamp,
-        tail=tail,
-    )
-    record = with_report(record, max(mine.report, theirs.report, key=lambda each: each.stamp))
-    return record if record.given_ip else located(record, mine.ip_at(me), me)

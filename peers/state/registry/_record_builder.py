@@ -45,6 +45,7 @@ from gossamer.peers.model import (
 from gossamer.peers.state.records import (
     InstanceKey,
     Record,
+    StatusReport,
     TailTooLarge,
     encode_instance,
     read_tail,
@@ -201,6 +202,12 @@ def _tail(wanted: Registration, address: str, home: str | None, time_ms: int) ->
         region_address=check_region_address(wanted.region_address),
         guest=True if wanted.guest and not wanted.permanent else None,
     )
+
+
+def with_report(record: Record, report: StatusReport) -> Record:
+    """Return a record with a report of its service; raises `TailTooLarge`."""
+    tail = write_tail(record.tail, report_stamp=report.stamp, output=report.output)
+    return replace(record, status=report.status, tail=tail)
 
 
 def with_portable_checks(record: Record, text: str) -> Record:

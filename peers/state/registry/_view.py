@@ -50,6 +50,7 @@ from ._record_reader import (
     RemoteOpRecords,
 )
 from ._restart_grace import RestartGraces
+from ._standbys import StandbyGraces
 from ._tombstones import InstanceTombstones
 
 
@@ -130,6 +131,7 @@ class RegistryView:
         # The index starts at the time, so that an index of an earlier life is never valid.
         self.services = LookupIndex(int(wall() * 1000), quarantine)
         self._expiry_graces = ExpiryGraces(mesh.name, self._owners, self.services)
+        self.standbys = StandbyGraces(mesh.name)
         self.variants = Variants()
         self.quarantined = QuarantinedRecords(
             quarantine,
@@ -174,6 +176,7 @@ class RegistryView:
             "competing": sum(len(entry.records) for entry in entries) + len(self._packed),
             "waiting": sum(len(entry.waiting) for entry in entries)
             + sum(family.waiting for family in self._remote_ops.values()),
+            "standbys": len(self.standbys),
             "deadlines": len(self._due) + len(self._expiries) + len(self._expiry_graces),
         }
         return tables | self.services.kept()
@@ -542,14 +545,18 @@ class RegistryView:
             return True
         if owner in self.returns.hidden or self._maintenances[owner] is not None:
             return True
-        return subject in self.followed or self._tombstones.has(subject)
+        return subject in self.followed or self._has_history(subject)
+
+    def _has_history(self, subject: InstanceKey) -> bool:
+        """Whether records that are gone may still affect an instance."""
+        return self._tombstones.has(subject) or subject in self.standbys
 
     # Returns the instance to show, and the time at which that may change.
     def _choose(
         self, subject: InstanceKey, entry: Entry, now: float
     ) -> tuple[Instance | None, float]:
         alone = entry.alone  # a fast path for nearly every instance
-        if alone is not None and not self._tombstones.has(subject) and not self.returns.hidden:
+        if alone is not None and not self._has_history(subject) and not self.returns.hidden:
             name, record = alone
             only = self._owners[name]
             if only.status is OwnerStatus.HERE and not record.override and not record.lives_with:
@@ -561,15 +568,16 @@ class RegistryView:
         remembered = self._remembered(subject, entry)
         entry, winner = self._expiry_graces.resolve(subject, entry, remembered, now)
         if winner is None:
+            self.standbys.forget(subject)
             return None, inf
-        record = entry.records[winner.owner]
+        record, grace_ends = self.standbys.record_to_show(subject, entry, winner.owner, now)
         decision, expires_at = self._override(subject, entry, record, now)
         decision = self._maintenances.decide(winner.owner, entry, decision, self._owners)
         report = self._tombstones.later_report(subject, entry, record, now)
         if report is None and alone is None:
             report = entry.report(record.place, record)
         shown = show(subject, winner.owner, record, report, decision, winner.verified, self.region)
-        return shown, min(winner.valid_until, expires_at)
+        return shown, min(winner.valid_until, expires_at, grace_ends)
 
     def _remembered(self, subject: InstanceKey, entry: Entry) -> Remembered:
         records, ending = entry.records, self._tombstones.ending

@@ -46,7 +46,7 @@ from ._entry import NO_DECISION, Decision, Entry
 from ._leases import ForwardedHeartbeats
 from ._own_records import OwnRecords
 from ._permanent_trial import on_trial
-from ._record_builder import check_size, whole_tail, with_portable_checks
+from ._record_builder import check_size, whole_tail, with_portable_checks, with_report
 from ._remote_op_format import RemoteOpKind, removal_tail, report_tail
 from ._remote_op_queue import RemoteOpQueue
 from ._tombstones import InstanceTombstones
@@ -204,6 +204,8 @@ class InstanceActions:
             or shown.own_status != record.status
         ):
             return False
+        if self._view.standbys.is_behind(subject):
+            return False  # lookups show later values than `theirs`
         if [each[:2] for each in theirs.checks] != [each[:2] for each in record.checks]:
             return False
         # An older removal that is still on its way must not end the instance. No other peer has
@@ -471,12 +473,6 @@ def with_owner(record: Record, owner: str, me: str) -> Record:
 def with_override(record: Record, decision: Decision) -> Record:
     """Return a record with a decision on its override."""
     return replace(record, override=decision.override, override_stamp=decision.stamp)
-
-
-def with_report(record: Record, report: StatusReport) -> Record:
-    """Return a record with a report of its service; raises `TailTooLarge`."""
-    tail = write_tail(record.tail, report_stamp=report.stamp, output=report.output)
-    return replace(record, status=report.status, tail=tail)
 
 
 def with_checks(record: Record, checks: Sequence[CheckState], time_ms: int) -> Record:

@@ -285,7 +285,7 @@ class Entry:
         latest: StatusReport | None = None
         for owner, record in self.records.items():
             rank = (record.report_stamp, True, owner)
-            competes = record.place == place and not self.has_ended(record)
+            competes = record.place == place and self._has_valid_report(record)
             if of is not None and record is not of and record.checks and of.permanent:
                 competes = competes and record.status == "OUT_OF_SERVICE"
             if competes and (best is None or rank > best):
@@ -296,6 +296,13 @@ class Entry:
                 if rank > best and self.concerns(op, place):
                     best, latest = rank, op.report
         return latest
+
+    def _has_valid_report(self, record: Record) -> bool:
+        """Whether a record's report counts. The expiry of another owner's lease does not end it."""
+        removals = [op for op in self.remote_ops.values() if op.ends(record)]
+        if record.checks:
+            return not removals
+        return all(removal.lapsed_ms is not None for removal in removals)
 
     def concerns(self, report: RemoteOp, place: Place) -> bool:
         """Whether a report is about the service at a place, and not another one with its id."""

@@ -345,7 +345,7 @@ class OwnRecordReconciler:
         self._reminders.instance_changed(subject, now)
 
     def _settle_record(self, subject: InstanceKey, entry: Entry, mine: Record, now: float) -> None:
-        writer, removal = entry.removal_of(mine) or ("", None)
+        writer, removal = self._removal_of(subject, entry, mine) or ("", None)
         report = entry.report(mine.place, mine) or mine.report
         facts = self._facts(subject, entry, removal, report)
         match decide(facts):
@@ -365,6 +365,22 @@ class OwnRecordReconciler:
                 self._merge(subject, entry, report, now)
                 if not facts.is_standby and len(entry.records) > 1:
                     self._end_outgrown(subject, entry, now)
+
+    def _removal_of(
+        self, subject: InstanceKey, entry: Entry, mine: Record
+    ) -> tuple[str, RemoteOp] | None:
+        """Return the removal that ends an own record, with its writer.
+
+        A standby may copy a later registration before its own deregistration arrives. Without a
+        lease, nothing else would end it.
+        """
+        provenance = self._own.provenance[subject]
+        if provenance.registered is not None and not mine.leased:
+            original = replace(mine, stamp=max(provenance.registered, provenance.repeated))
+            missed = entry.removal_of(original)
+            if missed is not None and missed[1].lapsed_ms is None:
+                return missed
+        return entry.removal_of(mine)
 
     def _facts(
         self, subject: InstanceKey, entry: Entry, removal: RemoteOp | None, report: StatusReport
@@ -460,6 +476,8 @@ class OwnRecordReconciler:
                 return mine
             if record.ttl_ms == mine.ttl_ms:
                 self._own.amend(subject, record, now)
+                if self._own.provenance[subject].registered is None:
+                    self._own.provenance.set(subject, registered=mine.stamp)
             else:
                 self._own.publish(subject, renewed(record, 0), now)
         except RecordTooLarge:

@@ -462,6 +462,7 @@ class Gossip:
 
     def leave(self, now: float) -> None:
         """Leave the mesh; `LeaveCompleted` follows after enough acknowledgements or a timeout."""
+        self._components.heartbeat_forwarder.flush_all(now)
         self._components.graceful_leave.announce_leave(now)
 
     def remove(self, name: str, now: float) -> bool:

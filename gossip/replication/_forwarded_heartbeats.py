@@ -73,6 +73,11 @@ class HeartbeatForwarder(Component):
         if len(gathered.marks) >= MARKS_LIMIT:
             self._flush(gathered, now)
 
+    def flush_all(self, now: float) -> None:
+        """Send all waiting heartbeats, since this peer is about to leave."""
+        for renewal in list(self._gathered.values()):
+            self._flush(renewal, now)
+
     def on_renew(self, message: Renew, source: str, sender: Address, epoch: int) -> None:
         """Renew leases of this peer whose heartbeats arrived at another member."""
         row = self._table.get(source)

@@ -2,9 +2,9 @@
 
 A service behind a load balancer sends its heartbeats to changing peers.
 They forward them to the owner, so the instance does not move, and no change is published.
-A heartbeat waits for others to the same owner, as long as its lease allows, and they share a
-datagram.
-The owner acknowledges it; otherwise it is sent again, twice at most.
+Heartbeats that follow soon after a datagram to the same owner wait, and share the next one.
+So an owner that has received none lately knows that none is waiting.
+The owner acknowledges a datagram; otherwise it is sent again, twice at most.
 If the owner never answers, the registry decides what happens to the lease.
 
 A lease is identified by its mark, a short digest that the registry computes, so that many fit into
@@ -20,9 +20,10 @@ from gossamer.gossip.context import Component, Context, SequenceNumbers
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import MARKS_LIMIT, Ack, Renew
 from gossamer.gossip.state import Address, LeasesRenewed, Member, RenewalsHeard
-from gossamer.gossip.util import slotted
+from gossamer.gossip.util import BoundedMap, slotted
 
 _SENT_AT_MOST = 3
+_OWNERS_LIMIT = 1024
 
 
 @slotted
@@ -56,6 +57,7 @@ class HeartbeatForwarder(Component):
         self._sequence = sequence
         self._gathered: dict[str, _Renewal] = {}
         self._open: dict[int, _Renewal] = {}
+        self._flushed_at = BoundedMap[str, float](_OWNERS_LIMIT)
 
     def __len__(self) -> int:
         """Return how many datagrams are waiting to be sent or acknowledged."""
@@ -66,9 +68,10 @@ class HeartbeatForwarder(Component):
         gathered = self._gathered.get(owner)
         if gathered is None:
             gathered = self._gathered[owner] = _Renewal(owner)
-        if now + within < gathered.leaves_at:
-            gathered.leaves_at = now + within
-            self._timers.at(now + within, partial(self._flush, gathered))
+        leaves_at = now if self._me.left else max(now, self._flushed_at.get(owner, -inf) + within)
+        if leaves_at < gathered.leaves_at:
+            gathered.leaves_at = leaves_at
+            self._timers.at(leaves_at, partial(self._flush, gathered))
         gathered.marks[mark] = None
         if len(gathered.marks) >= MARKS_LIMIT:
             self._flush(gathered, now)
@@ -102,6 +105,7 @@ class HeartbeatForwarder(Component):
     def _flush(self, renewal: _Renewal, now: float) -> None:
         if self._gathered.get(renewal.owner) is renewal:
             del self._gathered[renewal.owner]
+            self._flushed_at.keep(renewal.owner, now)
             sequence = self._sequence.next()
             self._open[sequence] = renewal
             self._pending_acks.open(sequence, self)

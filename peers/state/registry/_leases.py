@@ -50,6 +50,9 @@ class Leases:
         self._marks: dict[bytes, InstanceKey] = {}
         self._stopped = 0.0
         self._seen = self._stalled_at = self._caught_up_at = -inf
+        self._deferred: set[InstanceKey] = set()
+        self.forwarded_at = -inf
+        """When another peer last forwarded heartbeats to this one."""
         self.stalls = 0
 
     def __len__(self) -> int:
@@ -83,6 +86,16 @@ class Leases:
             self._marks[mark_of(subject)] = subject
         self._ends.set(subject, now - self._stopped + ttl_ms / 1000)
         self._renewed[subject] = time_ms
+        self._deferred.discard(subject)
+
+    def defer(self, subject: InstanceKey, ttl_ms: int, now: float) -> bool:
+        """Extend an expired lease once, if a heartbeat may be waiting in another peer's batch."""
+        delay = _gathering(ttl_ms / 1000)
+        if subject in self._deferred or now > self.forwarded_at + delay:
+            return False
+        self._deferred.add(subject)
+        self._ends.set(subject, now - self._stopped + delay)
+        return True
 
     def renewed_ms(self, subject: InstanceKey) -> int:
         """Return the mesh's time of the last heartbeat, or 0."""
@@ -95,6 +108,7 @@ class Leases:
     def end(self, subject: InstanceKey) -> None:
         """Remove the lease of a subject, if it has one."""
         self._ends.discard(subject)
+        self._deferred.discard(subject)
         if self._renewed.pop(subject, None) is not None:
             self._marks.pop(mark_of(subject), None)
 

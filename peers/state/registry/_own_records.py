@@ -206,6 +206,7 @@ class OwnRecords:
 
     def renew_marked(self, event: LeasesRenewed, now: float) -> None:
         """Handle heartbeats that another peer forwards."""
+        self.leases.forwarded_at = now
         for mark in event.marks:
             subject = self.leases.marked(mark)
             if subject is not None:

@@ -524,6 +524,8 @@ class OwnRecordReconciler:
         mine = self._own.get(subject)
         if mine is not None and self._extend_for_reserve(subject, mine, now):
             return
+        if mine is not None and mine.ttl_ms and self._own.leases.defer(subject, mine.ttl_ms, now):
+            return
         self.expired += 1
         before = None if mine is None else self._owner_before(subject, mine)
         if mine is not None and before is not None:

@@ -17,6 +17,12 @@ def _bench() -> Bench:
     bench = Bench(probe_interval=1000.0, probe_timeout=1.0)
     bench.meet("a", "b")
     bench.run(3)
+    # The first heartbeat for an owner leaves at once; those that follow soon are batched.
+    for owner in "ab":
+        bench.core.renew(owner, _mark(0), 1.0, bench.now)
+        bench.run(0.001)
+        [first] = bench.sent(Renew)
+        bench.hear(owner, Ack(first.told(Renew).sequence, ROOT))
     bench.sent()
     bench.events()
     return bench

@@ -75,6 +75,43 @@ def test_an_instance_that_beats_elsewhere_alone_lives(mesh: InstantMesh) -> None
     assert found(mesh, "c").owner == "a"
 
 
+def start_batch(mesh: InstantMesh) -> None:
+    """Let b forward a heartbeat of another instance, so that its next one has to wait."""
+    mesh["a"].register("other", port=81, ttl=60)
+    mesh["b"].registry.heartbeat("orders", "other", mesh.now)
+    mesh.spread()
+
+
+@pytest.mark.parametrize("is_batched", [False, True])
+def test_a_heartbeat_in_the_last_second_counts(mesh: InstantMesh, is_batched: bool) -> None:
+    mesh["a"].register(ttl=10)
+    mesh.run(9.5)
+    if is_batched:
+        start_batch(mesh)
+    beat(mesh, "b", 9.0)
+    assert found(mesh, "c").owner == "a"
+
+
+def test_forwarded_heartbeats_delay_an_expiry_by_at_most_a_second(mesh: InstantMesh) -> None:
+    mesh["a"].register(ttl=10)
+    for _ in range(22):
+        start_batch(mesh)
+        mesh.run(0.4)
+    assert mesh["c"].ids() == ["other"]
+
+
+def test_a_leaving_peer_forwards_its_waiting_heartbeats(mesh: InstantMesh) -> None:
+    mesh["a"].register(ttl=10)
+    mesh.run(5.0)
+    start_batch(mesh)
+    beat(mesh, "b", 0.05)
+    mesh["b"].gossip.leave(mesh.now)
+    mesh.spread()
+    mesh.kill("b")
+    mesh.run(9.0)
+    assert found(mesh, "c").owner == "a"
+
+
 def test_a_lost_datagram_loses_no_heartbeat(mesh: InstantMesh) -> None:
     """A heartbeat without an acknowledgement is sent again.
 
@@ -84,7 +121,7 @@ def test_a_lost_datagram_loses_no_heartbeat(mesh: InstantMesh) -> None:
     mesh.run(8.0)
     mesh.mute = {"b"}
     mesh["b"].registry.heartbeat("orders", "one", mesh.now)
-    mesh.run(1.1)
+    mesh.run(0.1)
     mesh.mute = set()
     mesh.run(9.0)
     assert found(mesh, "c").owner == "a"

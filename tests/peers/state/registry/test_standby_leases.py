@@ -96,3 +96,18 @@ def test_a_heartbeat_that_missed_the_owner_goes_to_its_standby():
     assert site.stays_listed(TTL - 4)
     site.mesh.run_for(TTL / 2)
     assert not site.is_listed()
+
+
+def test_a_standby_waits_for_the_owner_that_it_once_replaced():
+    site = Site()
+    twin, standby, owner = site.others
+    site.register(owner)
+    owner.leave()
+    site.mesh.run_for(0.5)
+    site.heartbeat(standby)
+    site.restart(owner)
+    site.mesh.run_for(0.5)
+    site.register(owner, twin, tags=["new"])
+    assert site.stays_listed(TTL - 2, heartbeats_at=owner)
+    owner.leave()
+    assert site.stays_listed(TTL - 2)

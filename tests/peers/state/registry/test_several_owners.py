@@ -1,0 +1,133 @@
+"""Acknowledged changes survive the races between the owners of one instance."""
+
+import pytest
+
+from gossamer.peers import Registration
+
+INSTANCE = "orders", "one"
+
+
+def register(mesh, name, version, ttl=None):
+    wanted = Registration(
+        service="orders", id="one", address="10.1.0.1", port=80, tags=[version], ttl=ttl
+    )
+    mesh[name].registry.register(wanted, mesh.now)
+    mesh.spread()
+
+
+def shown(mesh, name):
+    instance = mesh[name].registry.find(*INSTANCE)
+    return instance.owner, *instance.tags
+
+
+def disable(mesh, name, reason=None):
+    mesh[name].registry.set_status(*INSTANCE, "OUT_OF_SERVICE", reason=reason, now=mesh.now)
+    mesh.spread()
+
+
+def heal(mesh):
+    mesh.cuts.clear()
+    mesh.run(5)
+
+
+def lose_owner_before_standby_copies(mesh, ttl):
+    register(mesh, "b", "v1", ttl)
+    mesh["b"].stopped = True
+    register(mesh, "a", "v2", ttl)
+    mesh["a"].gossip.leave(mesh.now)
+    mesh.spread()
+
+
+@pytest.mark.parametrize("ttl", [None, 60])
+def test_lookups_keep_the_latest_values_while_a_standby_is_behind(mesh, ttl):
+    lose_owner_before_standby_copies(mesh, ttl)
+    assert shown(mesh, "c") == ("b", "v2")
+    mesh["b"].stopped = False
+    mesh.run(11)
+    assert {shown(mesh, name) for name in "bcde"} == {("b", "v2")}
+
+
+def test_a_rollback_shows_at_once_while_a_standby_is_behind(mesh):
+    lose_owner_before_standby_copies(mesh, ttl=60)
+    register(mesh, "c", "v1", ttl=60)
+    assert {shown(mesh, name) for name in "cde"} == {("c", "v1")}
+
+
+def test_peers_agree_if_the_standby_never_gets_the_latest_values(mesh):
+    register(mesh, "b", "v1")
+    mesh["b"].stopped = True
+    register(mesh, "a", "v2")
+    mesh["a"].registry.withdraw(*INSTANCE, mesh.now)
+    mesh.run(2)
+    assert shown(mesh, "c") == ("b", "v2")
+    mesh["b"].stopped = False
+    mesh.run(9)
+    assert {shown(mesh, name) for name in "abcde"} == {("b", "v1")}
+    assert mesh["c"].registry.kept()["standbys"] == 0
+
+
+def test_an_old_removal_does_not_replace_a_pending_override(mesh):
+    register(mesh, "a", "v1")
+    mesh.kill("a")
+    mesh["b"].registry.deregister(*INSTANCE, mesh.now)
+    mesh.spread()
+    register(mesh, "c", "v2")
+    mesh.cut("b", "cde")
+    disable(mesh, "b")
+    mesh.run(3)
+    assert mesh["b"].status() == "OUT_OF_SERVICE"
+    heal(mesh)
+    assert {mesh[name].status() for name in "bcde"} == {"OUT_OF_SERVICE"}
+
+
+def test_a_replaced_override_is_never_published_as_cleared(mesh):
+    """A peer that got only that update would put the instance into service."""
+    register(mesh, "a", "v1")
+    disable(mesh, "b", "first")
+    disable(mesh, "a", "second")
+    remote_op = mesh["c"].registry._view.entry(INSTANCE).remote_ops["b"]
+    assert (remote_op.kind, remote_op.override.reason) == ("status", "second")
+
+
+def test_a_repeated_registration_resets_an_earlier_report_after_a_takeover(mesh):
+    register(mesh, "a", "v1", ttl=9)
+    mesh.cut("a", "bcde")
+    mesh["a"].registry.report(*INSTANCE, "DOWN", now=mesh.now)
+    mesh.run(0.5)
+    register(mesh, "b", "v1", ttl=9)
+    mesh.run(3.1)
+    assert mesh["b"].registry.statistics()["taken_over"] == 1
+    heal(mesh)
+    assert {mesh[name].status() for name in "abcde"} == {"UP"}
+
+
+def test_a_deregistration_ends_a_standby_that_has_copied_later_values(mesh):
+    register(mesh, "b", "v1")
+    mesh.cut("ab", "cde")
+    mesh["c"].registry.deregister(*INSTANCE, mesh.now)
+    mesh.run(0.5)
+    register(mesh, "a", "v2")
+    mesh.run(2)
+    heal(mesh)
+    assert shown(mesh, "c") == ("a", "v2")
+    mesh["a"].gossip.leave(mesh.now)
+    mesh.spread()
+    assert mesh["c"].ids() == []
+
+
+def test_a_report_outlives_the_expiry_at_another_owner(mesh):
+    register(mesh, "a", "v1", ttl=4)
+    mesh.cut("ab", "cde")
+    register(mesh, "c", "v2", ttl=4)
+    mesh.run(3.5)
+    mesh["a"].registry.heartbeat(*INSTANCE, mesh.now)
+    register(mesh, "d", "v3", ttl=4)
+    mesh.run(0.2)
+    mesh["a"].registry.report(*INSTANCE, "DOWN", now=mesh.now)
+    mesh.run(1)  # the standby at c expires, and its removal covers the record of a
+    assert mesh["b"].status() == "DOWN"
+    mesh["a"].stopped = True
+    mesh.cuts.clear()
+    mesh.run(2)
+    assert shown(mesh, "b") == ("d", "v3")
+    assert {mesh[name].status() for name in "bcde"} == {"DOWN"}

@@ -102,6 +102,8 @@ class StandbyGraces:
         """Return the record that the winner is about to publish, if that has other values."""
         if winner in (self._me, last.owner) or not follows(record, last.record):
             return None
+        if (record.ttl_ms, record.permanent) != (last.record.ttl_ms, last.record.permanent):
+            return None  # heartbeats are handled by the lifetime that lookups show
         try:
             expected = following(record, last.record, winner)
         except TailTooLarge:

@@ -66,6 +66,16 @@ def test_peers_agree_if_the_standby_never_gets_the_latest_values(mesh):
     assert mesh["c"].registry.kept()["standbys"] == 0
 
 
+@pytest.mark.parametrize(("standby_ttl", "latest_ttl"), [(None, 60), (60, None)])
+def test_lookups_show_the_real_lifetime_of_a_standby(mesh, standby_ttl, latest_ttl):
+    register(mesh, "b", "v1", standby_ttl)
+    mesh["b"].stopped = True
+    register(mesh, "a", "v2", latest_ttl)
+    mesh["a"].registry.withdraw(*INSTANCE, mesh.now)
+    mesh.spread()
+    assert mesh["c"].registry.find(*INSTANCE).ttl == standby_ttl
+
+
 def test_an_old_removal_does_not_replace_a_pending_override(mesh):
     register(mesh, "a", "v1")
     mesh.kill("a")

@@ -174,14 +174,10 @@ class RemoteOpQueue:
     def instance_changed(self, subject: InstanceKey, now: float) -> None:
         """Check the remote op for an instance again, because the instance changed."""
         written = self._written.get(subject)
-        if written is None:
-            return
-        if written.kind is RemoteOpKind.STATUS and self._has_ended(subject, written, now):
-            # Peers that receive it from now on only need to clear the override.
-            self._replace(subject, replace(written, kind=RemoteOpKind.CLEAR, override=None), now)
-        elif written.kind is RemoteOpKind.STATUS:
-            self._follow_later_decision(subject, written, now)
-        self._check_adoption(subject, now)
+        if written is not None and written.kind is RemoteOpKind.STATUS:
+            self._review_override(subject, written, now)
+        if subject in self._written:
+            self._check_adoption(subject, now)
 
     def expire(self, now: float) -> None:
         """Drop the remote ops that were done long enough ago, or have become too old."""
@@ -195,17 +191,22 @@ class RemoteOpQueue:
         for writer in self._turns.pop_due(now):
             self._inherit(writer, now)
 
-    def _has_ended(self, subject: InstanceKey, status: RemoteOp, now: float) -> bool:
-        """Whether an override has expired, or was adopted and then cleared.
+    def _review_override(self, subject: InstanceKey, status: RemoteOp, now: float) -> None:
+        """End an override that has expired, or was adopted and then replaced.
 
         The record with the later decision may end first, and the override must not return then.
         """
         entry = self._view.entry(subject)
         latest = NO_DECISION if entry is None else entry.decision()
-        is_cleared = latest.stamp > status.stamp and latest.override is None
-        if is_cleared and self._is_done(subject, status):
-            return True
-        return self._view.is_over(subject, status.stamp, now)
+        is_replaced = latest.stamp > status.stamp and self._is_done(subject, status)
+        if is_replaced and latest.override is not None:
+            # Clearing it would put the instance into service at peers that lack the later one.
+            self._drop(subject, now)
+        elif is_replaced or self._view.is_over(subject, status.stamp, now):
+            # Peers that receive it from now on only need to clear the override.
+            self._replace(subject, replace(status, kind=RemoteOpKind.CLEAR, override=None), now)
+        else:
+            self._follow_later_decision(subject, status, now)
 
     def _follow_later_decision(self, subject: InstanceKey, status: RemoteOp, now: float) -> None:
         """Replace a pending override with a later decision that a live owner has published.

@@ -95,8 +95,17 @@ def test_a_replaced_override_is_never_published_as_cleared(mesh):
     register(mesh, "a", "v1")
     disable(mesh, "b", "first")
     disable(mesh, "a", "second")
-    remote_op = mesh["c"].registry._view.entry(INSTANCE).remote_ops["b"]
-    assert (remote_op.kind, remote_op.override.reason) == ("status", "second")
+    assert mesh["c"].registry._view.entry(INSTANCE).remote_ops == {}
+    assert mesh["c"].status() == "OUT_OF_SERVICE"
+
+
+def test_a_replaced_override_ends_with_its_instance(mesh):
+    register(mesh, "a", "v1", ttl=2)
+    disable(mesh, "b", "first")
+    disable(mesh, "a", "second")
+    mesh.run(3)
+    register(mesh, "a", "v1", ttl=2)
+    assert mesh["c"].status() == "UP"
 
 
 def test_a_repeated_registration_resets_an_earlier_report_after_a_takeover(mesh):

@@ -22,7 +22,7 @@ class Provenance(NamedTuple):
     """The stamp with which it was taken over from an incomplete view."""
     taken_from: str | None = None
     """The former owner of its lease."""
-    registered: int | None = None
+    original_stamp: int | None = None
     """The stamp of a standby before it first copied the values of a later registration."""
     inherited: Decision | None = None
     """The override that applies if the service registers here again."""

@@ -375,8 +375,8 @@ class OwnRecordReconciler:
         lease, nothing else would end it.
         """
         provenance = self._own.provenance[subject]
-        if provenance.registered is not None and not mine.leased:
-            original = replace(mine, stamp=max(provenance.registered, provenance.repeated))
+        if provenance.original_stamp is not None and not mine.leased:
+            original = replace(mine, stamp=max(provenance.original_stamp, provenance.repeated))
             missed = entry.removal_of(original)
             if missed is not None and missed[1].lapsed_ms is None:
                 return missed
@@ -467,19 +467,20 @@ class OwnRecordReconciler:
             for name, record in entry.records.items()
             if record.place == mine.place and not entry.has_ended(record)
         )
-        is_latest = name == self._me or stamp < self._own.provenance[subject].repeated
+        provenance = self._own.provenance[subject]
+        is_latest = name == self._me or stamp < provenance.repeated
         if is_latest or not follows(mine, entry.records[name]):
             return mine
+        original_stamp = max(provenance.original_stamp or mine.stamp, provenance.repeated)
         try:
             record = following(mine, entry.records[name], self._me)
             if record.has_same_values(mine):
                 return mine
             if record.ttl_ms == mine.ttl_ms:
                 self._own.amend(subject, record, now)
-                if self._own.provenance[subject].registered is None:
-                    self._own.provenance.set(subject, registered=mine.stamp)
             else:
                 self._own.publish(subject, renewed(record, 0), now)
+            self._own.provenance.set(subject, original_stamp=original_stamp)
         except RecordTooLarge:
             self._own.unpublished += 1
         return self._own.get(subject) or mine

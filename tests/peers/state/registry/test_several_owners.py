@@ -120,8 +120,9 @@ def test_a_repeated_registration_resets_an_earlier_report_after_a_takeover(mesh)
     assert {mesh[name].status() for name in "abcde"} == {"UP"}
 
 
-def test_a_deregistration_ends_a_standby_that_has_copied_later_values(mesh):
-    register(mesh, "b", "v1")
+@pytest.mark.parametrize("ttl", [None, 60])
+def test_a_deregistration_ends_a_standby_that_has_copied_later_values(mesh, ttl):
+    register(mesh, "b", "v1", ttl)
     mesh.cut("ab", "cde")
     mesh["c"].registry.deregister(*INSTANCE, mesh.now)
     mesh.run(0.5)

@@ -23,6 +23,7 @@ from gossamer.gossip.state import Address, LeasesRenewed, Member, RenewalsHeard
 from gossamer.gossip.util import BoundedMap, slotted
 
 _SENT_AT_MOST = 3
+# How many owners' last datagrams are remembered; a heartbeat for any other leaves at once.
 _OWNERS_LIMIT = 1024
 
 

@@ -299,10 +299,9 @@ class Entry:
 
     def _has_valid_report(self, record: Record) -> bool:
         """Whether a record's report counts. The expiry of another owner's lease does not end it."""
-        removals = [op for op in self.remote_ops.values() if op.ends(record)]
-        if record.checks:
-            return not removals
-        return all(removal.lapsed_ms is not None for removal in removals)
+        if record.checks:  # their results end with the record
+            return not self.has_ended(record)
+        return all(op.is_expiry for op in self.remote_ops.values() if op.ends(record))
 
     def concerns(self, report: RemoteOp, place: Place) -> bool:
         """Whether a report is about the service at a place, and not another one with its id."""
@@ -316,7 +315,7 @@ class Entry:
                 op.stamp
                 for op in self.remote_ops.values()
                 if op.kind is RemoteOpKind.REMOVE
-                and op.lapsed_ms is None
+                and not op.is_expiry
                 and all(
                     record.stamp >= op.stamp or op.ends(record) for record in self.records.values()
                 )

@@ -42,7 +42,7 @@ class ExpiryGraces:
         winner = resolve(entry, self._owners, remembered, now)
         if winner is not None or not entry.remote_ops or now >= deadline:
             return entry, winner
-        decisions = {writer: op for writer, op in entry.remote_ops.items() if op.lapsed_ms is None}
+        decisions = {writer: op for writer, op in entry.remote_ops.items() if not op.is_expiry}
         unexpired = replace(entry, remote_ops=decisions)
         winner = resolve(unexpired, self._owners, remembered, now)
         if winner is None or not winner.verified or winner.owner == self._me:

@@ -42,7 +42,7 @@ from ._reconcile_decision import Action, Facts, decide
 from ._record_builder import with_report
 from ._remote_op_format import RemoteOp, RemoteOpKind, expiry_tail, removal_tail
 from ._remote_op_queue import OwnerReminders, RemoteOpQueue
-from ._standbys import following, follows
+from ._standbys import should_copy, with_values_of
 from ._tombstones import InstanceTombstones
 from ._view import RegistryView
 from ._write_api import with_override
@@ -378,7 +378,7 @@ class OwnRecordReconciler:
         if provenance.original_stamp is not None and not mine.leased:
             original = replace(mine, stamp=max(provenance.original_stamp, provenance.repeated))
             missed = entry.removal_of(original)
-            if missed is not None and missed[1].lapsed_ms is None:
+            if missed is not None and not missed[1].is_expiry:
                 return missed
         return entry.removal_of(mine)
 
@@ -412,7 +412,7 @@ class OwnRecordReconciler:
         record, expired = facts.mine, removal.expired
         if expired is not None and facts.has_heartbeat:
             with suppress(TailTooLarge):
-                record = following(record, expired, self._me)
+                record = with_values_of(record, expired, self._me)
             if expired.override_stamp > record.override_stamp:
                 record = with_override(record, Decision(expired.override_stamp, expired.override))
         stamp = survivor_stamp(removal.stamp, has_heartbeat=facts.has_heartbeat)
@@ -469,11 +469,11 @@ class OwnRecordReconciler:
         )
         provenance = self._own.provenance[subject]
         is_latest = name == self._me or stamp < provenance.repeated
-        if is_latest or not follows(mine, entry.records[name]):
+        if is_latest or not should_copy(mine, entry.records[name]):
             return mine
         original_stamp = max(provenance.original_stamp or mine.stamp, provenance.repeated)
         try:
-            record = following(mine, entry.records[name], self._me)
+            record = with_values_of(mine, entry.records[name], self._me)
             if record.has_same_values(mine):
                 return mine
             if record.ttl_ms == mine.ttl_ms:

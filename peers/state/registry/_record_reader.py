@@ -455,7 +455,7 @@ class RemoteOpRecords:
         if remote_op is not None:
             self._admit(subject, owner, remote_op)
             self._observe(remote_op.stamp, now)
-            if remote_op.kind is RemoteOpKind.REMOVE and remote_op.lapsed_ms is None:
+            if remote_op.kind is RemoteOpKind.REMOVE and not remote_op.is_expiry:
                 self._tombstones.note_removal(subject, remote_op.stamp, remote_op.place, now)
         self._touch(subject, now)
 

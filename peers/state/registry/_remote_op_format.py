@@ -80,6 +80,11 @@ class RemoteOp:
         return _read_removal(self.tail)[0] if self.kind is RemoteOpKind.REMOVE else None
 
     @property
+    def is_expiry(self) -> bool:
+        """Whether it is a removal because a lease ended, and not a user's decision."""
+        return self.lapsed_ms is not None
+
+    @property
     def place(self) -> Place | None:
         """In a removal: the place of the service that ends; None for all services with the id."""
         return _read_removal(self.tail)[1] if self.kind is RemoteOpKind.REMOVE else None
@@ -87,7 +92,7 @@ class RemoteOp:
     @property
     def expired(self) -> Record | None:
         """In a removal because a lease ended: its last record, for an owner that continues it."""
-        match decode(self.tail) if self.lapsed_ms is not None else None:
+        match decode(self.tail) if self.is_expiry else None:
             case [_, _, _, bytes(data), *_]:
                 with suppress(RecordRefused, RecordUnknown):
                     record = decode_record(data)

@@ -115,7 +115,7 @@ class RemoteOpQueue:
         now: float,
         tail: bytes = b"",
     ) -> None:
-        """Write a remote op for `owner` to adopt.
+        """Write a remote op for `owner` to adopt, unless it `_would_lose_decision`.
 
         Raises `RecordTooLarge`; then nothing has changed.
         """
@@ -299,14 +299,16 @@ class RemoteOpQueue:
             return False
         if pending.kind is RemoteOpKind.REMOVE or removal.kind is not RemoteOpKind.REMOVE:
             return False
-        if removal.lapsed_ms is None and removal.stamp >= pending.stamp:
+        if not removal.is_expiry and removal.stamp >= pending.stamp:
             return False  # a later deregistration
-        adopted = [
-            record.override_stamp >= pending.stamp
+        survivors = [
+            record
             for owner, record in entry.records.items()
             if owner != self._mesh.name and not removal.ends(record) and not entry.has_ended(record)
         ]
-        return bool(adopted) and not any(adopted)
+        return bool(survivors) and all(
+            record.override_stamp < pending.stamp for record in survivors
+        )
 
     def _check_adoption(self, subject: InstanceKey, now: float) -> None:
         remote_op = self._written[subject]

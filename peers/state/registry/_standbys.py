@@ -24,7 +24,7 @@ from ._expiry_grace import GRACE
 from ._record_builder import with_report
 
 
-def follows(standby: Record, latest: Record) -> bool:
+def should_copy(standby: Record, latest: Record) -> bool:
     """Whether the owner of a record copies the values of another one."""
     if standby.place != latest.place or standby.stamp > latest.stamp:
         return False
@@ -34,7 +34,7 @@ def follows(standby: Record, latest: Record) -> bool:
     return not (standby.permanent and (latest.permanent or latest.leased))
 
 
-def following(mine: Record, theirs: Record, me: str) -> Record:
+def with_values_of(mine: Record, theirs: Record, me: str) -> Record:
     """Return the record of `me` with the values of a later one; raises `TailTooLarge`."""
     tail = write_tail(
         theirs.tail,
@@ -53,7 +53,7 @@ def following(mine: Record, theirs: Record, me: str) -> Record:
         override_stamp=mine.override_stamp,
         tail=tail,
     )
-    record = with_report(record, max(mine.report, theirs.report, key=lambda each: each.stamp))
+    record = with_report(record, max(mine.report, theirs.report, key=lambda report: report.stamp))
     return record if record.given_ip else located(record, mine.ip_at(me), me)
 
 
@@ -100,12 +100,12 @@ class StandbyGraces:
 
     def _expected(self, winner: str, record: Record, last: _Shown) -> Record | None:
         """Return the record that the winner is about to publish, if that has other values."""
-        if winner in (self._me, last.owner) or not follows(record, last.record):
+        if winner in (self._me, last.owner) or not should_copy(record, last.record):
             return None
         if (record.ttl_ms, record.permanent) != (last.record.ttl_ms, last.record.permanent):
             return None  # heartbeats are handled by the lifetime that lookups show
         try:
-            expected = following(record, last.record, winner)
+            expected = with_values_of(record, last.record, winner)
         except TailTooLarge:
             return None
         return None if expected.has_same_values(record) else expected

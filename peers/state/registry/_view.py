@@ -131,7 +131,7 @@ class RegistryView:
         # The index starts at the time, so that an index of an earlier life is never valid.
         self.services = LookupIndex(int(wall() * 1000), quarantine)
         self._expiry_graces = ExpiryGraces(mesh.name, self._owners, self.services)
-        self.standbys = StandbyGraces(mesh.name)
+        self.standby_graces = StandbyGraces(mesh.name)
         self.variants = Variants()
         self.quarantined = QuarantinedRecords(
             quarantine,
@@ -176,7 +176,7 @@ class RegistryView:
             "competing": sum(len(entry.records) for entry in entries) + len(self._packed),
             "waiting": sum(len(entry.waiting) for entry in entries)
             + sum(family.waiting for family in self._remote_ops.values()),
-            "standbys": len(self.standbys),
+            "standbys": len(self.standby_graces),
             "deadlines": len(self._due) + len(self._expiries) + len(self._expiry_graces),
         }
         return tables | self.services.kept()
@@ -549,7 +549,7 @@ class RegistryView:
 
     def _has_history(self, subject: InstanceKey) -> bool:
         """Whether records that are gone may still affect an instance."""
-        return self._tombstones.has(subject) or subject in self.standbys
+        return self._tombstones.has(subject) or subject in self.standby_graces
 
     # Returns the instance to show, and the time at which that may change.
     def _choose(
@@ -568,9 +568,9 @@ class RegistryView:
         remembered = self._remembered(subject, entry)
         entry, winner = self._expiry_graces.resolve(subject, entry, remembered, now)
         if winner is None:
-            self.standbys.forget(subject)
+            self.standby_graces.forget(subject)
             return None, inf
-        record, grace_ends = self.standbys.record_to_show(subject, entry, winner.owner, now)
+        record, grace_ends = self.standby_graces.record_to_show(subject, entry, winner.owner, now)
         decision, expires_at = self._override(subject, entry, record, now)
         decision = self._maintenances.decide(winner.owner, entry, decision, self._owners)
         report = self._tombstones.later_report(subject, entry, record, now)

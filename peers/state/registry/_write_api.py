@@ -204,7 +204,7 @@ class InstanceActions:
             or shown.own_status != record.status
         ):
             return False
-        if self._view.standbys.is_behind(subject):
+        if self._view.standby_graces.is_behind(subject):
             return False  # lookups show later values than `theirs`
         if [each[:2] for each in theirs.checks] != [each[:2] for each in record.checks]:
             return False

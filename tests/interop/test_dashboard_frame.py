@@ -13,6 +13,15 @@ from real.needed import only_all
 from real.processes import peers_in
 
 ODD = "odd/<b> 100% ?a=b#c שלום " + "x" * 150
+# The page scrolls just before its address changes, and its timers end before `hashchange` comes.
+BUSY_BROWSER = """
+addEventListener("popstate", () => dispatchEvent(new Event("scroll")));
+addEventListener("hashchange", (event) => {
+  if (!event.isTrusted) return;
+  event.stopImmediatePropagation();
+  setTimeout(() => dispatchEvent(new Event("hashchange")), 300);
+});
+"""
 
 
 @pytest.fixture(scope="module")
@@ -45,8 +54,11 @@ def test_search_filter_and_sorting_are_in_the_address(page: Page, site: str) -> 
     expect(keys).to_have_count(100)
 
 
-def test_the_back_button_returns_to_the_same_place(page: Page, site: str) -> None:
+@pytest.mark.parametrize("is_busy", [False, True], ids=["idle", "busy"])
+def test_the_back_button_returns_to_the_same_place(page: Page, site: str, is_busy: bool) -> None:
     """The header stays in sight; a link leads to the top, and back to the row that you left."""
+    if is_busy:
+        page.add_init_script(BUSY_BROWSER)
     page.goto(f"{site}/#/keys?q=k")
     row = page.get_by_role("link", name="db/k30")
     row.scroll_into_view_if_needed()

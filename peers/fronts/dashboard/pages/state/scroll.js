@@ -14,6 +14,8 @@ addEventListener("scroll", () => {
 });
 // A click may leave the view before the timer ends.
 addEventListener("click", note, { capture: true });
+// The entry changes before the view does: the timer would write the old view's place into it.
+addEventListener("popstate", () => clearTimeout(noting));
 
 function note() {
   if (scrollY !== (history.state?.top ?? 0)) history.replaceState({ top: scrollY }, "");

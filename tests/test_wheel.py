@@ -11,6 +11,7 @@ import zipfile
 from pathlib import Path
 
 import pytest
+from real.needed import outside_ci
 from releases.versions import extract
 
 pytestmark = [pytest.mark.extras, pytest.mark.long, pytest.mark.processes]
@@ -145,7 +146,7 @@ def test_every_form_of_the_source_builds_the_same_wheel(form, wheel, request, tm
     assert checksums(rebuilt) == checksums(wheel)
 
 
-@pytest.mark.parametrize("form", ["sdist", "without_symlinks"])
+@pytest.mark.parametrize("form", [pytest.param("sdist", marks=outside_ci), "without_symlinks"])
 def test_an_editable_install_works_without_symlinks(form, request, tmp_path) -> None:
     """`make demo` installs this way."""
     tree, site = request.getfixturevalue(form), tmp_path / "site"

@@ -17,7 +17,7 @@ from urllib.error import HTTPError
 import pytest
 from real.lab import QUICK, open_network_lab
 from real.namespaces import unavailable
-from real.needed import only_all
+from real.needed import only_all, outside_ci
 from real.ports import free_address, free_port
 from real.processes import GOSSAMER, Peers, RunningPeer, eventually, meanwhile
 from vendors.xds_programs import ENVOY, Instance, Shop
@@ -124,6 +124,7 @@ def test_the_only_peer_restarts(peers: Peers, shop: Shop, how: signal.Signals) -
     assert caller.end() == ([], [])
 
 
+@outside_ci
 def test_a_peer_restarts_without_others(peers: Peers, shop: Shop) -> None:
     """It lists no service until one registers again, but takes nothing away."""
     xds = free_address()

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from real.importing import importing
-from real.needed import only_all
+from real.needed import only_all, outside_ci
 from real.processes import Peers, eventually, meanwhile
 from vendors.consul_programs import ask
 from vendors.nacos_programs import Client, Kind, nacos_port, spring_service
@@ -48,6 +48,7 @@ def test_clients_move_one_after_the_other(
         eventually(lambda: clients[0].known()["setting"] == "2", LIMIT)
 
 
+@outside_ci
 def test_a_spring_service_that_has_moved_calls_one_that_has_not(
     tmp_path: Path, peers: Peers
 ) -> None:

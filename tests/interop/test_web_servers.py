@@ -30,7 +30,7 @@ from pathlib import Path
 import httpx
 import pytest
 from real import processes
-from real.needed import only_all
+from real.needed import only_all, sampled
 from real.ports import free_port
 from real.web_servers import documented, filled_registry, servers_in
 
@@ -372,7 +372,11 @@ def write_application(directory: Path, server: Server, port: int, seed: str) -> 
 
 
 @pytest.mark.parametrize(
-    "row", [pytest.param(row, marks=[only_all] if row in _PACKAGES else []) for row in _SERVERS]
+    "row",
+    [
+        *sampled([row for row in _SERVERS if row not in _PACKAGES], in_ci=["sync", "uvicorn"]),
+        *(pytest.param(row, marks=only_all) for row in _PACKAGES),
+    ],
 )
 def test_a_server_is_one_instance_all_its_life(
     row: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -8,6 +8,7 @@ import pytest
 from real.lab import PORT, NetworkLab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces, only_lab
+from real.needed import outside_ci
 from real.processes import eventually, everywhere, throughout
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
@@ -42,7 +43,7 @@ def changes(peer: LabPeer, name: str, seconds: float) -> list[str]:
     ("who", "elsewhere"),
     [
         pytest.param(0, False, id="the-seed-in-its-network"),
-        pytest.param(2, True, id="a-joiner-in-another-network"),
+        pytest.param(2, True, id="a-joiner-in-another-network", marks=outside_ci),
         pytest.param(0, True, id="the-seed-in-another-network", marks=only_lab),
         pytest.param(2, False, id="a-joiner-in-its-network", marks=only_lab),
     ],
@@ -92,6 +93,7 @@ def test_one_more_interface_moves_nobody(lab: NetworkLab) -> None:
     assert all(peer.is_calm(3) for peer in peers)
 
 
+@outside_ci
 def test_a_whole_mesh_may_get_new_addresses_at_once(lab: NetworkLab) -> None:
     """Peers that know no new address find each other through the names of their seeds."""
     hosts = lab.hosts(3)
@@ -123,6 +125,7 @@ def test_a_given_address_that_is_gone_is_named(lab: NetworkLab) -> None:
     assert any(old in line and new in line for line in peer.logged("advertise"))
 
 
+@outside_ci
 def test_a_host_may_be_without_any_address_for_a_while(lab: NetworkLab) -> None:
     """If the old lease ends before the new one begins, the new address spreads immediately."""
     peers = lab.mesh(3)
@@ -149,6 +152,7 @@ def test_a_peer_may_start_before_its_network(lab: NetworkLab) -> None:
     everywhere([first, early], shows("early", f"{addresses[0]}:{PORT}"), 10)
 
 
+@outside_ci
 def test_two_hosts_may_swap_their_addresses(lab: NetworkLab) -> None:
     """Each member is listed at the other's former address, and no member is declared dead."""
     network = lab.network()
@@ -177,8 +181,8 @@ def test_two_hosts_may_swap_their_addresses(lab: NetworkLab) -> None:
     [
         ((), ()),
         (("--bind", "127.0.0.1:7940"), ()),
-        ((), ("--bind", "127.0.0.1:7941")),
-        (("--bind", "0.0.0.0:7940"), ("--bind", "127.0.0.1:7941")),
+        pytest.param((), ("--bind", "127.0.0.1:7941"), marks=outside_ci),
+        pytest.param(("--bind", "0.0.0.0:7940"), ("--bind", "127.0.0.1:7941"), marks=outside_ci),
     ],
 )
 def test_peers_of_one_host_meet_whatever_they_are_bound_to(
@@ -241,6 +245,7 @@ def test_who_claims_loopback_is_let_in_by_no_other_host(lab: NetworkLab) -> None
         eventually(lambda peer=peer: peer.logged(r"loopback"), 30)  # type: ignore[misc]
 
 
+@outside_ci
 def test_peers_of_one_host_may_all_claim_loopback(lab: NetworkLab) -> None:
     """A mesh on one machine needs no network."""
     host = lab.host()
@@ -302,6 +307,7 @@ def test_a_site_behind_nat_is_told_so_though_its_peers_reach_each_other(lab: Net
     "claim",
     ["nobody", *(pytest.param(each, marks=only_lab) for each in ("closed-port", "another-host"))],
 )
+@outside_ci
 def test_a_peer_that_is_reached_nowhere_is_told_so_and_damped(lab: NetworkLab, claim: str) -> None:
     """The peer is degraded and names the address; its instances do not come and go at others."""
     peers = lab.mesh(3)

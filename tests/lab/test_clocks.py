@@ -8,6 +8,7 @@ import pytest
 from real.lab import NetworkLab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces, only_lab
+from real.needed import outside_ci
 from real.processes import eventually, everywhere, throughout
 from real.relay import Shape
 
@@ -34,6 +35,7 @@ def ready(peer: LabPeer) -> bool:
 @pytest.mark.parametrize(
     "kept", [pytest.param(False, id="no-data", marks=only_lab), pytest.param(True, id="data")]
 )
+@outside_ci
 def test_a_restart_days_ahead_is_told_and_joins_when_its_clock_is_right(
     lab: NetworkLab, tmp_path: Path, kept: bool
 ) -> None:
@@ -59,7 +61,12 @@ def test_a_restart_days_ahead_is_told_and_joins_when_its_clock_is_right(
 
 
 @pytest.mark.parametrize(
-    "start", ["1970", "suspended", pytest.param("3-days-behind", marks=only_lab)]
+    "start",
+    [
+        pytest.param("1970", marks=outside_ci),
+        "suspended",
+        pytest.param("3-days-behind", marks=only_lab),
+    ],
 )
 def test_after_all_clocks_were_set_right_peers_restart_and_come(
     lab: NetworkLab, start: str
@@ -104,6 +111,7 @@ def test_one_peer_that_starts_in_1970_is_a_member_before_and_after(lab: NetworkL
     everywhere([*peers, again], lambda peer: peer.is_calm(4), 30)
 
 
+@outside_ci
 def test_a_restart_in_1970_of_a_peer_that_was_known_is_accepted(lab: NetworkLab) -> None:
     """The other members have a later epoch of this peer, and send it."""
     peers = lab.mesh(3)
@@ -177,6 +185,7 @@ def test_a_way_that_is_slow_in_one_direction_is_no_wrong_clock(lab: NetworkLab) 
 @pytest.mark.parametrize(
     "ahead", [120.0, *(pytest.param(each, marks=only_lab) for each in (-120.0, -300.0))]
 )
+@outside_ci
 def test_an_override_holds_for_as_long_as_was_asked(lab: NetworkLab, ahead: float) -> None:
     """At a peer whose clock is minutes off, an override of 10 s ends after 10 s at all peers."""
     peers = lab.mesh(3)
@@ -200,7 +209,9 @@ def test_an_override_holds_for_as_long_as_was_asked(lab: NetworkLab, ahead: floa
 # Different clocks during a partition
 
 
-@pytest.mark.parametrize("ahead", [120.0, -120.0], ids=["ahead", "behind"])
+@pytest.mark.parametrize(
+    "ahead", [120.0, pytest.param(-120.0, marks=outside_ci)], ids=["ahead", "behind"]
+)
 def test_what_was_done_last_holds_after_a_partition_whatever_the_clocks_say(
     lab: NetworkLab, ahead: float
 ) -> None:
@@ -247,6 +258,7 @@ def _let_pass(seconds: float) -> None:
 @pytest.mark.parametrize(
     "kept", [pytest.param(False, id="no-data", marks=only_lab), pytest.param(True, id="data")]
 )
+@outside_ci
 def test_a_lease_that_is_over_does_not_begin_again_with_a_restart(
     lab: NetworkLab, tmp_path: Path, kept: bool
 ) -> None:
@@ -338,6 +350,7 @@ def test_what_was_deregistered_behind_a_partition_does_not_come_back_with_its_ow
 @pytest.mark.parametrize(
     "damage", ["clock-was-ahead", "huge", pytest.param("a-digit", marks=only_lab)]
 )
+@outside_ci
 def test_a_kept_epoch_that_is_ahead_is_set_aside(
     lab: NetworkLab, tmp_path: Path, damage: str
 ) -> None:

@@ -8,6 +8,7 @@ import pytest
 from real.lab import Host, NetworkLab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces, only_lab
+from real.needed import outside_ci
 from real.processes import eventually, everywhere, throughout
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
@@ -65,6 +66,7 @@ def last_sentence(log: str) -> str:
         pytest.param("the namesake", "none", marks=only_lab),
     ],
 )
+@outside_ci
 def test_a_newcomer_whose_name_lives_ends_and_nobody_else_minds(
     lab: NetworkLab, tmp_path: Path, through: str, data: str
 ) -> None:
@@ -85,6 +87,7 @@ def test_a_newcomer_whose_name_lives_ends_and_nobody_else_minds(
     throughout(known.all_are_well, 5)
 
 
+@outside_ci
 def test_a_second_peer_of_a_name_on_the_same_host_is_refused_too(lab: NetworkLab) -> None:
     """A peer with the same name at another port is refused as well."""
     known = Known(lab)
@@ -107,6 +110,7 @@ def test_attempts_without_end_are_logged_ever_more_rarely(lab: NetworkLab) -> No
         assert 1 <= len(peer.logged(rf"\bweb\b.*{host.address}")) <= 4
 
 
+@outside_ci
 def test_of_two_that_start_together_one_stays(lab: NetworkLab) -> None:
     """Two peers with one name start through different members; one of them exits with 2."""
     peers = lab.mesh(4)
@@ -180,6 +184,7 @@ def test_an_embedded_newcomer_hears_of_the_conflict_and_goes_on_answering(lab: N
         pytest.param(True, "copied", marks=only_lab),
     ],
 )
+@outside_ci
 def test_a_name_is_free_again_as_soon_as_its_peer_is_dead(
     lab: NetworkLab, tmp_path: Path, host_dies: bool, data: str
 ) -> None:
@@ -210,6 +215,7 @@ def test_a_name_is_free_again_as_soon_as_its_peer_is_dead(
     assert all(peer.info()["conflict"] is None for peer in present)
 
 
+@outside_ci
 def test_a_peer_that_left_may_come_back_anywhere(lab: NetworkLab) -> None:
     """A restart on another host is no conflict."""
     known = Known(lab)
@@ -221,6 +227,7 @@ def test_a_peer_that_left_may_come_back_anywhere(lab: NetworkLab) -> None:
     assert all(peer.info()["conflict"] is None for peer in present)
 
 
+@outside_ci
 def test_after_a_partition_that_hid_a_namesake_the_earlier_one_stays(lab: NetworkLab) -> None:
     """The later peer, which has served, keeps running outside the mesh and reports the conflict."""
     known = Known(lab)
@@ -249,6 +256,7 @@ def test_after_a_partition_that_hid_a_namesake_the_earlier_one_stays(lab: Networ
 
 
 @pytest.mark.parametrize("how", ["stopped", pytest.param("cut off", marks=only_lab)])
+@outside_ci
 def test_a_peer_that_was_away_while_another_took_its_name_is_the_later_one(
     lab: NetworkLab, how: str
 ) -> None:

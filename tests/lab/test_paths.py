@@ -8,6 +8,7 @@ from real.faults import Transport
 from real.lab import NetworkLab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces, only_lab
+from real.needed import outside_ci
 from real.processes import eventually, everywhere, throughout
 from real.relay import Shape
 
@@ -45,6 +46,7 @@ def test_a_limit_of_size_is_found_in_an_idle_mesh(lab: NetworkLab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(3), _FOUND)
 
 
+@outside_ci
 def test_records_that_cannot_come_are_said_to_be_missing(lab: NetworkLab) -> None:
     """`info`, lookups and the log report whose records are missing, since when and why.
 
@@ -75,6 +77,7 @@ def test_records_that_cannot_come_are_said_to_be_missing(lab: NetworkLab) -> Non
     everywhere(peers, lambda peer: peer.is_calm(3), _FOUND)
 
 
+@outside_ci
 def test_another_peer_brings_what_one_path_loses(lab: NetworkLab) -> None:
     """If two peers cannot exchange large packets, a third one delivers the records."""
     one, two, third = lab.mesh(3)
@@ -106,6 +109,7 @@ def test_one_direction_between_two_peers_is_named(
     everywhere(peers, lambda peer: peer.is_calm(4), _FOUND)
 
 
+@outside_ci
 def test_a_pair_that_is_cut_is_named_by_both(lab: NetworkLab) -> None:
     """Two peers that reach all others but not each other stay members, and report the path."""
     peers = lab.mesh(4)

@@ -11,6 +11,7 @@ from real.command_line import gossamer
 from real.lab import PORT, Host, NetworkLab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces, only_lab
+from real.needed import outside_ci
 from real.processes import eventually, everywhere, throughout
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
@@ -151,6 +152,7 @@ def test_the_wait_is_ten_seconds_unless_it_is_set(lab: NetworkLab) -> None:
     assert time.monotonic() - began >= 10
 
 
+@outside_ci
 def test_an_ordered_set_starts(lab: NetworkLab) -> None:
     """Each peer starts when the previous one is ready, and DNS lists only ready ones."""
     hosts = [lab.host(hostname=f"web-{number}") for number in range(3)]
@@ -346,6 +348,7 @@ def test_meshes_that_meet_by_a_reused_address_stay_apart(lab: NetworkLab) -> Non
     everywhere([first, third, *strangers], lambda peer: len(peer.members("alive")) == 4, 60)
 
 
+@outside_ci
 def test_a_host_that_was_moved_to_another_mesh_is_not_taken_for_a_restart(lab: NetworkLab) -> None:
     """The host has the name and address that the first mesh lists, but stays apart from it."""
     hosts = lab.hosts(3)

@@ -1,6 +1,7 @@
 """Peers whose address changes, and peers that no member reaches at their advertised address."""
 
 import pytest
+from real.needed import outside_ci
 
 from gossamer.gossip import (
     Address,
@@ -68,7 +69,7 @@ def test_addresses_that_change_all_at_once_are_learned() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("count", [2, 3, 5, 32])
+@pytest.mark.parametrize("count", [2, 3, 5, pytest.param(32, marks=outside_ci)])
 @pytest.mark.parametrize("closed", [False, True])
 def test_a_peer_at_a_wrong_address_stays_and_is_told(count: int, closed: bool) -> None:
     """A peer with an unreachable address stays a member, after a few accusations at most.

@@ -1,6 +1,7 @@
 """Partitions of many forms and lengths, with a registry at each peer: the state after healing."""
 
 import pytest
+from real.needed import sampled
 from virtual.cuts import FORMS, survive
 from virtual.seeds import SOAK, trial_seeds
 
@@ -32,7 +33,7 @@ def test_ten_minutes(form: str) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("form", FORMS)
+@pytest.mark.parametrize("form", sampled(FORMS, in_ci=["half and half"]))
 def test_ten_minutes_of_a_small_mesh(form: str) -> None:
     """10 peers converge within 3 s of healing, and keep the changes of both sides."""
     survive(form, 10, 10 * MINUTES, 3.0, 1)

@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from unittest.mock import patch
 
 import pytest
+from real.needed import outside_ci
 from virtual.future import FAMILY, LATER, TAIL, NextVersion
 from virtual.registries import Registries
 
@@ -150,7 +151,9 @@ def test_rumors_pass_through_peers_of_the_other_version(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("keyed", [False, True], ids=["without keys", "with keys"])
+@pytest.mark.parametrize(
+    "keyed", [pytest.param(False, marks=outside_ci), True], ids=["without keys", "with keys"]
+)
 @pytest.mark.parametrize(("names", "apart"), MIXTURES)
 def test_exchanges_bring_deltas_and_snapshots_of_the_other_version(
     names: list[str], apart: list[list[str]], keyed: bool
@@ -198,7 +201,9 @@ def test_updates_that_travel_by_stream_alone_keep_what_is_new(keyed: bool) -> No
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("keyed", [False, True], ids=["without keys", "with keys"])
+@pytest.mark.parametrize(
+    "keyed", [False, pytest.param(True, marks=outside_ci)], ids=["without keys", "with keys"]
+)
 @pytest.mark.parametrize(("names", "apart"), MIXTURES)
 def test_accusations_and_obituaries_keep_the_fields_of_a_member(
     names: list[str], apart: list[list[str]], keyed: bool

@@ -3,6 +3,7 @@
 from collections import Counter
 
 import pytest
+from real.needed import outside_ci
 from virtual.cores import EPOCH, NOW, SEAL, address_of, datagram, gossip, held, last_call
 
 from gossamer.gossip import Exchange, Gossip, encode
@@ -137,6 +138,7 @@ def test_a_member_that_floods_rumors_is_heard_within_its_share() -> None:
 
 
 @pytest.mark.long
+@outside_ci
 def test_nobody_reaches_the_limits_when_a_partition_heals() -> None:
     """The many datagrams of honest peers after a partition are not refused."""
     mesh = Mesh(7, trace=False)

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 import pytest
 from campaigns.losses import lose_most
+from real.needed import outside_ci
 
 from gossamer.gossip import MemberFailed, Status
 from gossamer.simulations import Mesh, SimulatedPeer, host_address
@@ -50,7 +51,7 @@ def test_most_of_a_mesh_dies_on_a_host_that_lives(survivors: int, victims: int) 
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [0, 4])
+@pytest.mark.parametrize("seed", [pytest.param(0, marks=outside_ci), 4])
 def test_who_invents_members_hides_no_mass_death(seed: int) -> None:
     """Invented members do not hide a mass death: survivors detect it within 20 s.
 
@@ -121,7 +122,7 @@ def _wait_for_death(seed: int, halves: int) -> float:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("halves", [3, 5])
+@pytest.mark.parametrize("halves", [3, pytest.param(5, marks=outside_ci)])
 def test_a_death_on_ones_own_side_of_a_partition_is_found_as_without_one(halves: int) -> None:
     """Suspects beyond the partition neither delay probes of living members nor serve as relays."""
     waits = sorted(_wait_for_death(seed, halves) for seed in range(25))

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 from hypothesis import settings, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
-from real.needed import outside_ci
+from real.needed import outside_ci, sampled
 from virtual.random_actions import live_through
 from virtual.seeds import SOAK, trial_seeds
 from virtual.world import ModelledWorld
@@ -155,7 +155,7 @@ class MeshMachine(RuleBasedStateMachine):
             self.world.settle()
 
 
-TestMeshMachine = pytest.mark.long(MeshMachine.TestCase)
+TestMeshMachine = outside_ci(pytest.mark.long(MeshMachine.TestCase))
 TestMeshMachine.settings = settings(
     max_examples=2000 if SOAK else 20,
     stateful_step_count=80 if SOAK else 30,
@@ -165,13 +165,7 @@ TestMeshMachine.settings = settings(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "seed",
-    [
-        pytest.param(seed, marks=() if seed < 3 else pytest.mark.long)
-        for seed in trial_seeds(40, quick=10)
-    ],
-)
+@pytest.mark.parametrize("seed", sampled(trial_seeds(40, quick=10), in_ci=[0, 1]))
 def test_sixty_things_that_befall_a_mesh(seed: int) -> None:
     """Sixty events chosen by a seed break no invariant, and the final state is complete.
 

@@ -3,6 +3,7 @@
 from typing import Any
 
 import pytest
+from real.needed import outside_ci
 from virtual.seeds import trial_seeds
 
 from gossamer.gossip import MeshesMerged, Status, StrangeMeshMet
@@ -42,6 +43,7 @@ def test_the_smaller_id_wins_when_meshes_are_joined(seed: int) -> None:
 
 
 @pytest.mark.long
+@outside_ci
 def test_the_ids_spread_without_a_storm() -> None:
     """200 members get another mesh's id by a few small exchanges each."""
     mesh = Mesh(1, trace=False)

@@ -1,6 +1,7 @@
 """Two processes with one name, wherever and however they meet: only one keeps it."""
 
 import pytest
+from real.needed import outside_ci
 from virtual.seeds import trial_seeds
 
 from gossamer.gossip import Address, NameConflict, NameTaken, Status
@@ -240,7 +241,9 @@ def test_a_short_stall_does_not_cost_the_earlier_one_its_name(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [5, 7, 15])
+@pytest.mark.parametrize(
+    "seed", [5, pytest.param(7, marks=outside_ci), pytest.param(15, marks=outside_ci)]
+)
 def test_a_firewall_between_the_two_does_not_take_the_name_from_the_earlier(seed: int) -> None:
     """The later process cannot ask the earlier one, and may take a higher epoch than it once."""
     mesh, peers = _mesh(12, seed)

@@ -1,6 +1,7 @@
 """Partitions of every form, which heal without a command, with cores in virtual time."""
 
 import pytest
+from real.needed import outside_ci
 from virtual.seeds import trial_seeds
 
 from gossamer.gossip import MemberFailed, Status
@@ -32,6 +33,7 @@ def _all_hold(mesh: Mesh, key: str) -> bool:
 
 
 @pytest.mark.long
+@outside_ci
 def test_nobody_takes_itself_for_stopped_because_of_a_partition() -> None:
     """However many members are suspected or dead, no peer concludes that it was suspended."""
     mesh = Mesh(3, trace=False)
@@ -47,7 +49,14 @@ def test_nobody_takes_itself_for_stopped_because_of_a_partition() -> None:
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("count", "left", "seconds"),
-    [(2, 1, 30), (4, 2, 30), (5, 2, 30), (5, 1, 180), (16, 8, 180), (32, 10, 30)],
+    [
+        (2, 1, 30),
+        (4, 2, 30),
+        (5, 2, 30),
+        (5, 1, 180),
+        pytest.param(16, 8, 180, marks=outside_ci),
+        pytest.param(32, 10, 30, marks=outside_ci),
+    ],
 )
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_halves_come_together(count: int, left: int, seconds: int, seed: int) -> None:
@@ -77,6 +86,7 @@ def test_halves_come_together(count: int, left: int, seconds: int, seed: int) ->
 
 
 @pytest.mark.long
+@outside_ci
 def test_half_an_hour_apart() -> None:
     """After half an hour, two halves converge as fast as after a short partition."""
     mesh = _mesh(5, 1)
@@ -252,6 +262,7 @@ def test_loss_of_a_tenth(seed: int) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
+@outside_ci
 def test_a_slow_member_harms_nobody_else(seed: int) -> None:
     """A member with two seconds of extra latency does not cause accusations of healthy ones."""
     mesh = _mesh(16, seed)

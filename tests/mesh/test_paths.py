@@ -4,6 +4,7 @@ from collections.abc import Callable
 from random import Random
 
 import pytest
+from real.needed import outside_ci
 
 from gossamer.gossip import Event, MemberFailed, MemberSuspected, PathChanged
 from gossamer.simulations import Block, Kind, Loss, Mesh, Silence, SimulatedPeer
@@ -44,7 +45,7 @@ def test_a_blocked_pair_names_each_other(path: str) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("path", [_UDP, _TCP])
-@pytest.mark.parametrize("whom", ["one", "all"])
+@pytest.mark.parametrize("whom", ["one", pytest.param("all", marks=outside_ci)])
 def test_a_blocked_transport_is_named_and_kills_nobody(path: str, whom: str) -> None:
     """A blocked transport, of one peer or of all, is reported, and causes no death and no flood."""
     mesh = Mesh(4, trace=False)
@@ -103,7 +104,7 @@ def _named(peer: SimulatedPeer, other: SimulatedPeer) -> tuple[str | None, str |
 
 @pytest.mark.long
 @pytest.mark.parametrize(("kind", "above", "path"), _FAULTS)
-@pytest.mark.parametrize("count", [3, 20])
+@pytest.mark.parametrize("count", [3, pytest.param(20, marks=outside_ci)])
 def test_what_is_lost_in_one_direction_is_named_by_both_ends(
     count: int, kind: Kind | None, above: int, path: str
 ) -> None:
@@ -291,7 +292,13 @@ def _part_and_heal(mesh: Mesh, rng: Random) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize(
     "befall",
-    [_lose, _slow_down, _pause, _take_power, _part_and_heal],
+    [
+        _lose,
+        pytest.param(_slow_down, marks=outside_ci),
+        pytest.param(_pause, marks=outside_ci),
+        _take_power,
+        pytest.param(_part_and_heal, marks=outside_ci),
+    ],
     ids=["loss", "slow", "paused", "no power", "partitions"],
 )
 def test_other_faults_are_no_faults_of_paths(befall: Callable[[Mesh, Random], None]) -> None:

@@ -5,6 +5,7 @@ from itertools import combinations
 from random import Random
 
 import pytest
+from real.needed import outside_ci
 from virtual.cores import Bench, about, address_of
 
 from gossamer.gossip import MemberFailed, MemberSuspected, RenewalsHeard, Status
@@ -56,7 +57,7 @@ def test_every_path_is_probed(zones: str, periods: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("zones", ["a" * 24, "abc" * 8])
+@pytest.mark.parametrize("zones", [pytest.param("a" * 24, marks=outside_ci), "abc" * 8])
 def test_detection_has_no_long_tail(zones: str) -> None:
     """The first probe starts within 1.4 periods, and takes one."""
     for seed in range(20):
@@ -120,7 +121,7 @@ def test_most_relays_are_in_the_zone_of_a_near_target(target: str, relays: str) 
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("delay", [0.04, 0.3])
+@pytest.mark.parametrize("delay", [pytest.param(0.04, marks=outside_ci), 0.3])
 def test_a_zone_is_suspect_as_a_whole_before_its_first_death(delay: float) -> None:
     """Otherwise lookups lose the instances of its first members; the zone notices too."""
     for seed in range(5):

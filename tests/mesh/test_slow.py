@@ -3,6 +3,7 @@
 from random import Random
 
 import pytest
+from real.needed import outside_ci
 from virtual.seeds import trial_seeds
 
 from gossamer.gossip import MemberFailed, Status
@@ -10,7 +11,7 @@ from gossamer.simulations import Mesh, SimulatedPeer
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("each", [0.1, 0.5])
+@pytest.mark.parametrize("each", [0.1, pytest.param(0.5, marks=outside_ci)])
 @pytest.mark.parametrize("seed", trial_seeds(2))
 def test_the_slow_take_no_healthy_member_with_them(each: float, seed: int) -> None:
     """With 8 of 64 peers slow for 30 s each, no healthy member is declared dead."""

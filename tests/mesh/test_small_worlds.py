@@ -19,6 +19,7 @@ from campaigns.exploring import (
 from campaigns.plans import all_plans, sixes
 from campaigns.small_world import SmallWorld
 from manual import manual_page
+from real.needed import outside_ci
 from virtual import promises
 from virtual.promises import ALL, LIMITS, LIVES
 
@@ -68,6 +69,7 @@ def test_a_death_just_after_a_refutation_breaks_a_promise(monkeypatch: pytest.Mo
 
 
 @pytest.mark.long
+@outside_ci
 def test_a_random_trace_loses_the_events_that_do_not_matter(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -4,6 +4,7 @@ import random
 
 import pytest
 import trio
+from real.needed import outside_ci
 from trio.testing import MockClock
 from virtual.whole_peers import (
     PORT,
@@ -147,6 +148,7 @@ async def test_a_restarted_peer_is_accepted_at_once(autojump_clock: MockClock, i
 
 
 @pytest.mark.long
+@outside_ci
 async def test_twenty_peers_are_cut_in_two_and_heal_with_lookups_answered(
     autojump_clock: MockClock,
 ) -> None:

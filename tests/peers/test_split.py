@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import trio
+from real.needed import outside_ci
 from samples.keys import key, ring
 from virtual.whole_peers import PORT, Town, alive, all_see, ids, open_town, status, until
 
@@ -109,7 +110,9 @@ async def test_lookups_miss_no_service_meanwhile(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("order", [(4, 5, 1, 2, 3), (3, 5, 2, 4, 1)])
+@pytest.mark.parametrize(
+    "order", [(4, 5, 1, 2, 3), pytest.param((3, 5, 2, 4, 1), marks=outside_ci)]
+)
 async def test_they_stay_apart_after_restarts(
     town: Town, tmp_path: Path, order: tuple[int, ...], autojump_clock: trio.testing.MockClock
 ) -> None:

@@ -6,6 +6,7 @@ from http.client import RemoteDisconnected
 from pathlib import Path
 
 import pytest
+from real.needed import outside_ci
 from real.processes import RunningPeer, eventually
 
 from gossamer.peers import parse_address
@@ -28,7 +29,10 @@ def ask(peer: RunningPeer, method: str, path: str) -> int:
     return 0
 
 
-@pytest.mark.parametrize(("descriptors", "clients"), [(64, 200), (40, 90), (150, 400)])
+@pytest.mark.parametrize(
+    ("descriptors", "clients"),
+    [pytest.param(64, 200, marks=outside_ci), (40, 90), pytest.param(150, 400, marks=outside_ci)],
+)
 def test_a_peer_with_few_descriptors_serves_on(
     tmp_path: Path, descriptors: int, clients: int
 ) -> None:

@@ -98,6 +98,7 @@ def test_a_terminated_peer_is_gone_at_once(mesh: list[RunningPeer]) -> None:
 
 
 @pytest.mark.long
+@outside_ci
 def test_a_stopped_peer_comes_back_by_itself(mesh: list[RunningPeer]) -> None:
     """After a long SIGSTOP, a peer refutes its death, keeps its instances, accuses no other."""
     victim, survivors = mesh[-1], mesh[:-1]
@@ -124,6 +125,7 @@ def test_a_stopped_peer_comes_back_by_itself(mesh: list[RunningPeer]) -> None:
 
 
 @pytest.mark.parametrize("same_address", [True, False])
+@outside_ci
 def test_a_restarted_peer_is_accepted(peers: Peers, same_address: bool) -> None:
     """After a kill and a restart under its name, every peer lists it as alive, at any address."""
     mesh = peers.mesh(3)

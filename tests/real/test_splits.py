@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from real.command_line import gossamer
+from real.needed import outside_ci
 from real.ports import free_address
 from real.processes import GOSSAMER, RunningPeer, eventually, peers_in, throughout
 from releases.versions import earlier_version
@@ -48,6 +49,7 @@ def _is_mesh(*places: _Place) -> bool:
     return all(set(place.peer.members("alive")) == names for place in places)
 
 
+@outside_ci
 def test_a_join_by_mistake_is_undone_for_good(tmp_path: Path) -> None:
     """The meshes stay separate when all peers restart with their own seeds, even by force."""
     first = _Place(tmp_path, "prod-1")

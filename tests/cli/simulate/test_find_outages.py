@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from real.command_line import gossamer
+from real.needed import outside_ci
 
 from gossamer.simulations.outages import OutageSearch
 from gossamer.simulations.sweep import Failed, Finished
@@ -99,12 +100,14 @@ def test_pairs_respect_the_budget():
 
 
 @pytest.mark.long
+@outside_ci
 def test_a_fault_is_not_blamed_for_an_outage_of_the_healthy_mesh():
     report = search(REDUNDANT.replace('name = "db"', 'name = "db", status = "DOWN"'))
     assert summaries(report) == ["db is down for all callers even without a fault"]
 
 
 @pytest.mark.long
+@outside_ci
 def test_external_instances_die_with_their_host_and_zone():
     report = search("""
         peers = 2

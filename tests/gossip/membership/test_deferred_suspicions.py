@@ -4,6 +4,7 @@ from itertools import pairwise
 
 import pytest
 from hypothesis import given, settings, strategies as st
+from real.needed import outside_ci
 from virtual.cores import EPOCH, Bench, about, address_of
 
 from gossamer.gossip import MemberSuspected, Status
@@ -123,6 +124,7 @@ def test_doubts_are_bounded_by_the_members(tables: list[list[str]]) -> None:
 
 
 @pytest.mark.long
+@outside_ci
 def test_a_healed_partition_has_nobody_suspect_its_own_side() -> None:
     """After a partition of 100 peers heals, few suspect members of their own side."""
     from gossamer.simulations import Mesh

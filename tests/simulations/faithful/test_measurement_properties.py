@@ -6,6 +6,7 @@ from math import inf
 from random import Random
 
 import pytest
+from real.needed import sampled
 from samples.scenario_files import simulate_text
 
 from gossamer.gossip import PartChanged
@@ -102,7 +103,7 @@ def under(fault, seed):
     return simulate_text(f"{MESH}{CALLS}event = [{{ at = 3, {fault} }}]", seed=seed)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sampled(range(3), in_ci=[0]))
 def test_almost_total_loss_reads_like_a_partition(seed):
     """Changes, calls and the verdict are the same as with each peer alone."""
     lossy = under('disturb = "all", loss = 0.999', seed)
@@ -116,7 +117,7 @@ def test_almost_total_loss_reads_like_a_partition(seed):
     assert lossy.reach[0].unreached == pytest.approx(cut.reach[0].unreached, abs=0.02)
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", sampled(range(2), in_ci=[0]))
 @pytest.mark.parametrize(
     ("key", "values"),
     [

@@ -76,6 +76,7 @@ def test_an_interrupted_sweep_goes_on_with_what_is_missing(tmp_path: Path) -> No
 
 
 @pytest.mark.long
+@outside_ci
 def test_a_finished_sweep_runs_nothing(tmp_path: Path) -> None:
     """The table of a finished sweep is made from its saved results."""
     plan = planned("0")
@@ -86,6 +87,7 @@ def test_a_finished_sweep_runs_nothing(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
+@outside_ci
 def test_more_seeds_and_values_run_only_what_is_new(tmp_path: Path) -> None:
     """The table gains the new rows; a smaller sweep afterwards shows only its own."""
     small, large = planned("0"), planned("0", "0.1", seeds=3)
@@ -229,6 +231,7 @@ def test_progress_counts_what_was_there_and_what_failed(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
+@outside_ci
 def test_long_runs_begin_first(tmp_path: Path) -> None:
     """If a long run began last, one core would still work on it when the others are done."""
     plan = make_plan("propagate", {"peers": ["3", "6", "4"]}, seeds=1, changes={"duration": "5"})

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from collections.abc import Collection
 from typing import Final
 
 import pytest
@@ -42,3 +43,9 @@ def needs(*programs: str) -> pytest.MarkDecorator:
     """Return the mark for tests that run these programs."""
     reason = missing(*programs)
     return pytest.mark.skipif(reason is not None, reason=str(reason))
+
+
+def sampled(values: Collection[object], *, in_ci: Collection[object]) -> list[object]:
+    """Return the values of one parameter; all but those of `in_ci` are marked `outside_ci`."""
+    assert all(value in values for value in in_ci), f"{in_ci} has an unknown value"
+    return [pytest.param(value, marks=() if value in in_ci else outside_ci) for value in values]

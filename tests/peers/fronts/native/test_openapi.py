@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 import trio
+from real.needed import outside_ci
 from virtual.http_wire import serve_lab
 from virtual.whole_peers import Town
 
@@ -136,6 +137,7 @@ checks.negative_data_rejection.enabled = false
 
 @pytest.mark.long
 @pytest.mark.processes
+@outside_ci
 async def test_a_peer_answers_as_described_whatever_is_asked(town: Town, tmp_path: Path) -> None:
     """Schemathesis makes 1,000 valid and invalid requests from the description."""
     (tmp_path / "schemathesis.toml").write_text(SETTINGS)

@@ -16,6 +16,7 @@ from trio.testing import MockClock
 
 pytest.importorskip("envoy")
 
+from real.needed import outside_ci
 from virtual.all_requests import Entry, Http, Request, all_clusters, entries
 from virtual.guarded_peer import MARKERS, NAMESPACES, OWNER, GuardedPeer, open_guarded_peer
 
@@ -167,7 +168,13 @@ def faults(entry: Entry, effects: Iterable[Effect], token: Token) -> Iterator[st
             yield f"answers {status}: {request}"
 
 
-@pytest.mark.parametrize("name", TOKENS)
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=outside_ci if name == "default-namespace" else ())
+        for name in TOKENS
+    ],
+)
 async def test_a_token_reaches_only_what_it_covers(
     peer: GuardedPeer, name: str | None, autojump_clock: MockClock
 ) -> None:

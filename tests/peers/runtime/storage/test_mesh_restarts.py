@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 import trio
 from campaigns.restarting import Work
+from real.needed import outside_ci
 from trio.testing import MockClock
 from virtual.whole_peers import Town, alive, open_town, schedule_by_seed, until
 
@@ -18,7 +19,7 @@ async def _restart(town: Town, work: Work, place: Path, number: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("at_once", [False, True])
+@pytest.mark.parametrize("at_once", [pytest.param(False, marks=outside_ci), True])
 async def test_nothing_durable_is_lost_by_restarts(
     autojump_clock: MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at_once: bool
 ) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 import trio
+from real.needed import outside_ci
 from trio.testing import MockClock
 from virtual.whole_peers import PORT, Town, alive, ids, open_town, schedule_by_seed, until
 
@@ -107,7 +108,7 @@ async def test_what_was_set_aside_leads_back(autojump_clock: MockClock, tmp_path
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("is_left", [False, True])
+@pytest.mark.parametrize("is_left", [pytest.param(False, marks=outside_ci), True])
 async def test_a_peer_waits_for_its_seed_with_all_that_it_has(
     autojump_clock: MockClock, tmp_path: Path, is_left: bool
 ) -> None:

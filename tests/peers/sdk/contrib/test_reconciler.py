@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 import trio
+from real.needed import sampled
 
 from gossamer import GossamerError, NotFound, Unavailable
 from gossamer.client import AccessDenied
@@ -163,7 +164,7 @@ _EVENTS = (
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", _SEEDS)
+@pytest.mark.parametrize("seed", sampled(_SEEDS, in_ci=[0, 1, 202, 273]))
 async def test_listed_exactly_if_it_serves_and_nobody_took_it_out(seed, autojump_clock):
     rng = random.Random(seed)
     async with memory_mesh(1, seed=seed, registry={"preserve_for": 1}) as mesh:

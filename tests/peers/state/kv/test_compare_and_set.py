@@ -5,6 +5,7 @@ from itertools import count
 
 import pytest
 import trio
+from real.needed import outside_ci
 from virtual.whole_peers import alive, schedule_by_seed, until
 
 from gossamer import BadInput, Changed, Unavailable
@@ -357,7 +358,7 @@ async def add(mesh, number, times, found):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("killed", [None, 0, 1, 2])
+@pytest.mark.parametrize("killed", [pytest.param(None, marks=outside_ci), 0, 1, 2])
 async def test_no_addition_to_a_counter_is_lost(killed, monkeypatch, autojump_clock):
     schedule_by_seed(monkeypatch, 1)
     async with memory_mesh(3) as mesh:

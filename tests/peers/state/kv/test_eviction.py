@@ -6,6 +6,7 @@ Parts have 400 records here, so that a test reaches their limits soon.
 from random import Random
 
 import pytest
+from real.needed import outside_ci
 from virtual.instant_mesh import UNIX, InstantMesh, InstantPeer
 from virtual.seeds import trial_seeds
 
@@ -46,7 +47,7 @@ def equal(mesh: InstantMesh) -> bool:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("together", [1, 7])
+@pytest.mark.parametrize("together", [pytest.param(1, marks=outside_ci), 7])
 def test_keys_that_come_and_go_refuse_no_service(together: int) -> None:
     """Services can register at either peer, also at one that takes over tombstones.
 
@@ -216,6 +217,7 @@ def test_a_kind_that_takes_most_of_its_room_is_named_with_a_remedy() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(4))
+@outside_ci
 def test_peers_are_equal_near_their_limits_whoever_comes_and_leaves(seed: int) -> None:
     """No confirmed write is lost, no deleted key returns, and every service can register."""
     rng = Random(seed)

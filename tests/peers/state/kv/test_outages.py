@@ -5,6 +5,7 @@ from shutil import rmtree
 
 import pytest
 import trio
+from real.needed import outside_ci
 from trio.testing import MockClock
 from virtual.whole_peers import PORT, Town, alive, open_town, until
 
@@ -75,7 +76,7 @@ async def test_the_copies_on_one_disk_replace_a_lost_disk(
 
 @pytest.mark.long
 @pytest.mark.parametrize("order", [(1, 2), (2, 1)])
-@pytest.mark.parametrize("delay", [0.0, pytest.param(1.1 * HOUR, marks=pytest.mark.long)])
+@pytest.mark.parametrize("delay", [0.0, pytest.param(1.1 * HOUR, marks=outside_ci)])
 async def test_a_write_that_only_one_disk_has_counts_after_days(
     autojump_clock: MockClock, tmp_path: Path, order: tuple[int, int], delay: float
 ) -> None:

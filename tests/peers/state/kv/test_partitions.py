@@ -4,6 +4,7 @@ Afterwards all peers have the same ones, and no value is lost.
 """
 
 import pytest
+from real.needed import outside_ci
 from virtual.instant_mesh import InstantMesh
 from virtual.planted import PlantedError, collecting
 
@@ -12,6 +13,7 @@ BOTH = LEFT[4_000:]
 
 
 @pytest.mark.long
+@outside_ci
 def test_10_000_keys_that_both_sides_wrote_are_equal_5_s_after_the_partition() -> None:
     """Each key that both sides wrote has one conflict copy, at all peers."""
     mesh = InstantMesh("a", "b", "c", "d")

@@ -5,6 +5,7 @@ from itertools import count
 
 import pytest
 import trio
+from real.needed import outside_ci
 from virtual.firewalls import rejecting
 from virtual.whole_peers import alive, until, vanish
 
@@ -68,7 +69,7 @@ async def test_a_job_confirms_the_last_ones_death_before_its_first_probe(autojum
         assert await decided(mesh.peers[:1]) == 1
 
 
-@pytest.mark.parametrize("partition", [rejected, dropped])
+@pytest.mark.parametrize("partition", [pytest.param(rejected, marks=outside_ci), dropped])
 async def test_a_minority_refuses_even_with_jobs_that_join_it(partition, autojump_clock):
     async with memory_mesh(0) as mesh:
         peers = await start(mesh, 1, 2, 3, 4, 5)
@@ -117,7 +118,7 @@ async def test_a_voter_that_restarts_restores_the_quorum(autojump_clock):
         assert await decided(mesh.peers[:2]) == 1
 
 
-@pytest.mark.parametrize("silent", [False, True])
+@pytest.mark.parametrize("silent", [pytest.param(False, marks=outside_ci), True])
 async def test_workers_that_die_together_can_restart_under_new_names(silent, autojump_clock):
     async with memory_mesh(0) as mesh:
         first = await start(mesh, 1)

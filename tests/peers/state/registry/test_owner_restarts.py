@@ -1,6 +1,7 @@
 """Leases when their owner dies, restarts, is suspended, or loses the instance to another peer."""
 
 import pytest
+from real.needed import outside_ci
 from virtual.instant_mesh import InstantMesh
 
 MINUTE = 60.0
@@ -22,7 +23,7 @@ def never(mesh: InstantMesh, names: str, seconds: float) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("ttl", [4, 60, 3600])
+@pytest.mark.parametrize("ttl", [4, 60, pytest.param(3600, marks=outside_ci)])
 @pytest.mark.parametrize("seeds", ["a", "cd"])
 def test_a_lease_that_is_over_does_not_begin_again(
     mesh: InstantMesh, ttl: float, seeds: str

@@ -5,6 +5,7 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
+from real.needed import sampled
 from virtual.instant_mesh import InstantMesh
 from virtual.planted import Planted, PlantedError, collecting
 
@@ -71,7 +72,7 @@ STEPS: dict[str, Step] = {
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", STEPS)
+@pytest.mark.parametrize("name", sampled(STEPS, in_ci=["a registration", "a deregistration"]))
 def test_a_fault_anywhere_in_the_registry_harms_no_other_instance(name: str) -> None:
     """Each function that runs when a peer receives a change fails once, one at a time."""
     tried: set[str] = set()

@@ -263,7 +263,7 @@ class Entry:
         best, best_rank = Decision(removed, None), (removed, True, False, "")
         for owner, record in self.records.items():
             rank = (record.override_stamp, True, record.override is None, owner)
-            if rank > best_rank and not self.has_ended(record) and owner not in without:
+            if rank > best_rank and self._has_valid_override(record) and owner not in without:
                 best, best_rank = Decision(record.override_stamp, record.override), rank
         for writer, op in self.remote_ops.items():
             rank = (op.stamp, False, op.override is None, writer)
@@ -301,7 +301,19 @@ class Entry:
         """Whether a record's report counts. The expiry of another owner's lease does not end it."""
         if record.checks:  # their results end with the record
             return not self.has_ended(record)
-        return all(op.is_expiry for op in self.remote_ops.values() if op.ends(record))
+        return not self._is_deregistered(record)
+
+    def _has_valid_override(self, record: Record) -> bool:
+        """Whether a record's override counts: its instance continues, perhaps at another owner."""
+        if not self.has_ended(record):
+            return True
+        return not self._is_deregistered(record) and any(
+            other.registered_ms == record.registered_ms and not self.has_ended(other)
+            for other in self.records.values()
+        )
+
+    def _is_deregistered(self, record: Record) -> bool:
+        return any(op.ends(record) and not op.is_expiry for op in self.remote_ops.values())
 
     def concerns(self, report: RemoteOp, place: Place) -> bool:
         """Whether a report is about the service at a place, and not another one with its id."""

@@ -135,7 +135,8 @@ def test_a_deregistration_ends_a_standby_that_has_copied_later_values(mesh, ttl)
     assert mesh["c"].ids() == []
 
 
-def test_a_report_outlives_the_expiry_at_another_owner(mesh):
+@pytest.mark.parametrize("call", ["report", "set_status"])
+def test_a_status_outlives_the_expiry_at_another_owner(mesh, call):
     register(mesh, "a", "v1", ttl=4)
     mesh.cut("ab", "cde")
     register(mesh, "c", "v2", ttl=4)
@@ -143,7 +144,7 @@ def test_a_report_outlives_the_expiry_at_another_owner(mesh):
     mesh["a"].registry.heartbeat(*INSTANCE, mesh.now)
     register(mesh, "d", "v3", ttl=4)
     mesh.run(0.2)
-    mesh["a"].registry.report(*INSTANCE, "DOWN", now=mesh.now)
+    getattr(mesh["a"].registry, call)(*INSTANCE, "DOWN", now=mesh.now)
     mesh.run(1)  # the standby at c expires, and its removal covers the record of a
     assert mesh["b"].status() == "DOWN"
     mesh["a"].stopped = True

@@ -8,6 +8,7 @@ It imports only the standard library, and knows a peer by its command and its HT
     faults     what happens to the hosts in a round
     clients    services, writers of keys and readers
     interfaces their requests in the native, Eureka and Consul interfaces
+    agreement  the wait at the end of a round
     history    what was asked, answered and done to the hosts
     checker    which answers break a promise
 """

@@ -16,10 +16,10 @@ import tempfile
 import time
 from collections import Counter
 from contextlib import ExitStack
-from math import inf
 from pathlib import Path
 
-from .checker import HARMLESS, Breach, disagreement, judge
+from .agreement import come_to_rest, has_right_members
+from .checker import Breach, disagreement, judge
 from .clients import Clients, add_ballast, read
 from .faults import KINDS, Faults, wait_until_ready
 from .history import History, Round
@@ -29,11 +29,6 @@ from .interfaces import READS, send
 _BUILD = Path(__file__).parents[2] / "build" / "chaos"
 _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
-# In seconds: how long peers may differ after a repair, and how long they may agree on something
-# wrong. Both are far more than they need, and only a run that fails waits that long.
-_TO_AGREE = 90.0
-_TO_CORRECT = 20.0
-
 
 def say(text: str) -> None:
     """Print a line at once."""
@@ -42,7 +37,6 @@ def say(text: str) -> None:
 
 def ask_all(site: Site, this: Round) -> str:
     """Record the answers of all peers as the round's last ones; return why they are not at rest."""
-    names = {each.name for each in site.hosts}
     this.final, this.incarnations = [], {}
     answers = []
     for host in site.hosts:
@@ -51,9 +45,9 @@ def ask_all(site: Site, this: Round) -> str:
         if reply.status != 200:
             return f"{life} does not answer"
         members = {each["name"]: each for each in reply.json()["members"]}
-        living = {name for name, each in members.items() if each["status"] == "alive"}
-        if living != names or any(each["status"] == "suspect" for each in members.values()):
-            return f"{life} lists { ({name: each['status'] for name, each in members.items()}) }"
+        statuses = {name: member["status"] for name, member in members.items()}
+        if not has_right_members(site, statuses):
+            return f"{life} lists {statuses}"
         this.incarnations[life] = "{epoch}/{incarnation}".format(**members[host.name])
     for topic, interface in READS:
         # The other interfaces derive from the same state, so one peer is enough.
@@ -65,36 +59,6 @@ def ask_all(site: Site, this: Round) -> str:
             answers.append(answer)
     this.final = answers
     return disagreement(answers)
-
-
-def come_to_rest(site: Site) -> str:
-    """End a round: wait until the peers agree twice on something right, or patience ends.
-
-    Returns the last thing that it had to wait for.
-    """
-    history, this = site.history, site.history.rounds[-1]
-    deadline = history.now() + _TO_AGREE
-    awaited, was_right = "", False
-    while True:
-        this.unrest = ask_all(site, this)
-        this.end = now = history.now()
-        for host in site.hosts:
-            if host.exit_code is not None:
-                this.unrest = f"{host.peer.life.name} has ended with exit code {host.exit_code}"
-                return this.unrest
-        this.agreed = inf if this.unrest else min(this.agreed, now)
-        wrong = [] if this.unrest else judge(history, len(history.rounds) - 1, only_final=True)
-        # A disk that has not caught up would lose changes in the next round.
-        doubts = {code for each in this.final for code in each.reasons} - (HARMLESS - {"disk"})
-        if doubts and not (this.unrest or wrong):
-            this.unrest = f"the answers are still degraded: {', '.join(sorted(doubts))}"
-        is_right = not (this.unrest or wrong)
-        if not is_right:
-            awaited = this.unrest or f"{wrong[0].subject} is wrong"
-        if was_right if is_right else now > (this.agreed + _TO_CORRECT if wrong else deadline):
-            return awaited
-        was_right = is_right
-        time.sleep(0.6)
 
 
 def compare_fresh_peer(site: Site) -> str:
@@ -121,7 +85,7 @@ def compare_fresh_peer(site: Site) -> str:
 
 def run(site: Site, clients: Clients, options: argparse.Namespace) -> list[Breach]:
     """Start the peers and bring rounds of faults; return the broken promises."""
-    history, faults = site.history, Faults(site, options.seed)
+    history, faults = site.history, Faults(site, options.seed, wait_until_ready)
     history.rounds.append(Round(0.0, outage=True))
     for host in site.hosts:
         host.start()
@@ -143,7 +107,7 @@ def run(site: Site, clients: Clients, options: argparse.Namespace) -> list[Breac
             getattr(faults, kind)()
         clients.pause()
         repaired, this = history.now(), history.rounds[-1]
-        awaited = come_to_rest(site)
+        awaited = come_to_rest(site, ask_all)
         if clients.errors:
             raise clients.errors[0]
         # A busy machine takes longer, and tries no less.

@@ -23,7 +23,7 @@ _GOES = {"change": 2, "repeat": 2, "deregister": 2, "override": 1, "rest": 4}
 _IDLE = {"change": 1, "repeat": 1, "rest": 25}
 _FALLS_SILENT = {"change": 1, "override": 2, "silence": 1, "rest": 4}
 
-_SERVICES = [
+SERVICES = [
     (Subject("plain-1", "plain"), "native", _STAYS),
     (Subject("plain-2", "plain"), "native", _GOES),
     *((Subject(f"plain-{number}", "plain"), "native", _IDLE) for number in range(3, 9)),
@@ -82,7 +82,7 @@ class Clients:
         self.deciding = False
         self.ended = threading.Event()
         self.errors: list[Exception] = []
-        self._clients: list[_Client] = [_Service(self, *each) for each in _SERVICES]
+        self._clients: list[_Client] = [Service(self, *each) for each in SERVICES]
         self._clients += [_Writer(self, *each) for each in _KEYS]
         self.swapper = _Swapper(self, Subject("swapped", "key"))
         self._clients.append(self.swapper)
@@ -135,9 +135,12 @@ class _Client:
         clients.history.subjects.append(subject)
 
     def run(self) -> None:
-        while not self._clients.ended.wait(SKEW + self._random.uniform(0.05, 0.4)):
+        while not self._clients.ended.wait(self._next_pause()):
             with self.busy:
                 self._step()
+
+    def _next_pause(self) -> float:
+        return SKEW + self._random.uniform(0.05, 0.4)
 
     def _step(self) -> None:
         raise NotImplementedError
@@ -223,7 +226,7 @@ class _Swapper(_Client):
             return any(200 <= status < 300 for status in list(pool.map(swap, hosts)))
 
 
-class _Service(_Client):
+class Service(_Client):
     """A service with its operator. It stays with one peer for a while, and then takes another."""
 
     def __init__(

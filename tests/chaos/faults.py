@@ -37,7 +37,10 @@ def wait_until_ready(hosts: Iterable[Host]) -> None:
 class Faults:
     """Brings the faults of one seed."""
 
-    def __init__(self, site: Site, seed: int) -> None:
+    def __init__(
+        self, site: Site, seed: int, wait_until_ready: Callable[[list[Host]], None]
+    ) -> None:
+        self._sleep, self._wait_until_ready = site.sleep, wait_until_ready
         self._hosts, self._history = site.hosts, site.history
         self._random = Random(seed)
         self._note = site.history.note
@@ -66,8 +69,7 @@ class Faults:
     def loss(self) -> None:
         """Lose a share of all packets."""
         share = self._random.choice([10, 30, 50])
-        by_chance = f"numgen random mod 100 < {share}"
-        self._drop(f"{share} % of all packets are lost", lambda *_: True, by_chance)
+        self._drop(f"{share} % of all packets are lost", lambda *_: True, percent=share)
         self._wait(5, 7)
         self._heal()
 
@@ -97,7 +99,7 @@ class Faults:
         self._split([[host], [each for each in self._hosts if each is not host]])
         self._note(f"{host.name} falls asleep")
         host.send(signal.SIGSTOP)
-        time.sleep(seconds)
+        self._sleep(seconds)
         host.move_clocks(slept=seconds)
         self._note(f"{host.name} wakes")
         host.send(signal.SIGCONT)
@@ -111,7 +113,7 @@ class Faults:
         for host in self._random.sample(self._hosts, len(self._hosts)):
             self._terminate([host])
             self._start([host])
-            wait_until_ready([host])
+            self._wait_until_ready([host])
 
     def full(self) -> None:
         """Fill a disk; perhaps the peer dies before there is room again."""
@@ -207,7 +209,7 @@ class Faults:
                 self._drop(
                     f"no {protocol.upper()} passes between {_names(some)} and {_names(rest)}",
                     lambda sender, host: (sender in some) != (host in some),
-                    f"meta l4proto {protocol}",
+                    protocol=protocol,
                 )
 
     def _split(self, sides: list[list[Host]], remark: str = "") -> None:
@@ -220,11 +222,18 @@ class Faults:
     def _heal(self) -> None:
         self._drop("the network heals", lambda *_: False)
 
-    def _drop(self, text: str, is_hit: Callable[[Host, Host], bool], match: str = "") -> None:
+    def _drop(
+        self,
+        text: str,
+        is_hit: Callable[[Host, Host], bool],
+        protocol: str = "",
+        percent: int = 100,
+    ) -> None:
         self._history.rounds[-1].cut = True
         self._note(text)
         for host in self._hosts:
-            host.drop([x for x in self._hosts if x is not host and is_hit(x, host)], match)
+            senders = [other for other in self._hosts if other is not host and is_hit(other, host)]
+            host.drop(senders, protocol, percent)
 
     def _kill(self, hosts: list[Host]) -> None:
         self._end(hosts, signal.SIGKILL)
@@ -249,4 +258,4 @@ class Faults:
         self._note(f"start of {', '.join(each.peer.life.name for each in hosts)}")
 
     def _wait(self, least: float, most: float) -> None:
-        time.sleep(self._random.uniform(least, most))
+        self._sleep(self._random.uniform(least, most))

@@ -11,6 +11,7 @@ import os
 import shutil
 import signal
 import subprocess
+import time
 from array import array
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, suppress
@@ -174,8 +175,11 @@ class Host:
         """Give back what `fill_disk` took."""
         (self.mount / "filler").unlink()
 
-    def drop(self, senders: Iterable["Host"], match: str = "") -> None:
-        """Drop the packets from some hosts that match an expression of nftables, and no others."""
+    def drop(self, senders: Iterable["Host"], protocol: str, percent: int) -> None:
+        """Drop a share of the packets from some hosts, and no others; `protocol` may be empty."""
+        match = f"meta l4proto {protocol}" if protocol else ""
+        if percent < 100:
+            match += f" numgen random mod 100 < {percent}"
         rules = "".join(f"ip saddr {each.address} {match} drop\n" for each in senders)
         chain = f"chain input {{\ntype filter hook input priority 0\n{rules}}}"
         script = f"flush ruleset\ntable ip chaos {{\n{chain}\n}}\n"
@@ -197,6 +201,10 @@ class Site:
         self.hosts = [Host(self, number) for number in range(6)]
         self.spare = Host(self, 6)
         """Runs a fresh peer now and then, and has no faults."""
+
+    def sleep(self, seconds: float) -> None:
+        """Let the peers and the clients work."""
+        time.sleep(seconds)
 
     def build(self, cleanup: ExitStack) -> None:
         """Make the hosts, and move this thread and those that it starts into the switch."""

@@ -11,4 +11,6 @@ It imports only the standard library, and knows a peer by its command and its HT
     agreement  the wait at the end of a round
     history    what was asked, answered and done to the hosts
     checker    which answers break a promise
+
+`simulated` is a separate program, which imports Gossamer and runs such rounds on a virtual clock.
 """

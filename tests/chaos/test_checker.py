@@ -231,12 +231,16 @@ def test_a_saved_history_gets_the_same_verdict(tmp_path):
 
 def test_the_program_imports_only_the_standard_library():
     imported = set()
-    for path in set(Path(__file__).parent.rglob("*.py")) - {Path(__file__)}:
+    for path in Path(__file__).parent.rglob("*.py"):
+        if path.stem.startswith("test_") or path.stem == "simulated":
+            continue
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.Import):
                 imported |= {each.name for each in node.names}
             elif isinstance(node, ast.ImportFrom) and not node.level:
                 imported.add(node.module)
+            elif isinstance(node, ast.ImportFrom):
+                assert "simulated" not in {node.module, *(alias.name for alias in node.names)}
     assert {each.partition(".")[0] for each in imported} <= sys.stdlib_module_names
 
 

@@ -268,7 +268,7 @@ def describe(host: SimulatedHost, subject: str) -> str:
                 f" {record.override and record.override.reason}@{record.override_stamp:x}"
             )
         for writer, op in [*entry.remote_ops.items(), *entry.reports.items()]:
-            kind = op.kind if op.lapsed_ms is None else "expiry"
+            kind = "expiry" if op.is_expiry else op.kind
             parts.append(f"{writer} to {op.owner}: {kind}@{op.stamp:x}")
     return " | ".join(parts)
 

@@ -410,7 +410,7 @@ class OwnRecordReconciler:
 
     def _survive(self, subject: InstanceKey, facts: Facts, removal: RemoteOp, now: float) -> None:
         record, expired = facts.mine, removal.expired
-        if expired is not None and facts.has_heartbeat:
+        if expired is not None and record.leased:  # old values must not get the later stamp
             with suppress(TailTooLarge):
                 record = with_values_of(record, expired, self._me)
             if expired.override_stamp > record.override_stamp:

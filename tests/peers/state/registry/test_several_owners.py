@@ -152,3 +152,19 @@ def test_a_status_outlives_the_expiry_at_another_owner(mesh, call):
     mesh.run(2)
     assert shown(mesh, "b") == ("d", "v3")
     assert {mesh[name].status() for name in "bcde"} == {"DOWN"}
+
+
+def test_a_resumed_lease_does_not_overwrite_a_later_registration(mesh):
+    register(mesh, "e", "v1", ttl=10)
+    register(mesh, "b", "v1", ttl=10)
+    for _ in range(8):
+        mesh.run(1)
+        mesh["e"].registry.heartbeat(*INSTANCE, mesh.now)
+    mesh.kill("e")
+    register(mesh, "a", "v2", ttl=10)
+    register(mesh, "c", "v2", ttl=10)
+    mesh.run(2.5)  # the standby at b expires, and its removal covers the record of e
+    mesh["a"].gossip.leave(mesh.now)
+    mesh.spread()
+    mesh.start("e", seeds="d")
+    assert {shown(mesh, name)[1] for name in "bcde"} == {"v2"}

@@ -26,6 +26,8 @@ _LEAST = 3
 # In milliseconds. A larger difference is corrected in one step, a smaller one gradually.
 _STEP = 1000.0
 _SLEWED = 1 / 8
+# In seconds: how long a greeting may have waited for a peer that was overloaded or paused.
+_GREETING_DELAY = 30.0
 
 
 class MeshClock:
@@ -126,12 +128,22 @@ class MeshClock:
         if len(self._clocks) + 1 < _LEAST and time_ms > self.time(now) + _STEP:
             self.adopt(name, wall_ms, time_ms, now)
         else:
-            self.record(name, wall_ms, now)
+            self.record(name, wall_ms, now, between=(now - _GREETING_DELAY, now))
 
-    def record(self, name: str, wall_ms: int, when: float) -> None:
-        """Take a member's clock into account, as it was at the monotonic time `when`."""
+    def record(
+        self, name: str, wall_ms: int, when: float, *, between: tuple[float, float] | None = None
+    ) -> None:
+        """Take a member's clock into account, as it was at the monotonic time `when`.
+
+        If that is an estimate, `between` has its bounds. A known clock that fits them is kept, or
+        the delays in a busy peer's own queues would make all other clocks seem slow.
+        """
         clock = wall_ms - when * 1000
         before = self._clocks.get(name)
+        if before is not None and between is not None and not self._doubted:
+            read_at = (wall_ms - before) / 1000
+            if between[0] <= read_at <= between[1]:
+                clock = before
         self._clocks.keep(name, clock)
         self._doubted = max(0, self._doubted - 1)
         if before is not None:

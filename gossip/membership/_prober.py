@@ -239,7 +239,8 @@ class Prober(Component):
                 self._coordinates.learn(ack.coordinates, row, sent_at, now)
             self._round_trips.note(row, sent_at, now)
         if ack.clock is not None and probe is not None:
-            self._clock.record(source, ack.clock, (probe.began_at + now) / 2)
+            round_trip = probe.began_at, now
+            self._clock.record(source, ack.clock, sum(round_trip) / 2, between=round_trip)
             self._signals.clock_heard(source, now)
 
     def on_ack(self, sequence: int, source: str, epoch: int, now: float) -> None:

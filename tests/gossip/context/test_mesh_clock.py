@@ -187,3 +187,19 @@ def test_the_clocks_that_are_remembered_are_bounded() -> None:
         clock.record(str(number), EPOCH, NOW)
     known = [number for number in range(1000) if clock.offset_of(str(number)) is not None]
     assert known == list(range(744, 1000))
+
+
+def test_queueing_delays_do_not_move_the_time_of_a_busy_peer():
+    """Its writes would lose to earlier ones of other peers."""
+    clock = MeshClock(EPOCH, NOW)
+    for name in "abc":
+        clock.record(name, EPOCH, NOW)
+    for name in "abc":
+        clock.compare(name, EPOCH, EPOCH, NOW + 4)
+    assert clock.offset == 0
+    for name in "abc":
+        clock.record(name, EPOCH, NOW + 2, between=(NOW, NOW + 4))
+    assert clock.offset == 0
+    for name in "abc":  # a short round trip shows that they were really set back
+        clock.record(name, EPOCH, NOW + 5, between=(NOW + 4.9, NOW + 5.1))
+    assert clock.offset == 5

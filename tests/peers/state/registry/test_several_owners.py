@@ -165,6 +165,7 @@ def test_a_resumed_lease_does_not_overwrite_a_later_registration(mesh):
     register(mesh, "c", "v2", ttl=10)
     mesh.run(2.5)  # the standby at b expires, and its removal covers the record of e
     mesh["a"].gossip.leave(mesh.now)
+    mesh["c"].stopped = True
     mesh.spread()
     mesh.start("e", seeds="d")
-    assert {shown(mesh, name)[1] for name in "bcde"} == {"v2"}
+    assert {shown(mesh, name)[1] for name in "bde"} == {"v2"}

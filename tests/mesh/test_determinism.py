@@ -5,7 +5,6 @@ import subprocess
 import sys
 
 import pytest
-from real.needed import outside_ci
 
 from gossamer.simulations import Duplication, Loss, Mesh, UniformLatency
 
@@ -33,7 +32,7 @@ def _story(seed: int) -> Mesh:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [0, pytest.param(1, marks=outside_ci)])
+@pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.long)])
 def test_the_same_seed_gives_the_same_digest(seed: int) -> None:
     """Two runs with one seed deliver the same bytes at the same times; another seed does not."""
     first, second = _story(seed), _story(seed)

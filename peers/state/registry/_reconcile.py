@@ -42,7 +42,7 @@ from ._reconcile_decision import Action, Facts, decide
 from ._record_builder import with_report
 from ._remote_op_format import RemoteOp, RemoteOpKind, expiry_tail, removal_tail
 from ._remote_op_queue import OwnerReminders, RemoteOpQueue
-from ._standbys import should_copy, with_values_of
+from ._standbys import is_replaced_permanent, should_copy, with_values_of
 from ._tombstones import InstanceTombstones
 from ._view import RegistryView
 from ._write_api import with_override
@@ -433,6 +433,8 @@ class OwnRecordReconciler:
         active = self.rivals.above(subject)
         if active is not None and active.owner == self._own.provenance[subject].taken_from:
             self._own.provenance.set(subject, taken_from=None)  # the service has moved back
+        if active is not None and is_replaced_permanent(mine, active.record):
+            return  # it is soon withdrawn, and must not be the only source of a status
         mine = self._follow(subject, entry, mine, now)
         decision = self._view.decision_for(subject, entry, mine.registered_ms)
         if decision != entry.decision():

@@ -3,6 +3,9 @@
 A standby copies the values of the latest registration, so that they survive its owner. A third peer
 may see that owner fail, or its record expire, before the copy arrives. It then keeps showing the
 later values for a grace period, so that its lookups do not go back in time.
+
+The same holds for the spare copy of a permanent instance: the withdrawal of the latest record may
+arrive before the deregistration that ends both.
 """
 
 from dataclasses import replace
@@ -32,6 +35,11 @@ def should_copy(standby: Record, latest: Record) -> bool:
         return False  # a file or a container defines it, and would register it again
     # A permanent record is withdrawn as a spare copy, or outlives a lease as it is.
     return not (standby.permanent and (latest.permanent or latest.leased))
+
+
+def is_replaced_permanent(record: Record, latest: Record) -> bool:
+    """Whether a record is a spare copy of a permanent instance that was registered again."""
+    return record.permanent and latest.permanent and record.stamp < latest.stamp
 
 
 def with_values_of(mine: Record, theirs: Record, me: str) -> Record:
@@ -99,8 +107,9 @@ class StandbyGraces:
         return record, inf
 
     def _expected(self, winner: str, record: Record, last: _Shown) -> Record | None:
-        """Return the record that the winner is about to publish, if that has other values."""
-        if winner in (self._me, last.owner) or not should_copy(record, last.record):
+        """Return the winner's record with the last shown values, if its own are outdated."""
+        will_copy = winner != self._me and should_copy(record, last.record)
+        if winner == last.owner or not (will_copy or is_replaced_permanent(record, last.record)):
             return None
         if (record.ttl_ms, record.permanent) != (last.record.ttl_ms, last.record.permanent):
             return None  # heartbeats are handled by the lifetime that lookups show

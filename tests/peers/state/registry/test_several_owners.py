@@ -7,9 +7,9 @@ from gossamer.peers import Registration
 INSTANCE = "orders", "one"
 
 
-def register(mesh, name, version, ttl=None):
+def register(mesh, name, version, ttl=None, **fields):
     wanted = Registration(
-        service="orders", id="one", address="10.1.0.1", port=80, tags=[version], ttl=ttl
+        service="orders", id="one", address="10.1.0.1", port=80, tags=[version], ttl=ttl, **fields
     )
     mesh[name].registry.register(wanted, mesh.now)
     mesh.spread()
@@ -169,3 +169,25 @@ def test_a_resumed_lease_does_not_overwrite_a_later_registration(mesh):
     mesh.spread()
     mesh.start("e", seeds="d")
     assert {shown(mesh, name)[1] for name in "bde"} == {"v2"}
+
+
+def test_a_spare_copy_stays_hidden_while_a_deregistration_is_on_its_way(mesh):
+    register(mesh, "a", "v1", permanent=True)
+    register(mesh, "b", "v2", permanent=True)
+    mesh["b"].registry.withdraw(*INSTANCE, mesh.now)  # as the first peer that receives it
+    mesh.spread()
+    assert {shown(mesh, name)[1] for name in "acde"} == {"v2"}
+    mesh["c"].registry.deregister(*INSTANCE, mesh.now)
+    mesh.spread()
+    assert {mesh[name].status() for name in "abcde"} == {None}
+
+
+def test_a_spare_copy_does_not_relay_an_override(mesh):
+    """A peer that had it only from there would lose it when the copy is withdrawn."""
+    register(mesh, "a", "v1", permanent=True)
+    register(mesh, "b", "v2", permanent=True)
+    disable(mesh, "b")
+    assert mesh["c"].registry._view.entry(INSTANCE).records["a"].override is None
+    mesh.kill("b")
+    mesh.run(30)
+    assert {mesh[name].status() for name in "acde"} == {"OUT_OF_SERVICE"}

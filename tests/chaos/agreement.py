@@ -38,7 +38,7 @@ def come_to_rest(site: Site, ask_all: Callable[[Site, Round], str]) -> str:
         this.agreed = inf if this.unrest else min(this.agreed, now)
         wrong = [] if this.unrest else judge(history, len(history.rounds) - 1, only_final=True)
         # A disk that has not caught up would lose changes in the next round.
-        doubts = {code for each in this.final for code in each.reasons} - (HARMLESS - {"disk"})
+        doubts = {code for answer in this.final for code in answer.reasons} - (HARMLESS - {"disk"})
         if doubts and not (this.unrest or wrong):
             this.unrest = f"the answers are still degraded: {', '.join(sorted(doubts))}"
         is_right = not (this.unrest or wrong)

@@ -82,7 +82,7 @@ class Clients:
         self.deciding = False
         self.ended = threading.Event()
         self.errors: list[Exception] = []
-        self._clients: list[_Client] = [Service(self, *each) for each in SERVICES]
+        self._clients: list[_Client] = [Service(self, *service) for service in SERVICES]
         self._clients += [_Writer(self, *each) for each in _KEYS]
         self.swapper = _Swapper(self, Subject("swapped", "key"))
         self._clients.append(self.swapper)

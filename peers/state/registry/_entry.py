@@ -276,7 +276,7 @@ class Entry:
 
         Of equal stamps, a report in a record wins over one in a remote op; then the writer
         wins whose name sorts last.
-        Returns None if there is no record, or if all records were removed.
+        Returns None if there is no record, or if no record has a valid report.
         A removal does not compete here, because a registration after it counts as a later report.
         A permanent record takes no results of checks from other copies: their peers may have been
         cut off from the instance.

@@ -13,7 +13,7 @@ reads the queued heartbeats. These are dated at the start of the stop, so that t
 the heartbeats that another owner has received since.
 
 A heartbeat for another owner's instance is answered immediately and forwarded to the owner.
-Heartbeats travel in batches, so an owner that has just received one defers an expiry for the next.
+An owner that has just received a batch of heartbeats defers an expiry until the next one is due.
 This peer takes the instance over only if the owner is not here, or has not acknowledged for a
 third of the lease.
 So an instance keeps its owner, whichever peers its heartbeats reach.

@@ -1,22 +1,27 @@
 """The one ranking of instances, for everything that finds an address to call.
 
-1. Healthy: verified, and not suspect.
+1. Healthy: verified, and without a mark.
 2. Suspect: its owner is alive, but the failure detector doubts it.
-3. Unverified: its owner is gone.
+3. Failing: its owner reports that it serves no request.
+4. Unverified: its owner is gone.
 
 Within each tier, instances of weight 0 come last. Calls go to the best rank that has an instance;
 region, zone and distance only decide among equals.
 
+Callers that do not learn from their calls, such as those of DNS, follow the half-weight rule: if
+the unmarked instances hold under half of the weight, failing ones fill the gap. Otherwise the few
+that are left could break under the load. `serving_tiers` and `serving_ranks` apply this rule.
+
 It is below the model, so that commands can rank JSON documents and still start quickly.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Protocol, TypeVar
 
 _T = TypeVar("_T")
 
 # Lower is better. The odd numbers are the ranks of weight 0.
-HEALTHY, SUSPECT, UNVERIFIED, ABSENT = 0, 2, 4, 6
+HEALTHY, SUSPECT, FAILING, UNVERIFIED, ABSENT = 0, 2, 4, 6, 8
 
 
 class Marked(Protocol):
@@ -26,6 +31,8 @@ class Marked(Protocol):
     def verified(self) -> bool: ...
     @property
     def suspect(self) -> bool: ...
+    @property
+    def failing(self) -> bool: ...
 
 
 class Weighted(Marked, Protocol):
@@ -36,11 +43,12 @@ class Weighted(Marked, Protocol):
 
 
 class JsonInstance:
-    """Lets the JSON document of an instance be ranked; older peers send no `suspect`."""
+    """Lets the JSON document of an instance be ranked; it has only the marks that are set."""
 
     def __init__(self, document: Mapping[str, Any]) -> None:
         self.verified = bool(document.get("verified"))
         self.suspect = bool(document.get("suspect"))
+        self.failing = bool(document.get("failing"))
         self.weight: int = document.get("weight", 1)
 
 
@@ -48,12 +56,54 @@ def tier_of(instance: Marked) -> int:
     """Return the rank without regard to the weight, which is the order of listings."""
     if not instance.verified:
         return UNVERIFIED
+    return FAILING if instance.failing else _tier_of_owner(instance)
+
+
+def _tier_of_owner(instance: Marked) -> int:
     return SUSPECT if instance.suspect else HEALTHY
 
 
 def rank_of(instance: Weighted) -> int:
     """Return the rank of an instance that is `UP`."""
     return tier_of(instance) + (not instance.weight)
+
+
+def serving_tiers(instances: Sequence[Weighted]) -> list[int]:
+    """Return the tier of each instance under the half-weight rule.
+
+    The first failing instances fill the gap, so all peers choose the same ones from a listing.
+    """
+    tiers = [tier_of(instance) for instance in instances]
+    if FAILING not in tiers or (best := min(map(rank_of, instances))) >= FAILING:
+        return tiers
+    # Instances of weight 0 share the calls equally when they are the best.
+    unmarked = sum(instance.weight or 1 for instance in instances if rank_of(instance) == best)
+    fillers = [
+        (position, instance.weight)
+        for position, instance in enumerate(instances)
+        if tiers[position] == FAILING and _tier_of_owner(instance) + (not instance.weight) <= best
+    ]
+    gap = (sum(weight or 1 for _, weight in fillers) - unmarked) / 2
+    # Instances of weight 0 get no calls beside a filler, so they cannot hold a part of the half.
+    needs_all = gap > 0 and best % 2 == 1
+    for position, weight in fillers:
+        if gap > 0 or needs_all:
+            tiers[position] = best - best % 2
+            gap -= weight
+    return tiers
+
+
+def serving_ranks(instances: Sequence[Weighted]) -> list[int]:
+    """Return the rank of each instance under the half-weight rule."""
+    tiers = serving_tiers(instances)
+    return [tier + (not instance.weight) for tier, instance in zip(tiers, instances, strict=True)]
+
+
+def keep_serving(items: Sequence[_T], instance_of: Callable[[_T], Weighted]) -> list[_T]:
+    """Return the items that get the calls of a caller that does not learn, in their order."""
+    ranks = serving_ranks([instance_of(item) for item in items])
+    best = min(ranks, default=ABSENT)
+    return [item for rank, item in zip(ranks, items, strict=True) if rank == best]
 
 
 def keep_best(items: Iterable[_T], key: Callable[[_T], int]) -> list[_T]:

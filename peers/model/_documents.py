@@ -101,6 +101,12 @@ class InstanceJson(TypedDict):
     verified: bool
     suspect: NotRequired[bool]
     """Only for an instance whose owner the failure detector doubts."""
+    failing: NotRequired[bool]
+    """Only for an instance whose owner reports that it serves no request."""
+    failing_reason: NotRequired[str]
+    """Only with `failing`: its cause."""
+    failing_tentative: NotRequired[bool]
+    """Only with `failing`: whether a single caller's requests caused it."""
     registered_at: Moment
     updated_at: Moment
     stamp: str

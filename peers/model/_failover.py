@@ -1,6 +1,7 @@
 """Compares regions by their best instance, for callers that follow the traffic rule `failover`."""
 
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
 
 from gossamer.peers.inputs.ranking import ABSENT, first_best, rank_of
 
@@ -11,10 +12,15 @@ from ._traffic_rules import NEAREST
 
 
 def best_rank(instances: Iterable[Instance]) -> int:
-    """Return the best rank among the instances that can be called; `ABSENT` if none can."""
+    """Return the rank of a region: that of its best callable instance, or `ABSENT`."""
     usable = (instance for instance in instances if instance.routed and instance.status == "UP")
-    best = first_best(usable, rank_of)
-    return ABSENT if best is None else rank_of(best)
+    best = first_best(usable, _rank_between_regions)
+    return ABSENT if best is None else _rank_between_regions(best)
+
+
+def _rank_between_regions(instance: Instance) -> int:
+    # The bad requests of one caller must not move all other callers to another region.
+    return rank_of(replace(instance, failing=False) if instance.failing_tentative else instance)
 
 
 def regions_of_rule(everywhere: Lookup, rule: tuple[str, ...]) -> list[str]:

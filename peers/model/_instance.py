@@ -114,6 +114,12 @@ class Instance(Copyable):
     """The `HOST:PORT` at which other regions call it, if it was registered with one."""
     suspect: bool = False
     """Whether the failure detector suspects its owner; it is then chosen only as a last resort."""
+    failing: bool = False
+    """Whether its owner reports that it serves no request; callers then prefer other instances."""
+    failing_reason: str = ""
+    """Why it is `failing`, such as `no worker has loaded the application`."""
+    failing_tentative: bool = False
+    """Whether it is `failing` for a single caller's requests, which causes no regional failover."""
 
     def __post_init__(self) -> None:
         """Set `ip` if the address is numeric."""
@@ -197,6 +203,9 @@ class Instance(Copyable):
             owner=shown["owner"],
             verified=shown["verified"],
             suspect=shown.get("suspect", False),
+            failing=shown.get("failing", False),
+            failing_reason=shown.get("failing_reason", ""),
+            failing_tentative=shown.get("failing_tentative", False),
             registered_at=read_moment(shown["registered_at"]),
             updated_at=read_moment(shown["updated_at"]),
             override=None if override is None else Override.from_json(override),
@@ -240,6 +249,10 @@ class Instance(Copyable):
             shown["ip"] = self.ip
         if self.suspect:
             shown["suspect"] = True
+        if self.failing:
+            shown["failing"] = True
+            shown["failing_reason"] = self.failing_reason
+            shown["failing_tentative"] = self.failing_tentative
         if self.permanent:
             shown["permanent"] = True
         if self.region is not None:

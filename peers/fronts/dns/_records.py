@@ -115,6 +115,7 @@ class DnsOffer(NamedTuple):
     weight: int
     verified: bool
     suspect: bool
+    failing: bool
     texts: tuple[bytes, ...]
     """Its metadata, without pairs that are too long for DNS."""
 
@@ -125,9 +126,8 @@ class DnsOffer(NamedTuple):
         name = b"" if address else encode_name(dns.name.from_text(instance.address))
         pairs = (f"{key}={value}".encode() for key, value in instance.metadata.items())
         texts = tuple(each for each in pairs if len(each) <= _TEXT_BYTES)
-        return cls(
-            address, name, port, weight_of(instance), instance.verified, instance.suspect, texts
-        )
+        marks = instance.verified, instance.suspect, instance.failing
+        return cls(address, name, port, weight_of(instance), *marks, texts)
 
 
 def addresses(offers: Sequence[DnsOffer], version: int, ttl: int) -> list[DnsRecord]:

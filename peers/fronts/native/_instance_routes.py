@@ -56,6 +56,9 @@ class RegistrationJson(RegistrationFields, total=False):
     owner: str
     verified: bool
     suspect: bool
+    failing: bool
+    failing_reason: str
+    failing_tentative: bool
     source: str
     foreign: str | None
     registered_at: str

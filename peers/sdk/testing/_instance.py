@@ -25,6 +25,9 @@ class InstanceFields(TypedDict, total=False):
     owner: str
     verified: bool
     suspect: bool
+    failing: bool
+    failing_reason: str
+    failing_tentative: bool
     registered_at: float
     updated_at: float
     override: Override | None

@@ -147,6 +147,13 @@ class RecordExtensions(NamedTuple):
     trial: Annotated[tuple[int, ...], _Codec(_integers, list)] = ()
     """Until the checks of a permanent instance pass at its new owner: the CRC-32 of the former
     owner's name, then of each peer at which they failed."""
+    failing_by: Annotated[str, _Codec(_name)] = ""
+    """The owner that marked it as failing. The mark is void in the record of any other owner, since
+    peers of earlier versions copy it in a takeover and would never clear it."""
+    failing_reason: Annotated[str, _Codec(check_output)] = ""
+    """The cause of that mark."""
+    failing_tentative: Annotated[bool, _Codec(_flag)] = False
+    """Whether the requests of a single caller caused that mark."""
 
 
 _CODECS: list[_Codec] = [hint.__metadata__[0] for hint in RecordExtensions.__annotations__.values()]

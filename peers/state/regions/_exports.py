@@ -8,7 +8,7 @@ All bridges of a region must give one change the same version, whenever they see
 - Any other, such as a removal, has the next version after the state that it ends.
 - An owner's silence is only this bridge's view. It lowers the row's state and keeps the version,
   so a bridge that still hears the owner wins. A bridge that hears no member removes nothing.
-- The mark `suspect` also keeps the version. Among equal rows, one with the mark wins.
+- The marks `suspect` and `failing` also keep the version. Among equal rows, a marked one wins.
 
 A row that is gone stays for `GONE_FOR`, and as long as another bridge of the region still shows it.
 """

@@ -61,8 +61,8 @@ NAMED_MOST = 32
 TOGETHER = 5000
 """In milliseconds: copies that stopped getting updates within this time are equally good."""
 
-# The position of the optional mark in the body of an instance.
-_SUSPECT = 23
+# The position of the optional marks in the body of an instance.
+_MARKS = 23
 _WHOLE_MOST = (1 << 64) - 1
 _T = TypeVar("_T")
 
@@ -300,17 +300,23 @@ def instance_body(each: Instance) -> bytes:
         each.output, each.source, each.stamp, [*each.ports.items()], each.scheme,
         [[*check[:3], _ms(check.since)] for check in each.checks], each.foreign,
         None if each.ip == each.address else each.ip, each.permanent,
-        # Only if set, so that bridges of all versions export a healthy instance alike.
-        *([True] if each.suspect else []),
+        *_marks(each),
     ])  # fmt: skip
 
 
+def _marks(instance: Instance) -> list[object]:
+    """Return no items for a healthy instance, so that bridges of all versions export it alike."""
+    if instance.failing:
+        return [instance.suspect, [instance.failing_reason, instance.failing_tentative]]
+    return [True] if instance.suspect else []
+
+
 def has_same_content(row: Row, other: Row) -> bool:
-    """Return whether two bodies are equal apart from `suspect`, which is one bridge's view."""
+    """Return whether two bodies are equal apart from the marks, which are one bridge's view."""
     if row.body == other.body:
         return True
     try:
-        return _body(row, _SUSPECT) == _body(other, _SUSPECT)
+        return _body(row, _MARKS) == _body(other, _MARKS)
     except RecordRefused:  # a key, or a row that is gone
         return False
 
@@ -322,7 +328,11 @@ def read_instance(region: str, service: str, row: Row, *, verified: bool = True)
         address, port, routed, status, own_status, tags, metadata, weight, zone, ttl, owner,
         registered, later, override, output, source, stamp, ports, scheme, checks, foreign, ip,
         permanent,
-    ) = _first(items, _SUSPECT)  # fmt: skip
+    ) = _first(items, _MARKS)  # fmt: skip
+    verified = verified and row.state == VERIFIED
+    suspect, failure = (*items[_MARKS:], None, None)[:2]
+    failing = verified and type(failure) is list
+    failing_reason, tentative = _first(failure, 2) if failing else ("", False)
     if override is not None:
         wanted, reason, by, expires = _first(override, 4)
         override = Override(_status(wanted), _maybe(reason), _typed(by, str), _seconds(expires))
@@ -332,14 +342,15 @@ def read_instance(region: str, service: str, row: Row, *, verified: bool = True)
         status=_status(status), own_status=_status(own_status), tags=_texts(tags),
         metadata=MappingProxyType(dict(map(_pair, read_list(metadata)))),
         weight=read_whole(weight, 65535), zone=_maybe(zone), ttl=_seconds(ttl),
-        owner=_typed(owner, str), verified=verified and row.state == VERIFIED,
+        owner=_typed(owner, str), verified=verified,
         registered_at=_moment(registered) / 1000,
         updated_at=_moment(registered + _typed(later, int)) / 1000, override=override,
         output=_typed(output, str), source=_typed(source, str), stamp=_typed(stamp, str),
         ports=MappingProxyType({_typed(x, str): read_whole(y, 65535) for x, y in named_ports}),
         scheme=_maybe(scheme), checks=tuple(map(_check, read_list(checks))),
         foreign=_typed(foreign, str), ip=_maybe(ip), permanent=_typed(permanent, bool),
-        region=region, routed=_typed(routed, bool), suspect=items[_SUSPECT:][:1] == [True],
+        region=region, routed=_typed(routed, bool), suspect=suspect is True, failing=failing,
+        failing_reason=_typed(failing_reason, str), failing_tentative=_typed(tentative, bool),
     )  # fmt: skip
 
 

@@ -27,9 +27,9 @@ from ._suspects import Suspects
 
 
 class Listing:
-    """The instances of one service in the order of answers: verified ones first, then by id.
+    """The instances of one service in the order of answers: by tier, then by id.
 
-    Ids are unique, so the order needs no third criterion.
+    Ids are unique, so the order needs no further criterion.
     The list stays sorted: a change costs a binary search and a shift, not a sort.
     """
 
@@ -59,8 +59,8 @@ class Listing:
         return tuple(self._instances)
 
 
-def _rank(instance: Shown) -> tuple[bool, str]:
-    return not instance.verified, instance.id
+def _rank(instance: Shown) -> tuple[bool, bool, str]:
+    return not instance.verified, instance.failing, instance.id
 
 
 def _has_port(instance: Shown) -> bool:

@@ -56,6 +56,7 @@ def show(
     if override is not None:
         stamp += f"-{decision.stamp:x}"
     registered_at, is_first = record.registered_ms / 1000, record.updated_ms == record.registered_ms
+    failing = verified and tail.failing_by == owner  # an owner that is gone cannot clear its mark
     return Instance(
         service=one_name(subject[0]),
         id=one_name(subject[1]),
@@ -84,6 +85,9 @@ def show(
         permanent=tail.held_since > 0 and record.ttl_ms is None,
         region=region,
         region_address=tail.region_address or None,
+        failing=failing,
+        failing_reason=tail.failing_reason if failing else "",
+        failing_tentative=failing and tail.failing_tentative,
     )
 
 

@@ -46,8 +46,8 @@ class PackedInstance:
         "verified",
     )  # fmt: skip
 
-    suspect = False
-    """A suspect instance is always an object."""
+    suspect = failing = False
+    """An instance with a mark is always an object."""
 
     def __init__(
         self,
@@ -187,7 +187,8 @@ class PackedRecords:
         if self._drains and self._drains.cover(owner.name, record):
             return None
         tail = read_tail(record.tail)
-        if tail.lives_with or tail.held_since or not can_be_called(record.address, record.port):
+        is_plain = not (tail.lives_with or tail.held_since or tail.failing_by)
+        if not is_plain or not can_be_called(record.address, record.port):
             return None
         is_fresh = self._clock.time(now) - record.updated_ms <= FRESH * 1000
         value, verified = owner.values[key], not owner.is_remembered

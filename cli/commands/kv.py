@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import sys
-from base64 import b64decode, b64encode
-from collections import Counter
+from base64 import b64encode
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from datetime import UTC, datetime
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, BinaryIO
-from unicodedata import normalize
 
 import click
 
@@ -32,14 +29,15 @@ from gossamer.cli.common.output import (
 )
 from gossamer.cli.common.readiness import require_all_keys
 from gossamer.cli.common.regions import find_regions, region_option
-from gossamer.peers.inputs import ENCRYPTED, BadText, Json, parse_json, routes
+from gossamer.peers.inputs import ENCRYPTED, Json, routes
+
+from .kv_files import decode_value, export_command, import_command, is_listed, prefix_argument
 
 if TYPE_CHECKING:
     from gossamer.peers import ValueKeys
 
 # The parameter is called `name`, since `key` is the private key for TLS.
 _key = click.argument("name", metavar="KEY", callback=not_empty, shell_complete=suggest_keys)
-_prefix = click.argument("prefix", default="", metavar="[PREFIX]", shell_complete=suggest_keys)
 _stamp = click.option(
     "--stamp", metavar="STAMP", help="Only if the value still has this stamp at this peer."
 )
@@ -92,7 +90,7 @@ def get(name: str, keys: str | None, region: str | None, peer: PeerAt, as_json: 
             PeerClient(peer).ask(routes.kv_details(name).with_query(region=region)).get("items", [])
         )
         shown: Json = next(iter(found), {})
-        if shown and _value(shown).startswith(ENCRYPTED):
+        if shown and decode_value(shown).startswith(ENCRYPTED):
             shown |= {"value": b64encode(value).decode(), "encoding": "base64"}
         print_json(shown)
         return
@@ -175,6 +173,7 @@ def put(
 @kv.command(short_help="Delete a key, or all keys with a prefix.")
 @_key
 @click.option("--recurse", "-r", is_flag=True, help="Delete all keys that begin with KEY.")
+@click.option("--dry-run", is_flag=True, help="With --recurse: list the keys, and delete nothing.")
 @_stamp
 @_cas
 @securing_options
@@ -182,22 +181,31 @@ def put(
 def delete(
     name: str,
     recurse: bool,
+    dry_run: bool,
     stamp: str | None,
     cas: str | None,
     securing: dict[str, object],
     peer: PeerAt,
     as_json: bool,
 ) -> None:
-    """Delete KEY. Its history is kept for a day."""
+    """Delete KEY. Its history is kept for a day.
+
+    \b
+    gossamer kv delete -r app/ --dry-run
+
+    With -r, 'app' also matches 'apple'. Drains stay, unless KEY names gossamer/drains/.
+    """
     if recurse:
         if cas is not None or stamp is not None:
             raise UserError("--cas and --stamp are for one key; omit them with --recurse.")
-        keys = _delete_prefix(_reader(peer), name, securing)
-        if as_json:
-            print_json({"keys": keys})
-        else:
-            say(f"Deleted {number(len(keys), 'key')}.")
+        client = _reader(peer)
+        keys = _keys_to_delete(client, name)
+        if not dry_run:
+            _delete_all(client, keys, securing)
+        _show_deleted(keys, dry_run=dry_run, as_json=as_json)
         return
+    if dry_run:
+        raise UserError("--dry-run needs --recurse; nothing was deleted.")
     if cas is not None and stamp is not None:
         raise UserError("Give either --cas or --stamp, not both.")
     PeerClient(peer).ask(routes.kv_delete(name, securing).with_query(cas=cas), stamp=stamp)
@@ -207,13 +215,28 @@ def delete(
         say(f"Deleted {name}.")
 
 
-def _delete_prefix(client: PeerClient, prefix: str, securing: dict[str, object]) -> list[str]:
+def _keys_to_delete(client: PeerClient, prefix: str) -> list[str]:
+    require_all_keys(client, "Nothing was deleted.")
+    listed = client.ask(routes.kv_keys(prefix, recurse=True))["keys"]
+    if not (keys := [key for key in listed if is_listed(key, prefix)]):
+        raise NegativeAnswer(f"No key begins with {prefix}.")
+    return keys
+
+
+def _show_deleted(keys: list[str], *, dry_run: bool, as_json: bool) -> None:
+    if as_json:
+        print_json({"keys": keys, "dry_run": True} if dry_run else {"keys": keys})
+    elif dry_run:
+        for key in sorted(keys, key=natural):
+            say(key)
+        say(f"Would delete {number(len(keys), 'key')}; nothing was changed.")
+    else:
+        say(f"Deleted {number(len(keys), 'key')}.")
+
+
+def _delete_all(client: PeerClient, keys: list[str], securing: dict[str, object]) -> None:
     from gossamer.peers.model import KV_BATCH
 
-    require_all_keys(client, "Nothing was deleted.")
-    keys: list[str] = client.ask(routes.kv_keys(prefix, recurse=True))["keys"]
-    if not keys:
-        raise NegativeAnswer(f"No key begins with {prefix}.")
     for first in range(0, len(keys), KV_BATCH):
         batch = dict.fromkeys(keys[first : first + KV_BATCH])
         try:
@@ -221,11 +244,10 @@ def _delete_prefix(client: PeerClient, prefix: str, securing: dict[str, object])
         except click.ClickException:
             note(f"Failed after {first} of {number(len(keys), 'key')}.")
             raise
-    return keys
 
 
 @kv.command(short_help="List keys.")
-@_prefix
+@prefix_argument
 @click.option("--recurse", "-r", is_flag=True, help="List all keys, not only the next level.")
 @region_option("List this region's exported keys; '*' for all regions.")
 @peer_options
@@ -241,7 +263,7 @@ def ls(prefix: str, recurse: bool, region: str | None, peer: PeerAt, as_json: bo
 
 
 @kv.command(short_help="Watch values for changes.")
-@_prefix
+@prefix_argument
 @peer_options
 def watch(prefix: str, peer: PeerAt, as_json: bool) -> None:
     """Print the values under PREFIX, then each change."""
@@ -275,7 +297,7 @@ def history(name: str, restore: str | None, peer: PeerAt, as_json: bool) -> None
             raise NegativeAnswer(f"{name} has no value with this stamp; see 'gossamer kv history'.")
         content_type = str(before.get("content_type"))
         written = PeerClient(peer).ask(
-            routes.kv_put(name), _value(before), content_type=content_type
+            routes.kv_put(name), decode_value(before), content_type=content_type
         )
         if as_json:
             print_json(written)
@@ -289,86 +311,8 @@ def history(name: str, restore: str | None, peer: PeerAt, as_json: bool) -> None
         show(_HISTORY, writes)
 
 
-@kv.command("export", short_help="Print all keys and values as JSON.")
-@_prefix
-@click.option("--stale", is_flag=True, help="Export even if the peer may lack keys.")
-@peer_options
-def export_command(prefix: str, stale: bool, peer: PeerAt, as_json: bool) -> None:
-    """Export the keys and values under PREFIX as JSON.
-
-    \b
-    gossamer kv export app/ > app.json
-    gossamer kv import app.json --http OTHER:8761
-
-    Exits with 1 if the peer has not joined its mesh or is still syncing.
-    """
-    if not stale:
-        require_all_keys(PeerClient(peer), "Ask another peer, or add --stale.")
-    print_json(_reader(peer).ask(routes.kv_items(prefix)))
-
-
-@kv.command("import", short_help="Import keys from an export.")
-@click.argument("file", type=click.File("rb"))
-@securing_options
-@peer_options
-def import_command(
-    file: BinaryIO, securing: dict[str, object], peer: PeerAt, as_json: bool
-) -> None:
-    """Import the output of 'gossamer kv export' or 'consul kv export'; '-' reads stdin.
-
-    Other keys are kept, and keys tied to an instance are skipped. If a key is rejected, the rest
-    are written and the exit code is 2.
-    """
-    client, written = PeerClient(peer), 0
-    items = [each for each in _read_export(file) if _outlives_export(each)]
-    names = Counter(normalize("NFC", str(each["key"])) for each in items)
-    refused: list[UserError] = []
-    last: Json | None = None
-    try:
-        for name in (name for name, count in names.items() if count > 1):
-            # Written one by one, a spelling would replace the other; the loop below sets the types.
-            same = [each for each in items if normalize("NFC", str(each["key"])) == name]
-            texts = {each["key"]: each["data"][:4096].decode(errors="ignore") for each in same}
-            if len(texts) > 1:
-                with suppress(UserError):  # the loop below names the key
-                    client.ask(routes.kv_put_all(), {"values": texts})
-        for item in items:
-            try:
-                # When the last key is secured, all keys before it are too.
-                _import_key(client, item, securing if item is items[-1] else {})
-            except UserError as error:
-                note(f"Skipped {item['key']}: {error.message}")
-                refused.append(error)
-            else:
-                written, last = written + 1, item
-        if securing and last is not None and last is not items[-1]:
-            _import_key(client, last, securing)
-    except click.ClickException:
-        at = items[min(written + len(refused), len(items) - 1)]["key"]
-        note(f"Wrote {number(written, 'key')}, and failed at {at}.")
-        raise
-    if refused:
-        note(f"Wrote {number(written, 'key')}, and skipped {len(items) - written}.")
-        raise refused[0]
-    if as_json:
-        print_json({"written": written})
-    else:
-        say(f"Wrote {number(written, 'key')}.")
-
-
-def _import_key(client: PeerClient, item: Json, securing: dict[str, object]) -> None:
-    from gossamer.peers.model import TRAFFIC_KEYS, Traffic
-
-    left, data = _seconds_left(item), item["data"]
-    if str(item["key"]).startswith(TRAFFIC_KEYS) and not data.strip().strip(b"\"'"):
-        data = str(Traffic()).encode()  # earlier versions accepted an empty value for undone rules
-    client.ask(
-        routes.kv_put(
-            str(item["key"]), ttl=None if left is None else max(left, 1), securing=securing
-        ),
-        data,
-        content_type=str(item["content_type"]) if item.get("content_type") else None,
-    )
+kv.add_command(export_command)
+kv.add_command(import_command)
 
 
 def _reader(peer: PeerAt) -> PeerClient:
@@ -410,81 +354,10 @@ def _read_value(file: BinaryIO) -> bytes:
     return data
 
 
-def _read_export(file: BinaryIO) -> list[Json]:
-    """Return the keys of an export of `gossamer` or `consul`, each with its value as `data`."""
-    from gossamer.peers.fronts.consul.codec import value_type
-
-    try:
-        document = parse_json(file.read())
-    except BadText as error:
-        raise UserError(f"{file.name} {error}; nothing was written.") from None
-    found = document.get("items") if isinstance(document, dict) else document
-    if not isinstance(found, list) or not all(isinstance(each, dict) for each in found):
-        raise UserError(
-            "The file is not an output of 'gossamer kv export' or 'consul kv export'; nothing was"
-            " written."
-        )
-    # Consul's HTTP API writes the names with capitals.
-    items = [{name.lower(): value for name, value in each.items()} for each in found]
-    for place, item in enumerate(items, start=1):
-        key = item.get("key")
-        try:
-            if not key or not isinstance(key, str):
-                raise ValueError("it has no key")
-            if "flags" in item:  # from Consul
-                value = item.get("value")
-                item |= {"value": "" if value is None else value, "encoding": "base64"}
-            elif found is document and "encoding" not in item:
-                raise ValueError('it needs an "encoding", which is utf-8 or base64')
-            item["data"] = _value(item)
-            if "flags" in item:
-                if type(item["flags"]) is not int:
-                    raise ValueError("its flags must be an integer")
-                item["content_type"] = value_type(item["data"], item["flags"])
-            _seconds_left(item)
-        except ValueError as error:
-            raise UserError(
-                f"Key {place}, {key}, cannot be read: {error}; nothing was written."
-            ) from None
-    # Consul exports folders as keys without a value.
-    return [each for each in items if each["data"] or "flags" not in each or each["key"][-1] != "/"]
-
-
-def _value(item: Json) -> bytes:
-    """Return the value of a key as bytes; raises `ValueError` if it is not valid."""
-    value, encoding = item.get("value"), item.get("encoding") or "utf-8"
-    if not isinstance(value, str):
-        raise ValueError("its value must be a string in quotes")
-    if not isinstance(encoding, str) or encoding.lower() not in {"utf-8", "base64"}:
-        raise ValueError("its encoding must be utf-8 or base64")
-    is_text = encoding.lower() == "utf-8"
-    try:
-        return value.encode() if is_text else b64decode("".join(value.split()), validate=True)
-    except ValueError:
-        wanted = "valid text" if is_text else "base64"
-        raise ValueError(f"its value is not {wanted}") from None
-
-
-def _outlives_export(item: Json) -> bool:
-    left = _seconds_left(item)
-    return (left is None or left >= 1) and not item.get("instance")
-
-
-def _seconds_left(item: Json) -> float | None:
-    ends = item.get("expires_at")
-    if ends is None:
-        return None
-    try:
-        return round((datetime.fromisoformat(ends) - datetime.now(UTC)).total_seconds(), 3)
-    except (ValueError, TypeError):
-        example = "2030-01-31T12:00:00Z"
-        raise ValueError(f"its expires_at must be a time such as {example}") from None
-
-
 def _short(item: Row) -> str:
     if item.get("value") is None:
         return "(deleted)"
-    value = _value(dict(item))
+    value = decode_value(dict(item))
     if value.startswith(ENCRYPTED):
         return "(encrypted)"
     if item.get("encoding") == "base64":

@@ -56,9 +56,13 @@ from ._documents import (
 )
 from ._drains import (
     DRAIN_KEYS as DRAIN_KEYS,
+    MAX_DRAINS as MAX_DRAINS,
     SELECTOR_KINDS as SELECTOR_KINDS,
     Drain as Drain,
     Selector as Selector,
+    hides_drains as hides_drains,
+    is_drain as is_drain,
+    names_drains as names_drains,
     selectors_at as selectors_at,
     selectors_of as selectors_of,
 )

@@ -2,6 +2,10 @@
 
 A drain is a key such as `gossamer/drains/host/10.0.0.9` with the value `{"drain": REASON}`. So it
 outlives the peer that wrote it, can expire, and is replicated even by peers that ignore it.
+
+But a drain is no user's data. Lists, watches and recursive deletions cover it only if their prefix
+names the drains, so that a backup or a cleanup of keys cannot start or end one. And it does not
+need the capacity that values use up.
 """
 
 import json
@@ -18,7 +22,26 @@ from ._validation import check_reason, check_text, clean_address, one_name
 
 DRAIN_KEYS = "gossamer/drains/"
 SELECTOR_KINDS = ("host", "zone", "member")
+MAX_DRAINS = 1024
 _MAX_NAME_LENGTH = 255
+
+
+def names_drains(prefix: str) -> bool:
+    """Return whether a key or a prefix is `DRAIN_KEYS`, with or without its slash, or under it."""
+    return f"{prefix}/".startswith(DRAIN_KEYS)
+
+
+def hides_drains(prefix: str) -> bool:
+    """Return whether the keys of drains begin with a prefix that does not name them, like `g`."""
+    return DRAIN_KEYS.startswith(prefix) and not names_drains(prefix)
+
+
+def is_drain(key: str, value: bytes | None) -> bool:
+    """Return whether a write is a drain and carries nothing else, so that its size is bounded."""
+    if value is None or not key.startswith(DRAIN_KEYS):
+        return False
+    parsed = _parse(key, value)
+    return parsed is not None and len(value) <= len(Drain.encode(parsed[1]))
 
 
 class Selector(NamedTuple):
@@ -86,14 +109,10 @@ class Drain:
     @classmethod
     def decode(cls, entry: KeyValue) -> Self | None:
         """Return the drain in a key; None if the key was deleted or holds something else."""
-        kind, _, name = entry.key.removeprefix(DRAIN_KEYS).partition("/")
-        try:
-            is_normal = Selector.read(kind, name).key == entry.key
-            reason = check_reason(json.loads(entry.value)["drain"])
-        except (BadInput, ValueError, TypeError, KeyError, RecursionError):
+        if (parsed := _parse(entry.key, entry.value)) is None:
             return None
-        drain = cls(kind, name, reason, entry.by, entry.written_at, entry.expires_at)
-        return drain if is_normal else None
+        selector, reason = parsed
+        return cls(*selector, reason, entry.by, entry.written_at, entry.expires_at)
 
     @classmethod
     def from_json(cls, shown: DrainJson) -> Self:
@@ -107,3 +126,13 @@ class Drain:
         """Return its JSON document."""
         end = self.expires_at and show_moment(self.expires_at)
         return to_document(DrainJson, self, since=show_moment(self.since), expires_at=end)
+
+
+def _parse(key: str, value: bytes) -> tuple[Selector, str | None] | None:
+    """Return the selector and the reason of a drain; None for any other key or value."""
+    kind, _, name = key.removeprefix(DRAIN_KEYS).partition("/")
+    try:
+        selector, reason = Selector.read(kind, name), check_reason(json.loads(value)["drain"])
+    except (BadInput, ValueError, TypeError, KeyError, RecursionError):
+        return None
+    return (selector, reason) if selector.key == key else None

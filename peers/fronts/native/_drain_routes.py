@@ -9,6 +9,7 @@ import trio
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     DRAIN_KEYS,
+    MAX_DRAINS,
     REASON_LENGTH,
     SELECTOR_KINDS,
     TTL_LEAST,
@@ -39,7 +40,6 @@ from gossamer.peers.system.http import (
 
 from ._shared import as_http
 
-MAX_DRAINS = 1024
 _FIRST_RELEASE = (0, 13)
 _SLICE = 200
 _NAMED = 10

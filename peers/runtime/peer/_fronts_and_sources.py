@@ -59,7 +59,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
             peer.name,
             access.guard_keys(peer.kv),
             lambda service, changed, region: peer._subscribe(service or None, region, changed),
-            lambda prefix, changed: peer.kv._store.subscribe(prefix, changed),  # noqa: PLW0108 - lazy
+            peer.kv._subscribe,
             lambda: not peer.config.join and peer._life.uptime < peer.config.bootstrap_wait,
             lambda: peer._registry.maintenances[peer.name] is not None,
             lambda: all(name == peer.name for name in peer._gossip.members),

@@ -11,6 +11,7 @@ import trio
 from gossamer.gossip import Reason
 from gossamer.peers.model import (
     ALL_REGIONS,
+    DRAIN_KEYS,
     FAILOVER,
     BadInput,
     KeyList,
@@ -19,6 +20,7 @@ from gossamer.peers.model import (
     check_arguments,
     check_by,
     check_value,
+    hides_drains,
     one_name,
     read_region,
     spelled_out,
@@ -39,6 +41,7 @@ from ._watches import KeyWatch, Watches
 
 if TYPE_CHECKING:
     from gossamer.peers.state.kv import KeyValueStore
+    from gossamer.peers.state.subscribers import Subscription
 
 
 class KeyValues(KeyValueAccess):
@@ -47,6 +50,7 @@ class KeyValues(KeyValueAccess):
     Reading never waits, and any thread may do it. What is written here is read here at once, and
     at all other peers within milliseconds.
     The last writer wins, even between writes on both sides of a partition.
+    Lists and watches leave out `gossamer/drains/`, unless their prefix names it.
     """
 
     def __init__(
@@ -96,12 +100,24 @@ class KeyValues(KeyValueAccess):
     def keys(self, prefix: str = "", *, region: str | None = None) -> KeyList[str]:
         if region is not None:
             return KeyList((item.key for item in self.each(prefix, region=region)), self.reasons)
-        return KeyList(self._store.keys(prefix), self.reasons)
+        return KeyList(self._names(prefix), self.reasons)
+
+    def _names(self, prefix: str) -> list[str]:
+        names = self._store.keys(prefix)
+        if hides_drains(prefix):
+            return [key for key in names if not key.startswith(DRAIN_KEYS)]
+        return names
 
     def items(self, prefix: str = "", *, region: str | None = None) -> KeyList[KeyValue]:
         return KeyList(self.each(prefix, region=region), self.reasons)
 
     def each(self, prefix: str = "", *, region: str | None = None) -> Iterator[KeyValue]:
+        values = self._values(prefix, region)
+        if hides_drains(prefix):
+            return (entry for entry in values if not entry.key.startswith(DRAIN_KEYS))
+        return values
+
+    def _values(self, prefix: str, region: str | None) -> Iterator[KeyValue]:
         if region is None:
             return map(self._doubt, self._store.items(prefix))
         is_own, others = self._exported(region)
@@ -257,7 +273,7 @@ class KeyValues(KeyValueAccess):
             self._store.delete_unseen(prefix, by=by, now=now)
 
     def watch(self, prefix: str = "") -> KeyWatch:
-        return self._follow(prefix, self._store.keys(prefix))
+        return self._follow(prefix, self._names(prefix))
 
     @property
     def index(self) -> int:
@@ -275,8 +291,15 @@ class KeyValues(KeyValueAccess):
             return self._store.index
 
     def _follow(self, prefix: str, present: Sequence[str] = ()) -> KeyWatch:
-        subscribe = partial(self._store.subscribe, prefix)
+        subscribe = partial(self._subscribe, prefix)
         return self._watches.open(lambda alarm: KeyWatch(subscribe, self._state, alarm, present))
+
+    def _subscribe(self, prefix: str, changed: Callable[[str], None]) -> "Subscription":
+        def unless_drain(key: str) -> None:
+            if not key.startswith(DRAIN_KEYS):
+                changed(key)
+
+        return self._store.subscribe(prefix, unless_drain if hides_drains(prefix) else changed)
 
     def _state(self, key: str) -> KeyValue:
         return self._doubt(self._store.state(key))

@@ -5,8 +5,8 @@
    and would copy the single deletions into their own parts; so this waits until all members can.
 3. Deletions are evicted, the oldest first. Another peer takes them if it has room.
 
-A peer of an earlier version may have filled its part with values. When an instance or a deletion
-needs room, some of these values move to other peers.
+A peer of an earlier version may have filled its part with values. When an instance, a deletion or a
+drain needs room, some of these values move to other peers.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -16,7 +16,7 @@ from math import inf
 from typing import Protocol
 
 from gossamer.gossip import Capability, Capacity, OwnerState, Reason, Status
-from gossamer.peers.model import RegistryConfig
+from gossamer.peers.model import DRAIN_KEYS, RegistryConfig
 from gossamer.peers.state.records import (
     KINDS,
     Replication,
@@ -268,7 +268,8 @@ class Eviction:
     def _move_values(self, most: Capacity, now: float) -> None:
         if not self._mesh.others_living:
             return
-        values = (key for key in self.history_records.part.records if family_of(key) == FAMILY)
+        records = self.history_records.part.records
+        values = (key for key in records if family_of(key) == FAMILY and not is_of_drain(key))
         for record in list(islice(values, _MOVED)):
             if self._fits(most):
                 break
@@ -301,6 +302,11 @@ _REMEDIES = {
     "earlier values": "the oldest will be dropped, and `gossamer kv history` shows fewer",
     "deletions": "the oldest will be dropped in less than 48 hours: give short-lived keys a TTL",
 }
+
+
+def is_of_drain(record: str) -> bool:
+    """Return whether a record is a write of a drain's key."""
+    return family_of(record) == FAMILY and split_record_key(record)[0].startswith(DRAIN_KEYS)
 
 
 def spread(core: Core) -> int:

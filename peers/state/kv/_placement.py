@@ -15,6 +15,7 @@ A peer with many deletions packs them into one record: see `_packed_tombstones.p
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import nullcontext
 from math import inf
 
 from gossamer.gossip import Capacity, RecordTooLarge, Status
@@ -29,7 +30,7 @@ from gossamer.peers.state.records import (
 
 from ._chunks import CHUNKS, chunk_key
 from ._disk_notices import DegradedKeyReasons
-from ._eviction import Core, Eviction, RecordAges
+from ._eviction import Core, Eviction, RecordAges, is_of_drain
 from ._keyspace import Keyspace
 from ._packed_tombstones import PACKED
 from ._record_format import FAMILY, split_record_key
@@ -323,7 +324,7 @@ class Placement:
                 self._forget(record, now)
             return
         try:
-            with self.eviction.keeping_values():
+            with nullcontext() if is_of_drain(record) else self.eviction.keeping_values():
                 self._mesh.publish_all(records, now)
         except RecordTooLarge:
             # The next peer takes it; if all are full, this peer tries again.

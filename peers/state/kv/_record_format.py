@@ -53,6 +53,7 @@ from gossamer.peers.model import (
     check_ttl,
     check_value,
     clean_rules,
+    is_drain,
     means_rules,
 )
 from gossamer.peers.state.records import FORM, RecordRefused, RecordUnknown, written_at
@@ -134,7 +135,7 @@ def draft(
     if data is not None and key.startswith(RULE_KEYS) and means_rules(data, key):
         data = clean_rules(data, key)
     content_type, ttl_ms = check_content_type(content_type), check_ttl(ttl)
-    if data is not None and len(data) > most:
+    if data is not None and len(data) > most and not is_drain(key, data):
         raise TooLarge(
             f"a value has at most {most} bytes, and yours has {len(data)}: store it elsewhere,"
             " and its address here",

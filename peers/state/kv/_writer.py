@@ -7,11 +7,14 @@ from math import inf
 from gossamer.gossip import Capacity
 from gossamer.peers.model import (
     DEFAULT_TYPE,
+    DRAIN_KEYS,
+    MAX_DRAINS,
     KeyValue,
     RegistryConfig,
     TooLarge,
     Unavailable,
     check_by,
+    is_drain,
 )
 from gossamer.peers.state.records import Stamps, check_growth, quota_limit, raising_unavailable
 
@@ -54,11 +57,14 @@ class Writer:
         self.first_stamp = inf
         """The stamp of the first write in this life; writes from the disk have lower ones."""
 
-    def check_capacity(self, drafts: Iterable[Draft]) -> None:
+    def check_capacity(self, drafts: Sequence[Draft]) -> None:
         """Raise `TooLarge` or `Unavailable` if there is no room for values.
 
-        Earlier values and deletions do not count, since they are evicted.
+        Earlier values and deletions do not count, since they are evicted. Drains need no room:
+        there are at most `MAX_DRAINS`, and they take the room of history, or of values that move.
         """
+        if self._are_drains(drafts):
+            return
         growth = self._growth(drafts)
         if growth.size <= 0 and growth.records <= 0:
             return
@@ -84,6 +90,12 @@ class Writer:
                     " or delete keys",
                     field=limit,
                 )
+
+    def _are_drains(self, drafts: Sequence[Draft]) -> bool:
+        if not all(is_drain(draft.key, draft.value) for draft in drafts):
+            return False
+        present = self._keyspace.names(DRAIN_KEYS)
+        return len({*present, *(draft.key for draft in drafts)}) <= MAX_DRAINS
 
     def _growth(self, drafts: Iterable[Draft]) -> Capacity:
         """Return the number of additional records, and of additional bytes."""
@@ -125,7 +137,7 @@ class Writer:
             written[each.key] = write.id
         if commit:
             records[chunk_key(digest)] = commit
-        grows = any(each.value is not None for each in drafts)
+        grows = any(each.value is not None for each in drafts) and not self._are_drains(drafts)
         self._publish_all(records, now, replaced, grows=grows)
         found = [(key, self._keyspace.find(key, write_id)) for key, write_id in written.items()]
         return [
@@ -194,7 +206,7 @@ class Writer:
         changes: dict[str, bytes | None] = {**records}
         if not self._placement.eviction.evict_earlier(changes, now):
             changes.update((each, None) for each in replaced if each in part.records)
-        # Other values move to make room for a deletion, but not for a new value.
+        # Other values move to make room for a deletion or a drain, but not for a new value.
         with (
             raising_unavailable(),
             self._placement.eviction.keeping_values() if grows else nullcontext(),

@@ -8,7 +8,8 @@ from unittest.mock import Mock
 import pytest
 from click.testing import CliRunner
 
-from gossamer.cli.commands.kv import _import_key, _read_export, kv
+from gossamer.cli.commands.kv import kv
+from gossamer.cli.commands.kv_files import _import_key, _read_export
 from gossamer.cli.common.failures import UserError
 from gossamer.peers.fronts.consul.codec import flags_of
 

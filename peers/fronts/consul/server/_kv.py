@@ -18,12 +18,12 @@ import trio
 
 from gossamer.peers.fronts.consul.codec import flags_of, shown_key, stored_key, value_type
 from gossamer.peers.model import (
-    DRAIN_KEYS,
     KV_BATCH,
     RULE_KEYS,
     TEXT_TYPE,
     Changed,
     KeyValue,
+    names_drains,
     one_name,
 )
 from gossamer.peers.model.api import BoundedMap, Catalog, Expected, KeyValueAccess
@@ -242,7 +242,7 @@ class KvHandlers:
         check_joined(self._catalog)  # else keys that it has not received yet would stay
         names = [each for each in self._kv.keys(key) if _is_below(each, key)]
         caller = current_caller()
-        if any(name.startswith(DRAIN_KEYS) for name in names):
+        if names_drains(key):
             caller.require("operate")
         for name in names:  # a refusal must come before the first change
             found = self._kv.get(name) if name.startswith(RULE_KEYS) else None

@@ -143,7 +143,7 @@ async def _serve(
             raise
         finally:
             if fronts.audit is not None:
-                fronts.audit.close()
+                await fronts.audit.aclose()
 
 
 def _log_addresses(peer: Peer) -> None:

@@ -12,7 +12,6 @@ import trio
 from gossamer.gossip import Address, Coordinate, Gossip, Metric, Reason, by_key, measured
 from gossamer.peers.model import (
     BadInput,
-    ConfigError,
     Conflict,
     MemberInfo,
     MemberList,
@@ -25,7 +24,6 @@ from gossamer.peers.runtime.network import SeedAddresses
 from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
 from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.history import ConvergenceHistory, CountPoint, EventLog, ServiceCounts
-from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import when_forked
 
 from ._broadcasts import Broadcasting
@@ -90,10 +88,7 @@ class Fronts:
     def reload(self) -> None:
         """Have all fronts and sources read their files again, and reopen the audit log."""
         if self.audit is not None:
-            try:
-                self.audit.reopen()
-            except ConfigError as error:
-                logger.error("%s; the open file stays in use", error)
+            self.audit.reopen()
         for each in self._all:
             each.reload()
 

@@ -7,12 +7,16 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 
+import trio
+
 from gossamer.peers.model import BadInput, BadText, ConfigError
 from gossamer.peers.runtime.network import read_seed_file
 from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
 
 from ._build import check_durable
 from ._fronts_and_sources import SOURCES, check_fronts
+
+_DISK_TIMEOUT = 5.0
 
 
 async def file_errors(config: PeerConfig) -> list[ConfigError]:
@@ -23,6 +27,8 @@ async def file_errors(config: PeerConfig) -> list[ConfigError]:
             check(config)
         except ConfigError as error:
             errors.append(error)
+    if config.audit_log is not None:
+        errors += await _audit_log_errors(Path(config.audit_log))
     if config.on:
         from ._handlers import check_handlers
 
@@ -94,16 +100,18 @@ def _check_data_dir(config: PeerConfig) -> None:
         raise ConfigError("data_dir", f"data_dir {path} belongs to peer {owner!r}")
 
 
-def _check_audit_log(config: PeerConfig) -> None:
-    if config.audit_log is None:
-        return
-    path = Path(config.audit_log)
+async def _audit_log_errors(path: Path) -> list[ConfigError]:
+    # In a thread, since a reload must not block the event loop on a hanging disk.
+    is_writable = False
+    with trio.move_on_after(_DISK_TIMEOUT):
+        is_writable = await trio.to_thread.run_sync(_is_writable, path, abandon_on_cancel=True)
+    return [] if is_writable else [ConfigError("audit_log", f"audit_log {path} cannot be written")]
+
+
+def _is_writable(path: Path) -> bool:
     if _may(path, os.F_OK):
-        is_writable = _may(path, os.W_OK) and not path.is_dir()
-    else:
-        is_writable = _may(path.parent, os.W_OK) and path.parent.is_dir()
-    if not is_writable:
-        raise ConfigError("audit_log", f"audit_log {path} cannot be written")
+        return _may(path, os.W_OK) and not path.is_dir()
+    return _may(path.parent, os.W_OK) and path.parent.is_dir()
 
 
 def _may(path: Path, mode: int) -> bool:
@@ -117,7 +125,6 @@ _CHECKS: tuple[Callable[[PeerConfig], object], ...] = (
     _check_access,
     _check_seed_files,
     _check_data_dir,
-    _check_audit_log,
     SOURCES["container"],
     SOURCES["kubernetes"],
 )

@@ -153,6 +153,7 @@ _IF_NEWER = Parameter(
 )
 _NO_INSTANCE = "There is no such instance."
 _NO_DISK = "The peer has no data directory for durable writes."
+_NOTED = "the deletion is noted, and wins over an earlier write that has not arrived here"
 _CHANGED = "The value has another stamp, or there is one already."
 
 
@@ -391,12 +392,13 @@ class KeyValueMount:
         query = request.arguments
         durable = read_flag(query, "durable") if "durable" in query else None
         on_disk = catalog.securing(durable=durable, replicas=0)
+        missing = _missing(key, remedy=_NOTED)
         if on_disk is None:
-            raise _missing(key)
+            raise missing
 
         async def refuse() -> Response:
             await on_disk()
-            raise _missing(key)
+            raise missing
 
         return Pending(refuse, abandoned=True, is_short=True)
 
@@ -496,11 +498,11 @@ def _stamp(value: KeyValue) -> Headers:
     return ((b"ETag", b'"%b"' % value.stamp.encode()),)
 
 
-def _missing(key: str, headers: Headers = ()) -> HttpError:
+def _missing(
+    key: str, headers: Headers = (), remedy: str = "write one, or list the keys"
+) -> HttpError:
     shown = key if len(key.encode("utf-8", "replace")) <= KV_KEY_BYTES else f"{key[:77]}..."
-    return HttpError(
-        404, f"The key {shown!r} has no value: write one, or list the keys.", "key", headers
-    )
+    return HttpError(404, f"The key {shown!r} has no value: {remedy}.", "key", headers)
 
 
 def _missing_in(region: str, reasons: Sequence[Reason], headers: Headers) -> HttpError:

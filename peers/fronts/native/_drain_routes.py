@@ -1,5 +1,6 @@
 """Routes that drain a host, a zone or a member; they need the scope `operate`."""
 
+import json
 from functools import partial
 from itertools import count
 from typing import Annotated, NamedTuple, TypedDict
@@ -123,7 +124,8 @@ class DrainRoutes:
                 self._kv.put(selector.key, value, ttl=ttl, by=caller.name)
             except GossamerError as error:
                 raise as_http(error) from None
-        caller.record("drain", f"drained {selector}", **{selector.kind: selector.name})
+        details = {"reason": json.loads(value)["drain"], "expires": ttl, "force": force}
+        caller.record("drain", f"drained {selector}", details, **{selector.kind: selector.name})
         result: DrainedJson = {
             "instances": sum(impact.covered.values()),
             "services": {name: n for name, n in impact.covered.items() if name in readable},
@@ -176,9 +178,12 @@ class DrainRoutes:
         caller = current_caller()
         caller.require("operate")
         selector = _read_selector(request)
-        if not self._kv.delete(selector.key, by=caller.name):
-            raise HttpError(404, f"This peer knows no drain of {selector}.", selector.kind)
-        caller.record("undrain", f"undrained {selector}", **{selector.kind: selector.name})
+        was_drained = self._kv.delete(selector.key, by=caller.name)
+        message = f"undrained {selector}{'' if was_drained else ', which was not drained here'}"
+        caller.record("undrain", message, **{selector.kind: selector.name})
+        if not was_drained:
+            noted = "the request is noted, and ends an earlier drain that has not arrived here"
+            raise HttpError(404, f"This peer knows no drain of {selector}: {noted}.", selector.kind)
         return json_response(selector._asdict())
 
 

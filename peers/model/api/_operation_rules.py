@@ -227,8 +227,9 @@ def _wrote_all(values: Mapping[str, object], **_: Any) -> Sequence[str]:
     ]
 
 
-def _deleted(key: str, result: bool, **_: Any) -> Sequence[str]:
-    return [f"deleted the key {key}"] if result else []
+def _deleted(key: str, result: bool, **_: Any) -> str:
+    # Without a value here, the deletion still wins over an earlier write that arrives later.
+    return f"deleted the key {key}{'' if result else ', which had no value here'}"
 
 
 def _swapped(key: str, result: Any, **_: Any) -> Sequence[str]:

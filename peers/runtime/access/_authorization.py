@@ -12,6 +12,8 @@ from dataclasses import replace
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack
 
+import trio
+
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     DRAIN_KEYS,
@@ -27,6 +29,7 @@ from gossamer.peers.model import (
     PeerInfo,
     Registration,
     ServiceSummary,
+    Unavailable,
     full_name,
     holds_rules,
     one_name,
@@ -59,6 +62,9 @@ from gossamer.peers.system.http import (
 
 if TYPE_CHECKING:
     from gossamer.peers.model.regions import RegionInfo
+
+# The arguments that a line of the audit log repeats.
+_DETAILS = ("reason", "expires", "force", "drain")
 
 
 class Guarded:
@@ -109,7 +115,12 @@ class Guarded:
 
             async def wait(*args: Any, **fields: Any) -> Any:
                 given = enter(args, fields)
-                result = await method(*args, **fields)
+                try:
+                    result = await method(*args, **fields)
+                except BaseException as error:
+                    if row.log and _may_have_acted(error):
+                        _record_uncertain(name, given)
+                    raise
                 leave(given, result)
                 return result
 
@@ -133,8 +144,22 @@ class Guarded:
 def _record(name: str, row: Operation, given: Mapping[str, Any]) -> None:
     logged = row.log.format_map(given) if isinstance(row.log, str) else row.log(**given)
     messages = [logged] if isinstance(logged, str) else logged
+    details = {field: given[field] for field in _DETAILS if field in given}
     for message, subject in zip(messages, _subjects(given), strict=False):
-        current_caller().record(name, message, **subject)
+        current_caller().record(name, message, details, **subject)
+
+
+def _may_have_acted(error: BaseException) -> bool:
+    """Return whether an operation that waits may have an effect in spite of this error."""
+    is_undecided = isinstance(error, Unavailable) and error.field in {"cas", "durable"}
+    return is_undecided or isinstance(error, trio.Cancelled)
+
+
+def _record_uncertain(name: str, given: Mapping[str, Any]) -> None:
+    [subject] = _subjects(given)
+    what = f"a change of the key {given['key']}" if "key" in subject else name
+    message = f"requested {what}, with an unknown result"
+    current_caller().record(name, message, {"uncertain": True}, **subject)
 
 
 def _subjects(given: Mapping[str, Any]) -> list[dict[str, object]]:

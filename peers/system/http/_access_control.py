@@ -143,14 +143,23 @@ class Caller:
     audit: Callable[[Mapping[str, object]], None] | None = None
     """Writes a line to the peer's audit log, if it has one."""
 
-    def record(self, operation: str, message: str, **subject: object) -> None:
+    def record(
+        self,
+        operation: str,
+        message: str,
+        details: Mapping[str, object] | None = None,
+        /,
+        **subject: object,
+    ) -> None:
         """Log a change that this caller has made; `subject` names what changed.
 
+        `details` are further fields for the audit log.
         The guards do this. A handler calls it only for changes that it makes without them.
         """
         if self.audit is not None:
             caller = {"token": self.name, "address": self.address}
-            self.audit({**caller, "operation": operation, **subject, "message": message})
+            fields = {**subject, **(details or {})}
+            self.audit({**caller, "operation": operation, **fields, "message": message})
         extra = {
             "peer": self.peer or None,
             "event": "Change",

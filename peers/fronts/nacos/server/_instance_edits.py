@@ -22,6 +22,7 @@ from types import NoneType
 from gossamer.peers.fronts.nacos.codec import Endpoint, edit_version, endpoint_of, with_edit
 from gossamer.peers.model import BadInput, GossamerError, Instance, NotFound, Registration, TooLarge
 from gossamer.peers.model.api import Catalog, KeyValueAccess
+from gossamer.peers.system.http import current_caller
 
 from ._naming import store_instance
 from ._service_keys import Document, ServiceKeys
@@ -118,6 +119,7 @@ class InstanceEdits:
             elif enabled and changed.override and (clears or before["enabled"] is False):
                 self._catalog.clear_status(service, found.id)
         self._keys.put(edit)
+        current_caller().record("edit_instance", f"edited {endpoint} of {service}", service=service)
 
     async def follow(self) -> None:
         """Keep edits and instances in step, until cancelled."""

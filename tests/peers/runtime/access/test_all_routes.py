@@ -4,6 +4,7 @@ The routes come from the peer's own tables, so a new one is tested at once. If i
 in, or does nothing even with all scopes, a test fails: add what it needs to `all_requests.py`.
 """
 
+import json
 import re
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
@@ -20,6 +21,7 @@ from real.needed import outside_ci
 from virtual.all_requests import Entry, Http, Request, all_clusters, entries
 from virtual.guarded_peer import MARKERS, NAMESPACES, OWNER, GuardedPeer, open_guarded_peer
 
+from gossamer.peers.state.records import NoopDecisions
 from gossamer.peers.system.http import Caller
 
 pytestmark = [pytest.mark.long, pytest.mark.extras]
@@ -88,6 +90,7 @@ _OF_OPERATORS = re.compile(
     r"|consul PUT /v1/agent/reload|http POST /v1/reload|http GET /v1/settings"
 )
 """Changes for which this peer has nothing, or which would end it; they are judged by the status."""
+_HEARTBEAT = re.compile(r'"op": "heartbeat"|heartBeat=true|/check/(pass|warn|fail|update)/')
 _REFUSALS = {400, 401, 403}
 
 
@@ -97,6 +100,14 @@ async def peer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
     scopes |= {OWNER: _EVERYTHING, "orders": ["register:orders", "register:*/orders"]}
     async with open_guarded_peer(scopes, tmp_path, monkeypatch) as guarded:
         yield guarded
+
+
+@pytest.fixture
+def recorded(monkeypatch):
+    """A list that grows with each change that is given to the audit log."""
+    calls, record = [], Caller.record
+    monkeypatch.setattr(Caller, "record", lambda *a, **k: calls.append(record(*a, **k)))
+    return calls
 
 
 class Effect(NamedTuple):
@@ -194,16 +205,15 @@ async def test_a_token_reaches_only_what_it_covers(
     assert not found, "\n".join(found)
 
 
-async def test_all_scopes_reach_everything(peer: GuardedPeer, autojump_clock: MockClock) -> None:
+async def test_all_scopes_reach_everything(peer, recorded, autojump_clock):
     """Each route reads or changes something, so the other test would see a missing check."""
     idle, read, changed = [], set[str](), set[str]()
     unaudited = []
 
     async def has_effect(entry: Entry) -> bool:
-        audited = peer.peer.config.audit_log.stat().st_size
+        audited = len(recorded)
         effects = await walk(peer, entry.requests(["red"]), OWNER)
-        is_change = any(effect.changed for effect in effects)
-        if is_change and peer.peer.config.audit_log.stat().st_size == audited:
+        if any(effect.changed for effect in effects) and len(recorded) == audited:
             unaudited.append(entry.name)
         read.update(*(each.read for each in effects))
         changed.update(*(each.changed for each in effects))
@@ -221,6 +231,35 @@ async def test_all_scopes_reach_everything(peer: GuardedPeer, autojump_clock: Mo
     heartbeat = re.compile(r"beat|PUT .*/apps/{app}/{id}$")
     assert [name for name in unaudited if not heartbeat.search(name)] == []
     assert read >= {each for each in MARKERS if "blue" not in each}  # no request names blue
+
+
+@outside_ci
+async def test_each_change_has_an_audit_line(peer, recorded, autojump_clock, monkeypatch):
+    """Each request is sent twice: the second one finds nothing to delete, and may win later."""
+    noted, unaudited, note = [], set(), NoopDecisions.note
+    monkeypatch.setattr(NoopDecisions, "note", lambda *a, **k: noted.append(note(*a, **k)))
+    changes = [
+        entry
+        for entry in entries(peer)
+        if not re.search(r" GET |^xds|beat|PUT .*/apps/{app}/{id}$|leave", entry.name)
+    ]
+    for entry in changes:
+        changed = set()
+        for request in entry.requests(["red"]) * 2:
+            before = len(recorded), len(noted)
+            [effect] = await walk(peer, [request], OWNER)
+            is_change = effect.changed or len(noted) > before[1]
+            if is_change and len(recorded) == before[0] and not _HEARTBEAT.search(str(request)):
+                unaudited.add(f"{entry.name} {sorted(effect.changed)}")
+            changed |= effect.changed
+        if changed:
+            await peer.restore(changed)
+    assert not unaudited
+    peer.peer._fronts.audit.close()
+    lines = peer.peer.config.audit_log.read_text().splitlines()
+    assert [json.loads(line)["token"] for line in lines[-len(recorded) :]] == [OWNER] * len(
+        recorded
+    )
 
 
 async def test_anonymous_with_the_scope_all_is_refused_nowhere(peer, autojump_clock, monkeypatch):

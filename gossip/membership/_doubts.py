@@ -8,7 +8,7 @@ packets refutes every suspicion, and relays answer for one behind a broken link.
 - if it misses two direct probes in a row, by datagram and by stream.
 
 A doubt outlasts its cause, so that it does not flap. Doubts are never sent, and the protocol does
-not act on them. A peer that is isolated, overloaded or was just suspended raises none, since the
+not act on them. A peer that is isolated, or was just blocked or suspended, raises none, since the
 fault is probably its own.
 """
 
@@ -36,7 +36,7 @@ _MISSES, _ANSWERS = 2, 5
 # a path that stays broken.
 _RECHECKS_LIMIT = 4
 _RECHECK_PAUSE = 3
-# In periods, after this process was suspended.
+# In periods, after this process was blocked or suspended.
 _RECOVERY = 3
 _SILENT_AND_UNSTABLE = Doubt.SILENT | Doubt.UNSTABLE
 
@@ -85,7 +85,7 @@ class Doubts(Component):
         # The members that wait for a recheck, in order, and the timeouts of running rechecks.
         self._waiting: dict[str, None] = {}
         self._rechecks: dict[str, Timer] = {}
-        self._recovers_at = -inf
+        self._suspended_at = -inf
         membership.suspicions.begun.listen(self._suspected)
         context.signals.revived.listen(lambda name, _epoch, now: self._review(name, now))
 
@@ -107,11 +107,12 @@ class Doubts(Component):
 
     def abandon(self, now: float) -> None:
         """Raise no doubts for a while: this process was suspended and may have missed answers."""
-        self._recovers_at = now + _RECOVERY * self._interval
+        self._suspended_at = now
 
     def _trusts_itself(self, now: float) -> bool:
-        is_troubled = self._isolation.isolated or self._overload.reason or self._me.aside
-        return not is_troubled and now >= self._recovers_at
+        if self._isolation.isolated or self._me.aside:
+            return False
+        return now >= max(self._suspended_at, self._overload.lagged_at) + _RECOVERY * self._interval
 
     def _record_of(self, row: Member) -> _Record:
         return self._records.setdefault(row.name, _Record(row.nonce))

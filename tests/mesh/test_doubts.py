@@ -1,5 +1,7 @@
 """When a peer doubts a member that is not dead, and when it must not."""
 
+import random
+
 import pytest
 
 from gossamer.gossip import Doubt, DoubtChanged, MemberFailed
@@ -42,12 +44,47 @@ def test_an_isolated_peer_doubts_nobody(mesh):
     assert doubts(lonely) == []
 
 
-def test_an_overloaded_peer_doubts_nobody(mesh):
-    mesh["p0"].gossip.inside.overload.note(1.0, mesh.now)
+def test_a_peer_that_keeps_lagging_doubts_nobody(mesh):
     mesh["p1"].crash(host=True)
-    mesh.run_for(5)
+    for _ in range(5):
+        mesh["p0"].gossip.inside.overload.note(1.0, mesh.now)
+        mesh.run_for(1)
     assert doubts(mesh["p0"]) == []
     assert doubts(mesh["p2"]) != []
+
+
+def seconds_until_all_doubt(seed, lag):
+    mesh = Mesh(seed, trace=False)
+    silent, *others = mesh.settle(8)
+    for peer in others:
+        peer.gossip.inside.overload.note(lag, mesh.now)
+    mesh.run_for(3)
+    silent.crash(host=True)
+    crashed_at = mesh.now
+    while not all(map(doubts, others)) and mesh.now < crashed_at + 20:
+        mesh.run_for(0.1)
+    return mesh.now - crashed_at
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_short_lag_does_not_delay_doubts_after_three_periods(seed):
+    assert seconds_until_all_doubt(seed, lag=0.3) < seconds_until_all_doubt(seed, lag=0) + 1
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(3))
+def test_a_peer_that_is_paused_repeatedly_doubts_no_healthy_member(seed):
+    mesh, rng = Mesh(seed, trace=False), random.Random(seed)
+    busy, *_ = mesh.settle(6)
+    mesh.fabric.add(Loss(0.05))
+    for _ in range(20):
+        lag = rng.uniform(0.3, 2.5)
+        busy.pause()
+        mesh.run_for(lag)
+        busy.resume()
+        busy.gossip.inside.overload.note(lag, mesh.now)
+        mesh.run_for(rng.uniform(0.2, 6))
+    assert doubts(busy) == []
 
 
 def test_a_path_that_carries_streams_is_not_doubted(mesh):

@@ -17,7 +17,15 @@ from .admission import (
 )
 from .context import Context, SequenceNumbers
 from .dissemination import Broadcaster
-from .join import JoinDiagnosis, Joining, JoinRefusal, MeshMerge, PartitionHealing, SplitCoordinator
+from .join import (
+    JoinDiagnosis,
+    Joining,
+    JoinRefusal,
+    MeshMerge,
+    PartitionHealing,
+    SplitCoordinator,
+    YoungMesh,
+)
 from .membership import (
     ClockSkewMonitor,
     Coordinates,
@@ -188,6 +196,7 @@ class Components:
         self.join_diagnosis = JoinDiagnosis(
             context, self.exchanges, self.seeds, self.contacts, self.joining
         )
+        self.young_mesh = YoungMesh(context, self.seeds, now, restarted=earlier_mesh is not None)
         self.healing = PartitionHealing(
             context,
             self.membership,

@@ -302,7 +302,8 @@ class Gossip:
         found = (
             components.local_member.name_conflict.reason
             or components.join_refusal.reason
-            or components.join_diagnosis.reason,
+            or components.join_diagnosis.reason
+            or components.young_mesh.reason,
             isolation.reason or self._context.answers.reason,
             components.reach.reason,
             components.out_of_reach.reason,

@@ -13,3 +13,4 @@ from ._split import (
     SplitProgress as SplitProgress,
     farewell as farewell,
 )
+from ._young_mesh import YoungMesh as YoungMesh

@@ -162,3 +162,21 @@ async def test_a_peer_is_alone_until_its_seed_leads_to_a_member(autojump_clock):
         assert (alive(first), codes(first)) == (2, ["alone"])
         town.network.name("seeds", *ips(2))
         await become_one([first, second])
+
+
+@pytest.mark.parametrize("seed", trial_seeds(20, quick=3))
+async def test_restarted_seeds_give_no_unmarked_empty_response(seed, monkeypatch, autojump_clock):
+    schedule_by_seed(monkeypatch, seed)
+    join = ips(1, 2, 3)
+    async with open_town(seed) as town:
+        peers = await start(town, 1, 2, 3, 4, 5, join=join)
+        await become_one(peers)
+        peers[4].register("orders", port=80)
+        await stop(peers[:3])
+        await trio.sleep(5)
+        seeds = await start(town, 1, 2, 3, join=join)
+        for _ in range(300):
+            lookups = [peer.lookup("orders") for peer in seeds]
+            assert all(lookup or lookup.degraded for lookup in lookups)
+            await trio.sleep(0.01)
+        await become_one([*seeds, *peers[3:]])

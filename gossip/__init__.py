@@ -76,6 +76,7 @@ from .state import (
     Status as Status,
     StrangeMeshMet as StrangeMeshMet,
     TimeCorrected as TimeCorrected,
+    TimeStepped as TimeStepped,
     VersionRefused as VersionRefused,
     decode_member_update as decode_member_update,
     family_of as family_of,

@@ -66,6 +66,7 @@ class Handshake(Component):
             return
         clock = self._clock
         was_alone, before = clock.is_alone, clock.time(now)
+        clock.expect(self._table.living)
         if newcomer:
             clock.adopt(name, greeting.clock, greeting.time, now)
             self._date_birth()

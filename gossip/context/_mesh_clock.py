@@ -7,6 +7,8 @@ Peers compare each other's stamps, so each peer corrects its wall clock: as soon
 clocks, the mesh's time is the median of them, its own included.
 A peer learns clocks from acks and in exchanges. Before it knows three, it uses the mesh's time of
 the peer through which it joined, and follows that peer's clock.
+It makes a large correction only when the clocks that it has not heard yet cannot undo it, so that
+a joining peer does not follow a few wrong clocks that happen to respond first.
 
 Each clock is stored as its distance to this peer's monotonic time.
 So the mesh's time advances evenly when someone sets a wall clock, and during a partition.
@@ -18,11 +20,15 @@ clock moved compares it with the next clock that it receives: if that one has mo
 machine was suspended, and no clock was set.
 """
 
+from collections.abc import Sequence
+
 from gossamer.gossip.util import BoundedMap
 
 # The number of clocks that a peer stores; a median of more would be no better.
 _CLOCKS_LIMIT = 256
 _LEAST = 3
+# A large correction waits for a majority of at most this many members.
+_AWAITED_LIMIT = 9
 # In milliseconds. A larger difference is corrected in one step, a smaller one gradually.
 _STEP = 1000.0
 _SLEWED = 1 / 8
@@ -48,6 +54,9 @@ class MeshClock:
         self._doubted = 0
         self.slewing = 0.0
         """The milliseconds by which the mesh's time has yet to be corrected gradually."""
+        self.stepped = 0
+        """The sum of all large corrections, in milliseconds; the sleep of a host is none."""
+        self._members = 1
         self._up_since = now
         self.has_heard_uptime = False
         """Whether a member has told the mesh's uptime; earlier versions do not."""
@@ -69,6 +78,8 @@ class MeshClock:
         moved = own - self._own
         self._own = own
         if not self._clocks:
+            if abs(own - self._mesh) > _STEP:
+                self.stepped += round(own - self._mesh)
             self._mesh, self._ahead, self.slewing = own, 0.0, 0.0
         elif abs(moved) > _STEP:
             self._moved += moved
@@ -111,6 +122,10 @@ class MeshClock:
         """Return by how many seconds a member's clock is ahead of the mesh's time, if known."""
         clock = self._clocks.get(name)
         return None if clock is None else (clock - self._mesh) / 1000
+
+    def expect(self, members: int) -> None:
+        """Set the number of live members, this peer included; call it before `record`."""
+        self._members = min(members, _AWAITED_LIMIT)
 
     def adopt(self, name: str, wall_ms: int, time_ms: int, now: float) -> None:
         """Take over the mesh's time from the peer through which this one joins."""
@@ -181,16 +196,27 @@ class MeshClock:
         if len(clocks) >= _LEAST:
             # The median, but the lower of two middle clocks: their mean may be an hour away from
             # every clock.
-            right = sorted(clocks)[(len(clocks) - 1) // 2]
+            clocks.sort()
+            right = clocks[(len(clocks) - 1) // 2]
+            if abs(right - self._mesh) > _STEP and not self._is_outvoted(clocks):
+                right = self._mesh
         else:
             if self._was_set and max(clocks) - min(clocks) <= _STEP:
                 self._was_set, self._ahead = False, 0.0
             right = self._ahead + (self._own if self._guide is None else self._clocks[self._guide])
         if abs(right - self._mesh) > _STEP:
+            self.stepped += round(right - self._mesh)
             self._mesh = right
         else:
             self._mesh += (right - self._mesh) * _SLEWED
         self.slewing = right - self._mesh
+
+    def _is_outvoted(self, clocks: Sequence[float]) -> bool:
+        """Whether the median is far from the mesh's time, whatever the unknown clocks show."""
+        voters = max(self._members, len(clocks))
+        behind = sum(clock < self._mesh - _STEP for clock in clocks)
+        ahead = sum(clock > self._mesh + _STEP for clock in clocks)
+        return 2 * behind >= voters or 2 * ahead > voters
 
 
 # Plausible epochs: an epoch is the Unix time at which a life began, in milliseconds.

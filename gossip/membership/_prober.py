@@ -240,6 +240,7 @@ class Prober(Component):
             self._round_trips.note(row, sent_at, now)
         if ack.clock is not None and probe is not None:
             round_trip = probe.began_at, now
+            self._clock.expect(self._table.living)
             self._clock.record(source, ack.clock, sum(round_trip) / 2, between=round_trip)
             self._signals.clock_heard(source, now)
 

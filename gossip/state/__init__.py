@@ -64,6 +64,7 @@ from ._events import (
     SeenElsewhere as SeenElsewhere,
     StrangeMeshMet as StrangeMeshMet,
     TimeCorrected as TimeCorrected,
+    TimeStepped as TimeStepped,
     VersionRefused as VersionRefused,
 )
 from ._extensions import (

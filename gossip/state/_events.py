@@ -341,6 +341,11 @@ class TimeCorrected:
 
 
 @slotted
+class TimeStepped:
+    """The mesh's time was corrected in one step; `MeshClock.stepped` has the sum of all steps."""
+
+
+@slotted
 class ClockDiffers:
     """A wall clock is `ahead` of the mesh's time, in seconds (negative: behind), or agrees again.
 
@@ -492,6 +497,7 @@ Event = (
     | AddressShared
     | Joined
     | TimeCorrected
+    | TimeStepped
     | ClockDiffers
     | MeshBegun
     | NobodyMet

@@ -10,6 +10,7 @@ the name as stored, and a spelling without a value of its own means the one that
 from bisect import bisect_left, insort
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from itertools import islice
 
 from gossamer.gossip import STRICT, BoundedMap, Quarantine
@@ -306,6 +307,17 @@ class Keyspace:
             if write.stamp >= stamp and key not in self._writes:
                 self._put(key, (), (write,), time_ms)
                 yield record_key(key, write.id)
+
+    def expiring(self) -> list[tuple[str, Write]]:
+        """Return the keys whose latest write is a value with a time to live, with that write."""
+        latest = ((key, writes[0]) for key, writes in self._writes.items())
+        return [(key, write) for key, write in latest if write.ends_ms and not write.is_deletion]
+
+    def postpone(self, key: str, ends_ms: int, time_ms: int) -> None:
+        """Let a key's latest write expire later, at this peer only."""
+        latest, *earlier = self._writes[key]
+        writes = (replace(latest, ends_ms=ends_ms), *earlier)
+        self._put(key, writes, writes, time_ms)  # no write comes or goes
 
     def update(self, key: str, time_ms: int) -> None:
         """Show or hide a key, since its instance has come or gone."""

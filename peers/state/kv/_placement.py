@@ -404,6 +404,12 @@ class Placement:
                 times.append(member.since + (LEFT_FOR if has_left else DEAD_FOR))
         return max(times[1:], default=times[0])
 
+    def is_in_charge(self, record: str, now: float) -> bool:
+        """Whether this peer is the first live holder of a record, or the first to take it over."""
+        living = filter(self._is_living, self._holders.get(record, ()))
+        first = min(living, default=None)
+        return self.place(record, now) == 0 if first is None else first == self._mesh.name
+
     def place(self, record: str, now: float) -> int:
         """Return this peer's position among the living ones for a record, from 0."""
         return self._succession.position(_bucket(record), now)

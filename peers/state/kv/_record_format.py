@@ -11,14 +11,16 @@ The six items are frozen; a later version adds items behind them, and peers repl
 unchanged.
 A value above 4 KiB has the form 2: instead of its bytes, the record has their number and the
 concatenated digests of its chunks; see `_chunks.py`.
-The tail has five items; null items at its end are omitted:
+The tail has six items; null items at its end are omitted:
 
 - the digest of a commit marker. Writes that were made together share a marker, which is a chunk
   that is published after them, and none of them counts before it arrives;
 - the causal context: a version vector as in Dynamo, with stamps for counters (`make_context`);
 - the concatenated ids of known conflicts that must stay conflicts;
 - the instance that the key ends with, as SERVICE/ID, see `_ephemeral.py`;
-- the id of the request, if a compare-and-set made the write, see `_decider.py`.
+- the id of the request, if a compare-and-set made the write, see `_decider.py`;
+- the milliseconds by which it expires before its time to live says: after the mesh's time was set
+  back, a write can expire before the time of its stamp. See `_clock_steps.py`.
 
 A deletion may have a time to live too. Its stamp is just above the write that it ends, and the key
 counts as deleted at the end of the time to live.
@@ -258,12 +260,18 @@ def make_write(
     instance: str = "",
     request: bytes = b"",
 ) -> Write:
-    """Return a new write; without a value it is a deletion."""
+    """Return a new write; without a value it is a deletion.
+
+    `ttl_ms` counts from the time of the stamp, and may be zero or negative.
+    """
+    early_ms = 0
+    if ttl_ms is not None and ttl_ms < 1:
+        ttl_ms, early_ms = 1, 1 - ttl_ms
     form = FORM
     shown: object = value
     if value is not None and len(value) > INLINE_BYTES:
         form, shown = _LARGE_FORM, [len(value), bytes.fromhex("".join(digests(value)))]
-    given = bytes.fromhex(commit), context, _joined(kept_conflicts), instance, request
+    given = bytes.fromhex(commit), context, _joined(kept_conflicts), instance, request, early_ms
     tail = [each or None for each in given]
     while tail and tail[-1] is None:
         del tail[-1]
@@ -311,7 +319,7 @@ def read_write(id: str, data: bytes) -> Write:
     return Write(
         id,
         items.base.hex(),
-        None if items.ttl_ms is None else written_at(stamp) + items.ttl_ms,
+        None if items.ttl_ms is None else written_at(stamp) + items.ttl_ms - items.early_ms,
         value is None,
         data,
         len(data) + size,
@@ -381,6 +389,7 @@ class _Items(NamedTuple):
     kept_conflicts: bytes
     instance: str
     request: bytes
+    early_ms: int
 
 
 def _items(data: bytes) -> _Items:
@@ -410,7 +419,16 @@ def _items(data: bytes) -> _Items:
         by, content_type = check_by(by), check_content_type(content_type)
     except BadInput as error:
         raise RecordRefused(str(error)) from None
-    return _Items(base, by, content_type, value, ttl_ms, *_tail(items[_ITEMS:]))
+    tail = items[_ITEMS:]
+    return _Items(base, by, content_type, value, ttl_ms, *_tail(tail), _early_ms(tail))
+
+
+def _early_ms(tail: list[object]) -> int:
+    match tail:
+        case [_, _, _, _, _, int(early_ms), *_] if 0 < early_ms <= MOMENT_MOST:
+            return early_ms
+        case _:
+            return 0  # earlier versions accept any item here, and all must keep the same writes
 
 
 def _tail(items: list[object]) -> tuple[bytes, bytes, bytes, str, bytes]:

@@ -45,6 +45,7 @@ from gossamer.peers.state.records import KEY_NOTICE, KINDS, Deadlines, family_of
 from gossamer.peers.state.subscribers import Subscription
 
 from ._chunks import CHUNKS, check_chunk
+from ._clock_steps import ClockSteps
 from ._disk_notices import DiskNotices
 from ._ephemeral import EphemeralKeys, InstanceRegistry
 from ._eviction import Core, QuotaWarnings
@@ -146,6 +147,7 @@ class KeyValueStore:
         self._writer = Writer(
             mesh, self._keyspace, self._placement, self._ephemeral, self._config, self.apply
         )
+        self._steps = ClockSteps(mesh.clock, self._keyspace, self._placement, self._writer.move_end)
         self._notices = DiskNotices(mesh, self._placement.doubts, now)
         self._recovery = WriteRecovery(
             mesh,
@@ -153,7 +155,7 @@ class KeyValueStore:
             self._placement,
             self._writer,
             self._notices,
-            self._apply_write,
+            self._restore_write,
             now,
         )
         self._warnings = QuotaWarnings(mesh, self._keyspace, self._config, warn)
@@ -432,6 +434,8 @@ class KeyValueStore:
             # This peer's own writes arrive a second time, as events of the core.
             if known is None or known.data != value:
                 write, is_unknown = read_write(write_id, value), not self._keyspace.history(name)
+                if owner != self._mesh.name:
+                    self._steps.note_restored(write)
                 self._apply_write(name, write, now)
                 if is_unknown and self._may_be_deleted(owner, write):
                     self._returned.set(name, now + _RETURNED_FOR + self._placement.place(key, now))
@@ -448,11 +452,13 @@ class KeyValueStore:
             self._placement.deadline,
             self._ephemeral.deadline,
             self._returned.next,
+            self._steps.deadline,
             ends,
         )
 
     def handle_all(self, events: Iterable[Event], now: float) -> None:
         """Handle a batch of events of the core."""
+        self._steps.follow(now)
         for event in events:
             match event:
                 case PreviousLife():
@@ -485,6 +491,7 @@ class KeyValueStore:
 
     def tick(self, now: float) -> None:
         """Handle everything that is due; an early or a late call does no harm."""
+        self._steps.tick(now)
         for record in self._keyspace.expire(self._mesh.clock.time(now)):
             self._drop(record, now)
         self._end_returned(now)
@@ -521,7 +528,12 @@ class KeyValueStore:
                 with suppress(Unavailable):
                     self._writer.end(key, history[0], now, is_conflict=True)
 
+    def _restore_write(self, key: str, write: Write, now: float) -> None:
+        self._steps.note_restored(write)
+        self._apply_write(key, write, now)
+
     def _apply_write(self, key: str, write: Write, now: float) -> None:
+        self._steps.follow(now)
         self._writer.stamps.observe(write.stamp, now)
         chunks, record = self._keyspace.chunks, record_key(key, write.id)
         if not all(each in chunks for each in write.needs):

@@ -4,11 +4,12 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from math import inf
 
-from gossamer.gossip import Capacity
+from gossamer.gossip import STAMP_LIMIT, Capacity
 from gossamer.peers.model import (
     DEFAULT_TYPE,
     DRAIN_KEYS,
     MAX_DRAINS,
+    MOMENT_MOST,
     KeyValue,
     RegistryConfig,
     TooLarge,
@@ -16,7 +17,13 @@ from gossamer.peers.model import (
     check_by,
     is_drain,
 )
-from gossamer.peers.state.records import Stamps, check_growth, quota_limit, raising_unavailable
+from gossamer.peers.state.records import (
+    Stamps,
+    check_growth,
+    quota_limit,
+    raising_unavailable,
+    written_at,
+)
 
 from ._chunks import CHUNK_BYTES, chunk_key, split_into_chunks
 from ._ephemeral import EphemeralKeys
@@ -33,6 +40,8 @@ from ._record_format import (
 )
 
 Apply = Callable[[str, str, bytes | None, float], None]
+# A stamp that is further ahead of the mesh's time must not prolong a time to live.
+_AHEAD_MS = 500
 
 
 class Writer:
@@ -130,10 +139,7 @@ class Writer:
         for each in drafts:
             write = self._make(each, by, digest, now, request)
             self.first_stamp = min(self.first_stamp, write.stamp)
-            if write.chunks:
-                chunks = split_into_chunks(each.value or b"")
-                records.update((chunk_key(name), data) for name, data in chunks.items())
-            records[record_key(each.key, write.id)] = write.data
+            records |= _records_of(each.key, write, each.value)
             written[each.key] = write.id
         if commit:
             records[chunk_key(digest)] = commit
@@ -166,6 +172,26 @@ class Writer:
         )
         self._publish_all({record_key(key, deletion.id): deletion.data}, now)
 
+    def move_end(self, key: str, write: Write, ends_ms: int, now: float) -> None:
+        """Replace a value with a copy that expires at another time; any later write beats the copy.
+
+        Raises `Unavailable` if this peer is full.
+        """
+        history, value = self._keyspace.history(key), write.show(key).value
+        stamp = min(write.stamp + 1, STAMP_LIMIT)
+        copy = make_write(
+            stamp,
+            base=write.id,
+            by=write.by,
+            content_type=write.content_type,
+            value=value,
+            ttl_ms=min(ends_ms - written_at(stamp), MOMENT_MOST),
+            context=make_context(self._mesh.name, ((old.context, old.stamp) for old in history)),
+            kept_conflicts=self._keyspace.open_conflicts(key, self._mesh.clock.time(now)),
+            instance=write.instance,
+        )
+        self._publish_all(_records_of(key, copy, value), now, [record_key(key, write.id)])
+
     def unpublished(self, deletion: Draft, by: str | None, now: float) -> Write:
         """Return the write of a deletion, without publishing it."""
         return self._make(deletion, self._mesh.name if by is None else check_by(by), "", now)
@@ -173,18 +199,24 @@ class Writer:
     def _make(self, draft: Draft, by: str, commit: str, now: float, request: bytes = b"") -> Write:
         history = self._keyspace.history(draft.key)
         known = history[0].stamp if history else 0
+        if history and history[0].ends_ms is not None:
+            known += 1  # `move_end` may be writing a copy elsewhere
         if draft.instance:
             known = max(known, self._ephemeral.registered_ms(draft.instance) << 16)
+        stamp, time_ms = self.stamps.next(known, now), self._mesh.clock.time(now)
+        ttl_ms, ahead_ms = draft.ttl_ms, written_at(stamp) - time_ms
+        if ttl_ms is not None and ahead_ms > _AHEAD_MS:
+            ttl_ms -= ahead_ms
         return make_write(
-            self.stamps.next(known, now),
+            stamp,
             base=_base(draft, history),
             by=by,
             content_type=draft.content_type,
             value=draft.value,
-            ttl_ms=draft.ttl_ms,
+            ttl_ms=ttl_ms,
             commit=commit,
             context=make_context(self._mesh.name, ((each.context, each.stamp) for each in history)),
-            kept_conflicts=self._keyspace.open_conflicts(draft.key, self._mesh.clock.time(now)),
+            kept_conflicts=self._keyspace.open_conflicts(draft.key, time_ms),
             instance=draft.instance,
             request=request,
         )
@@ -214,6 +246,13 @@ class Writer:
             self._mesh.publish_all(changes, now)
         for record, data in records.items():
             self._apply(me, record, data, now)
+
+
+def _records_of(key: str, write: Write, value: bytes | None) -> dict[str, bytes]:
+    """Return the records of a write: first the chunks of a large value, then the write."""
+    chunks = split_into_chunks(value or b"") if write.chunks else {}
+    records = {chunk_key(name): data for name, data in chunks.items()}
+    return {**records, record_key(key, write.id): write.data}
 
 
 def _base(draft: Draft, history: Writes) -> str:

@@ -35,6 +35,13 @@ class SharedClock(Protocol):
         ...
 
     has_heard_uptime: bool
+    stepped: int
+    """The sum of all large corrections of the mesh's time, in milliseconds."""
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether no other peer's clock is known."""
+        ...
 
     def uptime(self, now: float) -> float:
         """Return the seconds for which any peer of the mesh has run."""

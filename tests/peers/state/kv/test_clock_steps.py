@@ -1,0 +1,131 @@
+"""A correction of the mesh's time changes no remaining lifetime of a key or a drain."""
+
+import random
+from contextlib import AsyncExitStack, asynccontextmanager
+
+import pytest
+import trio
+from virtual.whole_peers import PORT, alive, schedule_by_seed, until, wall
+
+from gossamer import PeerConfig, open_peer
+from gossamer.peers.model import Drain, Selector
+from gossamer.simulations import open_memory_network
+
+pytestmark = pytest.mark.long
+
+HOUR = 3600
+
+
+class SkewedHosts:
+    """Peers on hosts whose wall clocks are off by `offsets`, which a test may change."""
+
+    def __init__(self, network, stack, seed):
+        self.peers, self.offsets = [], []
+        self._network, self._stack, self._rng = network, stack, random.Random(seed)
+
+    async def start(self, offset, through=0):
+        number = len(self.peers)
+        self.offsets.append(offset)
+        ip = f"10.0.0.{number + 1}"
+        seeds = [f"10.0.0.{through + 1}:{PORT}"] if number else []
+        peer = await self._stack.enter_async_context(
+            open_peer(
+                PeerConfig(name=f"p{number}", bind=f"{ip}:{PORT}", join=seeds),
+                network=self._network.host(ip),
+                wall=lambda: wall() + self.offsets[number],
+                rng=random.Random(self._rng.getrandbits(64)),
+            )
+        )
+        await until(lambda: alive(peer) == number + 1 and not peer.lookup("s").reasons, 10)
+        self.peers.append(peer)
+        return peer
+
+    def listing(self, key):
+        return [peer.kv.get(key) is not None for peer in self.peers]
+
+    async def expect_lifetime(self, key, ends_at):
+        """Check that all peers have a key until one second before its end, and none after it."""
+        await until(lambda: all(self.listing(key)), 1)
+        while trio.current_time() < ends_at - 1:
+            assert all(self.listing(key)), f"{ends_at - trio.current_time():.1f} s early"
+            await trio.sleep(0.1)
+        await trio.sleep_until(ends_at + 1)
+        assert not any(self.listing(key))
+
+
+@asynccontextmanager
+async def skewed_hosts(seed, monkeypatch):
+    schedule_by_seed(monkeypatch, seed)
+    async with open_memory_network(random.Random(seed)) as network, AsyncExitStack() as stack:
+        yield SkewedHosts(network, stack, seed)
+
+
+@pytest.mark.parametrize("seed", range(8))
+async def test_a_key_lives_as_long_as_its_ttl_when_the_founder_is_outvoted(
+    seed, monkeypatch, autojump_clock
+):
+    rng = random.Random(seed)
+    error = rng.choice([4, 600, HOUR]) * (1 if seed % 2 else -1)
+    ttl = rng.choice([8, 25, 40])
+    async with skewed_hosts(seed, monkeypatch) as hosts:
+        await hosts.start(error)
+        await hosts.start(0)
+        value = b"x" * rng.choice([1, 20_000])
+        rng.choice(hosts.peers).kv.put("key", value, ttl=ttl)
+        ends_at = trio.current_time() + ttl
+        await trio.sleep(2)
+        third = await hosts.start(0, through=rng.randrange(2))
+        await until(lambda: third.kv.get("key"), 1)
+        assert third.kv.get("key").value == value
+        await hosts.expect_lifetime("key", ends_at)
+        assert abs(third.kv.put("now", "").written_at - wall()) < 1
+        assert not third.kv.conflicts()
+
+
+@pytest.mark.parametrize("error", [-600, 600])
+async def test_a_drain_and_a_renewed_key_outlive_a_correction(error, monkeypatch, autojump_clock):
+    async with skewed_hosts(1, monkeypatch) as hosts:
+        founder = await hosts.start(error)
+        second = await hosts.start(0)
+        founder.register("s", address="192.0.2.1", port=80)
+        second.kv.put(Selector.read("host", "192.0.2.1").key, Drain.encode(None), ttl=40)
+        drained_until = trio.current_time() + 40
+        second.kv.put("key", "1", ttl=600)
+        await trio.sleep(5)
+        await hosts.start(0)
+        await trio.sleep(12)
+        founder.kv.put("key", "2", ttl=10)
+        await trio.sleep(0.5)
+        await hosts.expect_lifetime("key", trio.current_time() + 9.5)
+        await trio.sleep_until(drained_until - 1)
+        assert not any(peer.lookup("s") for peer in hosts.peers)
+        await trio.sleep(2)
+        assert all(peer.lookup("s") for peer in hosts.peers)
+
+
+@pytest.mark.parametrize("step", [-HOUR, HOUR])
+@pytest.mark.parametrize("count", [1, 3])
+async def test_setting_all_clocks_changes_no_lifetime(count, step, monkeypatch, autojump_clock):
+    async with skewed_hosts(1, monkeypatch) as hosts:
+        for _ in range(count):
+            await hosts.start(0)
+        hosts.peers[0].kv.put("key", "1", ttl=30)
+        ends_at = trio.current_time() + 30
+        for number in range(count):  # at the same moment, it would look like the sleep of a host
+            await trio.sleep(4)
+            hosts.offsets[number] = step
+        await hosts.expect_lifetime("key", ends_at)
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_a_joining_peer_does_not_follow_two_wrong_clocks(seed, monkeypatch, autojump_clock):
+    async with skewed_hosts(seed, monkeypatch) as hosts:
+        for offset in (0, 0, 0, -HOUR, -HOUR):
+            await hosts.start(offset)
+        await trio.sleep(10)
+        for through in (4, 3, 2, 1, 0):
+            joiner = await hosts.start(0, through)
+            for _ in range(20):
+                assert abs(joiner.kv.put("key", "1", ttl=600).written_at - wall()) < 1
+                await trio.sleep(0.2)
+                assert all(hosts.listing("key"))

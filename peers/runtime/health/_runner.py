@@ -271,8 +271,13 @@ class CheckRunner:
         rng: random.Random,
         note: Callable[[CheckResult], None] = lambda _: None,
         trial: CheckTrial | None = None,
+        age: float = 0.0,
     ) -> None:
-        """`turns` bounds the checks that run together; `note` is called with each result."""
+        """`turns` bounds the checks that run together; `note` is called with each result.
+
+        `age` is that of the result in `chart`, in seconds.
+        """
+        self._age = age
         self.plan = plan
         self._chart = chart
         self._turns = turns
@@ -318,12 +323,14 @@ class CheckRunner:
         """
         every, patient = self.plan.every, self._chart.patient
         spread = self._rng.uniform(0.0, every)
+        is_known = self._verdict.status != "starting"
+        valid_for = max(every - self._age, 0.0) if is_known else every
         if isinstance(self.plan.check, TtlCheck):
-            pause = spread = every
-        elif self._verdict.status == "starting" or (self._trial and self._trial.is_open):
+            pause, spread = valid_for, every
+        elif not is_known or (self._trial and self._trial.is_open):
             pause = self._rng.uniform(0.0, min(every, crowd / _BEGUN))
         else:
-            pause, spread = spread, every
+            pause, spread = spread * valid_for / every, every
         while True:
             report = await self._wait(pause)
             if patient.status() is None:

@@ -2,6 +2,8 @@
 
 import random
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, Protocol
 
@@ -137,6 +139,7 @@ class CheckScheduler:
         *,
         allow_scripts: bool = False,
         kept: KeptDefinitions | None = None,
+        downtime: float = 0.0,
         supervisor: Supervisor | None = None,
     ) -> None:
         """Checks run in `nursery`; the kept ones begin immediately.
@@ -144,7 +147,9 @@ class CheckScheduler:
         `allow_scripts` applies to definitions; a `CommandCheck` of the program always runs.
 
         `kept` stores definitions for the next life; None for a peer without a data directory.
+        `downtime` is the seconds since the last life ended: the stored results are that old.
         """
+        self._last_life_ended = trio.current_time() - downtime
         self._owner = owner
         self._rng = rng
         self._allow_scripts = allow_scripts
@@ -226,16 +231,39 @@ class CheckScheduler:
             except NotFound:
                 continue
             definitions, plans = read_stored(document, [check.name for check in instance.checks])
-            self.start_checks(instance, plans)
+            age = 0.0
+            if (instance.service, instance.id) not in self._wards:
+                age = trio.current_time() - self._last_life_ended
+                instance = self._expire_results(instance, plans, age)
+            self.start_checks(instance, plans, age=age)
             self._wards[instance.service, instance.id].resumed[:] = definitions
             if len(definitions) == len(plans):  # never overwrite an unreadable definition
                 self._wards[instance.service, instance.id].define(definitions, plans)
 
-    def start_checks(self, instance: Instance, plans: Sequence[CheckPlan]) -> None:
+    def _expire_results(
+        self, instance: Instance, plans: Sequence[CheckPlan], age: float
+    ) -> Instance:
+        """Make the stored results unknown that are older than their interval or TTL."""
+        expired = {plan.name for plan in plans if age > plan.every}
+        if not any(check.name in expired for check in instance.checks):
+            return instance
+        checks = [
+            CheckState(check.name, "starting") if check.name in expired else check
+            for check in instance.checks
+        ]
+        is_out = instance.own_status == "OUT_OF_SERVICE"
+        with suppress(GossamerError):  # the peer is full; the next results correct the status
+            status: KnownStatus = "OUT_OF_SERVICE" if is_out else "STARTING"
+            self._owner.report(instance.service, instance.id, status, checks)
+        return replace(instance, checks=tuple(checks))
+
+    def start_checks(
+        self, instance: Instance, plans: Sequence[CheckPlan], *, age: float = 0.0
+    ) -> None:
         """Run these checks of an instance from now on, in place of the earlier ones.
 
         A check that stays the same continues. One that has changed keeps its status until its own
-        results decide.
+        results decide. `age` is that of the instance's results, in seconds.
         """
         subject = instance.service, instance.id
         ward = self._wards.get(subject)
@@ -269,6 +297,7 @@ class CheckScheduler:
                 rng=self._rng,
                 note=partial(self._on_result, subject, plan),
                 trial=ward.trial,
+                age=age,
             )
             ward.running[plan.name] = running = _Running(course, trio.CancelScope())
             self._nursery.start_soon(self._follow, subject, running)

@@ -220,6 +220,7 @@ async def build_peer(
                 nursery,
                 allow_scripts=config.allow_scripts,
                 kept=None if disk is None else disk.journal.definitions,
+                downtime=0.0 if disk is None else disk.saved.age,
                 supervisor=supervisor,
             )
 

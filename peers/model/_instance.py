@@ -120,6 +120,8 @@ class Instance(Copyable):
     """Why it is `failing`, such as `no worker has loaded the application`."""
     failing_tentative: bool = False
     """Whether it is `failing` for a single caller's requests, which causes no regional failover."""
+    zone_from: str | None = None
+    """The peer whose zone it has inherited, and follows; None if its zone was given."""
 
     def __post_init__(self) -> None:
         """Set `ip` if the address is numeric."""
@@ -220,6 +222,7 @@ class Instance(Copyable):
             region=shown.get("region"),
             routed=shown.get("routed", True),
             region_address=shown.get("region_address"),
+            zone_from=shown.get("zone_from"),
         )
 
     def to_json(self) -> InstanceJson:
@@ -261,6 +264,8 @@ class Instance(Copyable):
             shown["routed"] = False
         if self.region_address is not None:
             shown["region_address"] = self.region_address
+        if self.zone_from is not None:
+            shown["zone_from"] = self.zone_from
         if self.output:
             shown["output"] = self.output
         if self.checks:

@@ -105,7 +105,7 @@ class HostNameWatch:
         finally:
             turns.release()
             self._pending.discard(name)
-        if ip != self._names.found.get(name):
+        if ip != self._names.found.get(name) or name in self._names.incomplete:
             try:
                 with self._life.acting() as now:
                     self._registry.locate(name, ip, now)

@@ -20,6 +20,7 @@ from gossamer.peers.model import (
     FailingComponent,
     GossamerError,
     Instance,
+    InstanceStatus,
     KnownStatus,
     NotFound,
     Registration,
@@ -273,7 +274,7 @@ class Reconciler:
         elif wanted.checks:
             pass  # the checks decide
         elif present is not None and (held is None or held.offer.status is None):
-            wanted = replace(wanted, status=present.own_status)
+            wanted = replace(wanted, status=_reported_status(present))
         instance, is_new = self._catalog.register_or_replace(wanted)
         if offer.status is not None and offer.output:
             instance = self._catalog.report(
@@ -318,6 +319,12 @@ class Reconciler:
             name or "an instance", service, self._source, why,
             extra=extra,
         )  # fmt: skip
+
+
+def _reported_status(instance: Instance) -> InstanceStatus | None:
+    """Return the status that the service has reported; None if checks have set it."""
+    is_derived = instance.checks and instance.own_status != "OUT_OF_SERVICE"
+    return None if is_derived else instance.own_status
 
 
 def _said(instance: Instance) -> tuple[object, ...]:

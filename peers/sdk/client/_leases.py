@@ -73,6 +73,7 @@ class Lease:
         self.fields = {**fields, "id": instance.id, "address": instance.address}
         self.fields.update(zone=instance.zone, stamp=None, durable=None, replicas=None)
         self.fields.pop("owner", None)
+        self.zone_from = instance.zone_from
         self.life = life
         """The peer at which it is registered; empty if that has lost it."""
         self.due = monotonic() + self.period
@@ -302,6 +303,9 @@ class Leases:
                 return
             life, fields = self._link.life, self.to_send({**lease.fields})
             service = fields.pop("service")
+            if lease.zone_from is not None:  # only its supplier knows the present zone
+                is_supplier = lease.zone_from == self._link.peer
+                fields["zone"] = None if is_supplier else lease.instance.zone
             try:
                 if lease.seen is not None and lease.seen.override is not None:
                     self._restore(lease.seen, lease.seen.override, service, fields)

@@ -43,6 +43,7 @@ class InstanceFields(TypedDict, total=False):
     region: str | None
     routed: bool
     region_address: str | None
+    zone_from: str | None
 
 
 def make_instance(service: str = "orders", **fields: Unpack[InstanceFields]) -> Instance:

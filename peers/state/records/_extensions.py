@@ -154,6 +154,8 @@ class RecordExtensions(NamedTuple):
     """The cause of that mark."""
     failing_tentative: Annotated[bool, _Codec(_flag)] = False
     """Whether the requests of a single caller caused that mark."""
+    zone_from: Annotated[str, _Codec(_name)] = ""
+    """The peer whose zone it has inherited; see `Record.zone_supplier`."""
 
 
 _CODECS: list[_Codec] = [hint.__metadata__[0] for hint in RecordExtensions.__annotations__.values()]

@@ -170,13 +170,32 @@ class Record:
             self.place == other.place
             and self.tags == other.tags
             and dict(self.metadata) == dict(other.metadata)
-            and (self.weight, self.zone, self.ttl_ms) == (other.weight, other.zone, other.ttl_ms)
+            and (self.weight, self.ttl_ms) == (other.weight, other.ttl_ms)
+            and self._has_same_zone(other)
             and (self.source, self.scheme) == (other.source, other.scheme)
             and (self.foreign, self.guest) == (other.foreign, other.guest)
             and (self.given_ip, self.region_address) == (other.given_ip, other.region_address)
             and dict(self.ports) == dict(other.ports)
             and (self.permanent, self.portable_checks) == (other.permanent, other.portable_checks)
         )
+
+    def _has_same_zone(self, other: "Record") -> bool:
+        """Whether both have the same given zone, the same supplier, or no zone."""
+        if self.zone_from and self.zone_from == other.zone_from:
+            return True  # their owners learn of the supplier's new zone at different times
+        return self.zone == other.zone and (not self.zone or self.zone_from == other.zone_from)
+
+    @property
+    def zone_from(self) -> str:
+        """The peer whose zone it has inherited, if the record names one; else empty."""
+        return read_tail(self.tail).zone_from
+
+    def zone_supplier(self, owner: str) -> str:
+        """Return the peer whose zone a record of `owner` has inherited; empty for a given zone.
+
+        Without a zone, a record need not name its owner, so that meshes without zones pay nothing.
+        """
+        return self.zone_from or ("" if self.zone else owner)
 
     @property
     def source(self) -> str:

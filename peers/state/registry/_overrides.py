@@ -85,6 +85,7 @@ def show(
         permanent=tail.held_since > 0 and record.ttl_ms is None,
         region=region,
         region_address=tail.region_address or None,
+        zone_from=(tail.zone_from or None) if record.zone else None,
         failing=failing,
         failing_reason=tail.failing_reason if failing else "",
         failing_tentative=failing and tail.failing_tentative,

@@ -15,6 +15,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.state.records import (
     InstanceKey,
+    MemberFromDisk,
     Record,
     Replication,
     check_growth,
@@ -31,6 +32,7 @@ from gossamer.peers.state.records import (
     write_tail,
 )
 
+from ._inherited_zones import InheritedZones
 from ._leases import Leases
 from ._overrides import corrected_override
 from ._provenance import Provenances
@@ -49,6 +51,8 @@ class HostNames:
         self._me = me
         self._subjects: dict[str, dict[InstanceKey, None]] = {}
         self._names: dict[InstanceKey, str] = {}
+        self.incomplete: set[str] = set()
+        """The names with an instance that lacks the address in `found`."""
         self._news: dict[str, None] = {}
         self.found: dict[str, str | None] = {}
         """The published IP address of each name; None if the lookup found none."""
@@ -82,9 +86,18 @@ class HostNames:
         name = None if record is None or numeric(record.address) else record.address
         if record is not None and name is not None and (record.given_ip or name == NO_HOST):
             name = None
-        if record is not None and name is not None:
-            self.found[name] = record.ip_at(self._me) or self.found.get(name)
         self.follow(subject, name)
+        if record is None or name is None:
+            return
+        ip = record.ip_at(self._me)
+        if self.found[name] is None:
+            self.found[name] = ip
+            is_complete = ip is None or len(self._subjects[name]) == 1
+        else:
+            is_complete = ip == self.found[name]
+        if not is_complete and name not in self.incomplete:
+            self.incomplete.add(name)
+            self._request(name)
 
     def follow(self, subject: InstanceKey, name: str | None) -> None:
         """Look up this name for a subject from now on, or none."""
@@ -98,26 +111,37 @@ class HostNames:
             if not others:
                 del self._subjects[before]
                 del self.found[before]
+                self.incomplete.discard(before)
         if name is not None:
             self._names[subject] = name
             self.found.setdefault(name, None)
             self._subjects.setdefault(name, {})[subject] = None
-            self._news[name] = None
-            self.notify()
+            self._request(name)
+
+    def _request(self, name: str) -> None:
+        self._news[name] = None
+        self.notify()
 
 
 class OwnRecords:
     """Publishes the records of this peer's own instances; lookups show each change immediately."""
 
     def __init__(
-        self, mesh: Replication, view: RegistryView, config: RegistryConfig, readiness: Readiness
+        self,
+        mesh: Replication,
+        view: RegistryView,
+        config: RegistryConfig,
+        readiness: Readiness,
+        zone: str,
     ) -> None:
+        self._zone = zone
         self._readiness = readiness
         self._mesh = mesh
         self._view = view
         self._limit = config.instances
         self.leases = Leases()
         self.host_names = HostNames(mesh.name)
+        self.zones = InheritedZones(mesh.name, self._zone_of)
         # Room for the instances of the previous run, and as many overrides from other peers.
         self.provenance = Provenances(2 * config.instances)
         self.unpublished = 0
@@ -239,17 +263,43 @@ class OwnRecords:
                 moved[subject] = encode_instance(subject, record)
         self._write_all(moved, now)
 
+    def update_zones(self, now: float) -> None:
+        """Publish the present zones of suppliers; a record without room keeps its zone."""
+        time, changed = self._mesh.clock.time(now), {}
+        outdated, self.zones.outdated = self.zones.outdated, {}
+        for subject, (supplier, zone) in outdated.items():
+            if (mine := self.get(subject)) is not None:
+                with suppress(RecordTooLarge):
+                    tail = write_tail(mine.tail, zone_from=supplier)
+                    record = replace(mine, zone=zone or None, tail=tail, updated_ms=time)
+                    changed[subject] = encode_instance(subject, record)
+        self._write_all(changed, now)
+        self.zones.outdated.clear()  # a full peer must not retry in each turn
+
+    def _zone_of(self, name: str) -> str | None:
+        if name == self._mesh.name:
+            return self._zone
+        member = self._mesh.members.get(name)
+        # A peer may learn of a departed member without its zone.
+        if member is None or isinstance(member, MemberFromDisk) or not member.status.living:
+            return None
+        return member.zone
+
     def locate(self, name: str, ip: str | None, now: float) -> None:
         """Publish the IP address of a host name in all instances with this name."""
-        self.host_names.found[name] = ip
-        self.host_names.located(name)
+        if self.host_names.found.get(name) != ip:
+            self.host_names.found[name] = ip
+            self.host_names.located(name)
         time, changed = self._mesh.clock.time(now), {}
         for subject in self.host_names.subjects(name):
             mine = self.get(subject)
             if mine is not None and mine.ip_at(self._mesh.name) != ip:
                 record = replace(located(mine, ip, self._mesh.name), updated_ms=time)
                 changed[subject] = encode_instance(subject, record)
+        # A record without room for the address must not cause a lookup at once, again and again.
+        self.host_names.incomplete.add(name)
         self._write_all(changed, now)
+        self.host_names.incomplete.discard(name)
 
     def withdraw(self, subject: InstanceKey, now: float) -> None:
         """End an instance here."""
@@ -324,11 +374,17 @@ class OwnRecords:
                 self._mesh.withdraw(former, now)
         self._view.read_own([*records, *moved.values()], now)
         for subject in values:
-            self.host_names.note(subject, self.get(subject))
+            self._note(subject)
 
     def _read(self, subject: InstanceKey, keys: list[str], now: float) -> None:
         self._view.read_own(keys, now)
-        self.host_names.note(subject, self.get(subject))
+        self._note(subject)
+
+    def _note(self, subject: InstanceKey) -> None:
+        """Follow the inputs from which a changed record derives its IP address and zone."""
+        record = self.get(subject)
+        self.host_names.note(subject, record)
+        self.zones.note(subject, record)
 
 
 def corrected_record(record: Record, ms: int) -> Record:

@@ -63,12 +63,13 @@ def read_registration(
     *,
     address: str | None,
     zone: str | None,
+    peer: str = "",
     time_ms: int,
     portable_checks: str = "",
 ) -> tuple[InstanceKey, Record]:
     """Return the names and the record of a registration, still without stamps.
 
-    `address` and `zone` are the peer's own, and the defaults.
+    `address` and `zone` are the defaults: those of the peer with the name `peer`.
     `portable_checks` has the checks of a permanent instance.
     Raises `BadInput` or `TooLarge`.
     """
@@ -80,7 +81,7 @@ def read_registration(
             " give the address that consumers connect to",
         )
     try:
-        subject, record = _read(wanted, address, home, zone, time_ms)
+        subject, record = _read(wanted, address, home, zone, peer, time_ms)
     except BadInput:
         _check_all(wanted, address)
         raise
@@ -106,7 +107,7 @@ def check_size(subject: InstanceKey, record: Record) -> None:
 
 
 def _read(
-    wanted: Registration, address: str, home: str | None, zone: str | None, time_ms: int
+    wanted: Registration, address: str, home: str | None, zone: str | None, peer: str, time_ms: int
 ) -> tuple[InstanceKey, Record]:
     port = _read_port(wanted.port)
     address = clean_address(address)
@@ -126,7 +127,7 @@ def _read(
         updated_ms=time_ms,
         override=None,
         override_stamp=0,
-        tail=_tail(wanted, address, home, time_ms),
+        tail=_tail(wanted, address, home, peer if zone and wanted.zone is None else None, time_ms),
     )
     return subject, record
 
@@ -190,7 +191,9 @@ def _given_ip(wanted: Registration, address: str, home: str | None) -> str:
     return "" if is_loopback(ip) and home is not None and not is_loopback(home) else ip
 
 
-def _tail(wanted: Registration, address: str, home: str | None, time_ms: int) -> bytes:
+def _tail(
+    wanted: Registration, address: str, home: str | None, zone_from: str | None, time_ms: int
+) -> bytes:
     return _new_tail(
         source=check_source(wanted.source),
         ports=check_ports(wanted.ports),
@@ -201,6 +204,7 @@ def _tail(wanted: Registration, address: str, home: str | None, time_ms: int) ->
         held_since=max(time_ms, 1) if _is_permanent(wanted) else None,
         region_address=check_region_address(wanted.region_address),
         guest=True if wanted.guest and not wanted.permanent else None,
+        zone_from=zone_from,
     )
 
 

@@ -272,6 +272,7 @@ class Registry:
             wanted,
             address=self._inside.home.address,
             zone=self._zone,
+            peer=self._mesh.name,
             time_ms=self._mesh.clock.time(now),
             portable_checks=portable_checks,
         )
@@ -571,6 +572,8 @@ class Registry:
 
     def _commit(self, now: float) -> None:
         self._inside.quarantine.attempt("registry", self._preserve, now)
+        if self._own.zones.outdated:
+            self._inside.quarantine.attempt("registry", self._own.update_zones, now)
         self._inside.reconciler.reconcile_changed(now)
         if self.readiness.before_commit(now):
             update_reasons(self._inside, now, of_core=False)

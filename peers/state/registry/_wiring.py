@@ -133,7 +133,7 @@ class RegistryObjects:
             tombstones.noops.arrived[kind] = partial(self._on_noop, kind)
         self.changes = ChangeNotifier(mesh, view, self.lost_services)
         self.losses = PreservedInstances(view, self.preservation, mesh.clock)
-        self.own = OwnRecords(mesh, view, config, self.readiness)
+        self.own = OwnRecords(mesh, view, config, self.readiness, zone)
         view.followed = self.own.provenance
         remote_ops = RemoteOpQueue(mesh, view, remote_op_record_key, config=config)
         reports = RemoteOpQueue(mesh, view, report_key, config=config)
@@ -236,6 +236,7 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
                 # Even if this fails, the view must update the member's instances.
                 inside.quarantine.attempt("registry", _update_losses, inside, event, name, now)
                 inside.view.member_changed(name, now)
+                inside.own.zones.member_changed(name)
                 inside.reconciler.review(name, now)
 
 

@@ -43,6 +43,7 @@ from gossamer.peers.state.records import (
 
 from ._earlier_peers import shows_large
 from ._entry import NO_DECISION, Decision, Entry
+from ._inherited_zones import with_zone_of
 from ._leases import ForwardedHeartbeats
 from ._own_records import OwnRecords
 from ._permanent_trial import on_trial
@@ -123,8 +124,8 @@ class InstanceActions:
         theirs = None if entry is None else entry.records.get(shown.owner)
         if theirs is None or (theirs.place != record.place and not wanted.is_change):
             return record  # another service takes the id
-        if wanted.zone is None and record.zone != theirs.zone:
-            record = replace(record, zone=theirs.zone)
+        if self._own.zones.keeps_zone(wanted, theirs, shown.owner):
+            record = with_zone_of(record, theirs, shown.owner)
         if wanted.is_change and wanted.foreign is None:
             record = replace(record, tail=whole_tail(record.tail, foreign=theirs.foreign))
         if wanted.is_change:
@@ -157,10 +158,11 @@ class InstanceActions:
         self, record: Record, wanted: Registration, theirs: Record, shown: Instance
     ) -> Record:
         """Return a registration with the results of health checks, and a status that they allow."""
-        # A registration without checks ends the checks that run here.
-        results = self._results(shown, here=wanted.is_change or bool(record.checks))
+        # A registration replaces the checks that run here.
+        results = self._results(shown, here=wanted.is_change)
         if not wanted.is_change and record.checks and theirs.checks:
             record = _keep_checks(record, wanted, theirs, shown)
+            results += record.checks
         corrected = _corrected_status(record.status, shown, results)
         if corrected is not None:
             record = replace(
@@ -443,10 +445,15 @@ def _keep_permanence(record: Record, wanted: Registration, theirs: Record) -> Re
 def _keep_checks(record: Record, wanted: Registration, theirs: Record, shown: Instance) -> Record:
     known = {each.name: each for each in theirs.checks}
     tail = write_tail(record.tail, checks=[known.get(each.name, each) for each in record.checks])
-    if wanted.status is None and shown.own_status in {"UP", "DOWN"}:
-        record = replace(record, status=shown.own_status)
-        tail = write_tail(tail, output=shown.output)
-    return replace(record, tail=tail)
+    record = replace(record, tail=tail)
+    if wanted.status is not None:
+        return record
+    are_passing = all(check.status in {"passing", "warning"} for check in record.checks)
+    if are_passing and any(check.status == "critical" for check in theirs.checks):
+        return replace(record, status="UP")  # a failure ends with its check
+    if shown.own_status not in {"UP", "DOWN"}:
+        return record
+    return replace(record, status=shown.own_status, tail=write_tail(tail, output=shown.output))
 
 
 # Check results override the status that a caller claims: else a failing instance would receive
@@ -467,6 +474,8 @@ def _corrected_status(
 
 def with_owner(record: Record, owner: str, me: str) -> Record:
     """Return another owner's record as that of `me`, which now looks up its host name."""
+    if owner != me:
+        record = with_zone_of(record, record, owner)
     return record if record.given_ip else located(record, record.ip_at(owner), me)
 
 

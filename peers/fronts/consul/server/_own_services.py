@@ -213,7 +213,7 @@ class OwnServices:
             tags=instance.tags,
             metadata=instance.metadata,
             weight=instance.weight,
-            zone=instance.zone,
+            zone=None if instance.zone_from else instance.zone,
             scheme=instance.scheme,
             ports=instance.ports,
             source=instance.source,

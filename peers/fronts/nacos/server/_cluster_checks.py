@@ -88,7 +88,8 @@ class ClusterChecks:
             yield
 
     def _register_again(self, found: Instance) -> None:
-        same = replace(found.change(stamp=None), foreign=found.foreign, is_change=False)
+        zone = None if found.zone_from else found.zone
+        same = replace(found.change(stamp=None, zone=zone), foreign=found.foreign, is_change=False)
         wanted = self.checked(same)
         if wanted.checks or not found.checks or found.own_status != "DOWN":
             store_instance(self._catalog, wanted)

@@ -60,12 +60,12 @@ def test_more_items_are_copied_into_all_that_is_made_from_a_record(mesh: Instant
     mesh["b"].registry.heartbeat("orders", "one", mesh.now)
     mesh.spread()
     assert "a" not in {each.owner for each in mesh["c"].registry.lookup("orders", all=True)}
-    assert items(mesh["c"], "b")[18:] == LATER[4:]
+    assert items(mesh["c"], "b")[18:21] == LATER[4:]
 
     mesh.kill("b")
     mesh.start("b")
     mesh.run(2.0)
-    assert (mesh["c"].status(), items(mesh["c"], "b")[18:]) == ("STARTING", LATER[4:])
+    assert (mesh["c"].status(), items(mesh["c"], "b")[18:21]) == ("STARTING", LATER[4:])
 
 
 def test_more_items_of_an_override_are_adopted_with_it(mesh: InstantMesh) -> None:

@@ -1,0 +1,90 @@
+"""Zones, IP addresses and check results are derived again when their inputs change."""
+
+import os
+
+import pytest
+import trio
+from virtual.whole_peers import open_town, until
+
+from gossamer.peers import Registration
+
+
+def over_http(peer, **fields):
+    wanted = Registration(
+        service="db", id="1", address="10.9.0.1", port=80, source="http", **fields
+    )
+    return peer.register_or_replace(wanted)[0]
+
+
+def zone(peer):
+    instance = peer.find("db", "1")
+    return instance.zone, instance.zone_from
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("first", [None, "z1"])
+@pytest.mark.parametrize("move", ["repeated", "replaced", "edited", "taken over"])
+async def test_an_inherited_zone_follows_its_supplier_at_any_owner(autojump_clock, first, move):
+    async with open_town() as town:
+        a, b = await town.start(1, zone="other"), await town.start(2, zone=first)
+        over_http(b, ttl=600)
+        await until(lambda: a.knows("db"), 5)
+        if move == "edited":
+            a.register_or_replace(a.find("db", "1").change(weight=2))
+        elif move != "taken over":
+            over_http(a, ttl=600, weight=2 if move == "replaced" else 1)
+        await b.leave()
+        a.heartbeat("db", "1")
+        assert (a.find("db", "1").owner, a.find("db", "1").zone) == ("p1", first)
+        b = await town.start(2, zone="z2")
+        await until(lambda: b.knows("db") and zone(a) == zone(b) == ("z2", "p2"), 5)
+
+
+@pytest.mark.parametrize(("given", "expected"), [("z1", ("z1", None)), (None, ("z2", "p1"))])
+async def test_only_a_given_zone_outlasts_that_of_the_peer(
+    autojump_clock, tmp_path, given, expected
+):
+    async with open_town() as town:
+        peer = await town.start(1, zone="z1", data_dir=tmp_path)
+        over_http(peer, zone=None if given else "z1")
+        over_http(peer, zone=given)
+        await peer.leave()
+        assert zone(await town.start(1, zone="z2", data_dir=tmp_path)) == expected
+
+
+async def test_each_instance_at_a_host_name_has_its_address(autojump_clock):
+    async with open_town() as town:
+        town.network.name("app1.internal", "10.9.0.1")
+        peer = await town.start(1)
+        for name, port in (("1", 80), ("2", 81), ("2", 82)):
+            peer.register("db", id=name, address="app1.internal", port=port)
+            await trio.sleep(1)
+            assert {instance.ip for instance in peer.lookup("db")} == {"10.9.0.1"}
+
+
+async def test_a_failure_ends_with_its_check(autojump_clock):
+    passing = {"name": "a", "process": os.getpid(), "interval": "1h"}
+    async with open_town() as town:
+        peer = await town.start(1)
+        over_http(peer, checks=[passing, {"name": "b", "ttl": 2}])
+        peer.report_check("db", "1", "b", "passing")
+        await until(lambda: peer.find("db", "1").status == "DOWN", 10)
+        assert over_http(peer, checks=[passing]).status == "UP"
+
+
+@pytest.mark.parametrize(("downtime", "status"), [(4, "UP"), (11, "STARTING")])
+async def test_a_stored_result_expires_while_the_peer_is_down(
+    autojump_clock, tmp_path, downtime, status
+):
+    async with open_town() as town:
+        peer = await town.start(1, data_dir=tmp_path)
+        over_http(peer, checks=[{"ttl": 10}])
+        peer.report_check("db", "1", "ttl", "passing")
+        await until(lambda: peer.lookup("db"), 1)
+        await peer.leave()
+        await trio.sleep(downtime)
+        peer = await town.start(1, data_dir=tmp_path)
+        assert peer.find("db", "1").status == status
+        await until(lambda: not peer.lookup("db"), 6.1)
+        peer.report_check("db", "1", "ttl", "passing")
+        await until(lambda: peer.lookup("db"), 1)

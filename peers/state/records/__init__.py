@@ -79,6 +79,7 @@ from ._record_format import (
     NO_PEER as NO_PEER,
     Place as Place,
     Record as Record,
+    Standing as Standing,
     StatusReport as StatusReport,
     decode_record as decode_record,
     encode_instance as encode_instance,
@@ -96,6 +97,8 @@ from ._record_format import (
     remote_op_record_key as remote_op_record_key,
     renewed as renewed,
     report_key as report_key,
+    with_accepted_stamp as with_accepted_stamp,
+    with_standing as with_standing,
 )
 from ._replication_protocol import (
     MemberFromDisk as MemberFromDisk,

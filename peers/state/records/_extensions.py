@@ -156,6 +156,12 @@ class RecordExtensions(NamedTuple):
     """Whether the requests of a single caller caused that mark."""
     zone_from: Annotated[str, _Codec(_name)] = ""
     """The peer whose zone it has inherited; see `Record.zone_supplier`."""
+    outdated_by: Annotated[str, _Codec(_name)] = ""
+    """The owner that has seen a later lease at another address; see `Record.standing_at`."""
+    is_standby: Annotated[bool, _Codec(_flag)] = False
+    """Whether its service has registered again since then."""
+    accepted: Annotated[tuple[int, ...], _Codec(_integers, list)] = ()
+    """The record's stamp and `Record.accepted_stamp`; void in a copy with another stamp."""
 
 
 _CODECS: list[_Codec] = [hint.__metadata__[0] for hint in RecordExtensions.__annotations__.values()]

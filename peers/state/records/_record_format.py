@@ -26,6 +26,7 @@ import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
+from enum import IntEnum
 from functools import lru_cache
 
 from gossamer.gossip import STAMP_LIMIT, Malformed, decode, frozen, join_tail, split_tail
@@ -130,6 +131,16 @@ _GROWTH_BYTES = 64
 Place = tuple[str, int]
 
 
+class Standing(IntEnum):
+    """The role of a leased record whose id was registered at another address later."""
+
+    CURRENT = 0
+    OUTDATED = 1
+    """Heartbeats may be those of the later process, so they do not renew it."""
+    STANDBY = 2
+    """Its process ran beside the later one. Heartbeats renew it, but lookups do not show it."""
+
+
 @frozen
 class StatusReport:
     """The status that a service reports of itself; of two reports, the higher stamp wins."""
@@ -221,6 +232,25 @@ class Record:
     def lives_with(self) -> str:
         """The owner whose process it ends with, if that is another one; else empty."""
         return read_tail(self.tail).lives_with
+
+    def standing_at(self, owner: str) -> Standing:
+        """Return the standing that `owner` has given it; a copy at another peer has none."""
+        known = read_tail(self.tail)
+        if not known.outdated_by or known.outdated_by != owner:
+            return Standing.CURRENT
+        return Standing.STANDBY if known.is_standby else Standing.OUTDATED
+
+    @property
+    def accepted_stamp(self) -> int:
+        """The stamp of the last registration that its owner has accepted from the service.
+
+        It is lower than `stamp` in a standby that has copied later values, and higher after a
+        registration that changed nothing.
+        """
+        match read_tail(self.tail).accepted:
+            case [self.stamp, accepted] if 0 <= accepted <= STAMP_LIMIT:
+                return accepted
+        return self.stamp
 
     @property
     def ports(self) -> tuple[tuple[str, int], ...]:
@@ -317,6 +347,22 @@ def renewed(record: Record, ms: int) -> Record:
         return replace(record, tail=write_tail(record.tail, renewed=ms))
     except TailTooLarge:
         return record  # a lease that is a little too long is better than a lost instance
+
+
+def with_standing(record: Record, standing: Standing, owner: str) -> Record:
+    """Return a record of `owner` with a standing; raises `TailTooLarge`."""
+    by, is_standby = owner if standing else "", standing is Standing.STANDBY
+    return replace(record, tail=write_tail(record.tail, outdated_by=by, is_standby=is_standby))
+
+
+def with_accepted_stamp(record: Record, stamp: int) -> Record:
+    """Return a record with this `accepted_stamp`, if its tail has room for that."""
+    if record.accepted_stamp == stamp:
+        return record
+    try:
+        return replace(record, tail=write_tail(record.tail, accepted=(record.stamp, stamp)))
+    except TailTooLarge:
+        return record
 
 
 def may_be_permanent(data: bytes) -> bool:

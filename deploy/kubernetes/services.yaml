@@ -57,7 +57,7 @@ spec:
         fsGroup: 7940
       containers:
         - name: peer
-          image: gossamer:0.13.0
+          image: gossamer:0.14.0
           args:
             - run
             - --kubernetes

@@ -21,7 +21,7 @@ spec:
         # leaves after the service has exited.
         - name: peer
           restartPolicy: Always
-          image: gossamer:0.13.0
+          image: gossamer:0.14.0
           args:
             - run
             - --join=gossamer:7940

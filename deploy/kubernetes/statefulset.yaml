@@ -49,7 +49,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: peer
-          image: gossamer:0.13.0
+          image: gossamer:0.14.0
           args:
             - run
             - --join=gossamer:7940

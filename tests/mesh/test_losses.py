@@ -166,18 +166,19 @@ def test_what_the_other_side_knows_for_certain_is_believed_after_the_partition()
 
 
 @pytest.mark.long
-def test_a_firewall_of_ones_own_is_no_mass_death() -> None:
-    """A peer that all hosts refuse is isolated itself, and declares no member dead."""
-    # With about one seed in three, the peer needs more than 20 s to notice.
-    mesh = Mesh(1, trace=False)
+@pytest.mark.parametrize("seed", range(8))
+def test_a_firewall_of_ones_own_is_no_mass_death(seed: int) -> None:
+    """A peer that all hosts refuse is degraded within a second, and declares no member dead."""
+    mesh = Mesh(seed, trace=False)
     peers = mesh.settle(12)
     alone, others = peers[0], peers[1:]
     mesh.run_for(2.0)
     mesh.cut_one_way(others, [alone])
-    until = mesh.now + 20.0
-    while mesh.now < until:
+    cut_at = mesh.now
+    while mesh.now < cut_at + 20.0:
         mesh.run_for(0.02)
         for probe in list(alone.gossip.inside.prober.under_way):
             alone.unreachable(probe.address)
-    assert alone.gossip.isolated
+        codes = {reason.code for reason in alone.gossip.reasons}
+        assert codes & {"isolated", "loss"} or mesh.now < cut_at + 1.0
     assert _held(alone, others) == len(others)

@@ -9,7 +9,7 @@ BIN := $(VENV)/bin
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help demo test test-all lint format docs references pictures \
-	long lowest newest interop interop-all pyright chaos lab fuzz soak explore embed-leaks bench reality clean
+	release-check long lowest newest interop-own interop interop-all pyright chaos lab fuzz soak explore embed-leaks bench reality clean
 
 define HELP
 make demo      install in .venv, and run a live demo
@@ -22,10 +22,12 @@ make references  regenerate the reference pages for commands, settings and route
 make pictures  take the dashboard screenshots (ALL=FOLDER: every view)
 
 More tests:
+  release-check  all that CI leaves out: slow cases, third-party clients, versions (as root)
   long         only the tests of test-all that are marked `long`
   lowest       some tests with the lowest supported dependency versions
   newest       the smoke tests with the wheel on the newest Python (needs micromamba)
-  interop      third-party programs: Eureka, Consul and Nacos clients, Envoy, web servers
+  interop-own  our pages, helpers and files with real browsers, servers and gateways
+  interop      that, and third-party programs: Eureka, Consul and Nacos clients, Envoy
   interop-all  the same with more clients, versions and faults, and pyright
   pyright      check examples/ with the wheel, as editors do
   chaos        six real peers under random faults, checked from outside (as root; SEED=N)
@@ -79,6 +81,14 @@ BY_FILE := --dist loadfile --no-loadscope-reorder
 # Tests with real peers wait most of the time, so more of them run at once than there are CPUs.
 WAITING := -n 5 $(BY_FILE)
 
+# It continues after a failure, so that one run shows all of them.
+release-check:
+	@env -u CI $(MAKE) --no-print-directory --keep-going outside-ci interop-all lowest newest docs
+
+.PHONY: outside-ci
+outside-ci: $(VENV)/.installed-test-all
+	GOSSAMER_LAB=1 $(BIN)/pytest $(WAITING) -m "outside_ci or only_lab"
+
 long: $(VENV)/.installed-test-all
 	$(BIN)/pytest $(WAITING) -m long
 
@@ -106,6 +116,13 @@ newest:
 
 pictures: $(VENV)/.installed-test-all
 	@$(BIN)/python -m benchmarks pictures $${ALL:+--all "$$ALL"}
+
+# These need only Debian's packages, so CI runs them.
+OWN_INTEROP := $(wildcard $(addprefix tests/interop/test_,dashboard*.py web_server*.py replay.py \
+	prometheus.py dns.py gateways.py containers.py))
+
+interop-own: $(VENV)/.installed-test-all
+	$(BIN)/pytest -n 3 $(BY_FILE) $(OWN_INTEROP)
 
 interop: $(VENV)/.installed-test-all
 	@$(MAKE) --no-print-directory -C tests/interop -j 3 usual PYTHON="$(CURDIR)/$(BIN)/python"

@@ -25,7 +25,7 @@ for _setting in (*(each.name for each in fields(PeerConfig)), "config"):
 # Collecting the tests makes millions of objects, and little garbage.
 gc.set_threshold(20_000)
 
-pytest_plugins = ["tiers"]
+pytest_plugins = ["guarantees", "tiers"]
 
 # These tests need programs in other languages, which `make interop` builds before it runs them.
 collect_ignore = ["interop"]

@@ -2,7 +2,6 @@
 
 import pytest
 from campaigns.visitors import come_and_go
-from real.needed import outside_ci
 from virtual.seeds import SOAK
 
 from gossamer.simulations import Mesh
@@ -11,7 +10,6 @@ ROUNDS = 100_000 if SOAK else 300
 
 
 @pytest.mark.long
-@outside_ci
 def test_what_is_kept_does_not_grow_with_who_has_gone() -> None:
     """Half of the short-lived peers leave and half crash; memory use does not grow with them."""
     come_and_go(9, ROUNDS)

@@ -155,7 +155,7 @@ class MeshMachine(RuleBasedStateMachine):
             self.world.settle()
 
 
-TestMeshMachine = outside_ci(pytest.mark.long(MeshMachine.TestCase))
+TestMeshMachine = pytest.mark.long(MeshMachine.TestCase)
 TestMeshMachine.settings = settings(
     max_examples=2000 if SOAK else 20,
     stateful_step_count=80 if SOAK else 30,
@@ -166,7 +166,7 @@ TestMeshMachine.settings = settings(
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", sampled(trial_seeds(40, quick=10), in_ci=[0, 1]))
-def test_sixty_things_that_befall_a_mesh(seed: int) -> None:
+def test_random_faults_break_no_invariant(seed: int) -> None:
     """Sixty events chosen by a seed break no invariant, and the final state is complete.
 
     `make soak` continues with other seeds for half an hour.

@@ -12,7 +12,7 @@ from real.processes import eventually, everywhere, peers_in
 from gossamer.client import Client, NoAnswer
 from gossamer.peers import Changed, Unavailable
 
-pytestmark = [pytest.mark.processes, outside_ci]
+pytestmark = pytest.mark.processes
 
 CLIENTS, TIMES = 20, 50
 # In seconds; for a busy machine.
@@ -46,7 +46,9 @@ def total(address: str) -> int:
     return int(found.text) if found else 0
 
 
-@pytest.mark.parametrize("kills", [False, True], ids=["all live", "each is killed"])
+@pytest.mark.parametrize(
+    "kills", [pytest.param(False, marks=outside_ci), True], ids=["all live", "each is killed"]
+)
 def test_no_addition_is_lost(kills: bool, tmp_path: Path) -> None:
     with peers_in(tmp_path) as starter, ThreadPoolExecutor(CLIENTS) as pool:
         peers = starter.mesh(3)

@@ -8,7 +8,6 @@ from real.faults import Transport
 from real.lab import QUICK, Host, NetworkLab, open_network_lab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces
-from real.needed import outside_ci
 from real.processes import eventually, everywhere
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
@@ -43,7 +42,6 @@ def halves(tmp_path: Path) -> Iterator[Halves]:
         yield found
 
 
-@outside_ci
 def test_a_partition_heals_by_itself(halves: Halves) -> None:
     """Both halves answer during a partition, and then show what either side registered."""
     left, right = halves.peers[0][0], halves.peers[1][0]

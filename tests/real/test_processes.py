@@ -125,7 +125,6 @@ def test_a_stopped_peer_comes_back_by_itself(mesh: list[RunningPeer]) -> None:
 
 
 @pytest.mark.parametrize("same_address", [True, False])
-@outside_ci
 def test_a_restarted_peer_is_accepted(peers: Peers, same_address: bool) -> None:
     """After a kill and a restart under its name, every peer lists it as alive, at any address."""
     mesh = peers.mesh(3)

@@ -8,14 +8,14 @@ from random import Random
 from threading import Event
 
 import pytest
-from real.needed import outside_ci
+from real.needed import sampled
 from real.ports import free_address
 from real.processes import GOSSAMER, RunningPeer, eventually, everywhere
 from releases.versions import earlier_version
 
-pytestmark = [pytest.mark.processes, pytest.mark.long, outside_ci]
+pytestmark = [pytest.mark.processes, pytest.mark.long]
 
-_LAST_RELEASE = "6fc8d742"
+_RELEASES = {"7790b951": "0.13.0", "6fc8d742": "0.12.0"}
 _SOON = 60.0
 _INSTANCES = "/v1/services/db/instances"
 
@@ -79,8 +79,9 @@ def _status(peer, method, path, body):
         return None  # it is restarting
 
 
-def test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback(tmp_path):
-    old = earlier_version(tmp_path / "old", _LAST_RELEASE)
+@pytest.mark.parametrize("commit", sampled(_RELEASES, in_ci=["7790b951"]))
+def test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback(commit, tmp_path):
+    old = earlier_version(tmp_path / "old", commit)
     addresses = {name: (free_address(), free_address()) for name in "abc"}
     seeds = [f"--join={gossip}" for gossip, _ in addresses.values()]
     peers = {}
@@ -114,7 +115,7 @@ def test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback(tmp_path):
             client.stop.set()
             writing.result()
             everywhere([*peers.values()], lambda peer: not client.differences(peer), _SOON)
-            assert {peer.info()["release"] == "0.12.0" for peer in peers.values()} == {
+            assert {peer.info()["release"] == _RELEASES[commit] for peer in peers.values()} == {
                 program is old
             }
         assert set(client.expected.values()) == {"UP", "OUT_OF_SERVICE", "set", None}

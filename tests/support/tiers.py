@@ -8,6 +8,8 @@
 3. Peers in real time do not report that the machine is busy, unless the test is marked `lags`.
 4. In CI, a test in real time that fails is repeated once, and is named as flaky if it then passes.
    A test on a virtual clock is never repeated: if its result varies, that is a fault.
+   Neither is one that looks for lost writes; see `guarantees.py`.
+5. CI skips the tests that are marked `outside_ci`, and `make release-check` runs them.
 """
 
 import errno
@@ -22,6 +24,7 @@ from typing import Any
 
 import pytest
 import trio
+from guarantees import looks_for_lost_writes
 from virtual.whole_peers import schedule_by_seed
 
 from gossamer.peers.runtime.peer._loop_lag import TOLERANCE_VARIABLE
@@ -50,8 +53,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker("quick")
         if "extras" in marks and not _HAS_EXTRAS:
             item.add_marker(pytest.mark.skip("needs extras; `make test-all` installs them"))
+        if "only_lab" in marks and "GOSSAMER_LAB" not in os.environ:
+            item.add_marker(pytest.mark.skip("for `make lab`"))
         is_virtual = not _VIRTUAL_CLOCKS.isdisjoint(getattr(item, "fixturenames", ()))
-        if os.environ.get("CI") and marks & _REAL_TIME and not is_virtual:
+        if not os.environ.get("CI"):
+            continue
+        if "outside_ci" in marks:
+            item.add_marker(pytest.mark.skip("for `make release-check`"))
+        if marks & _REAL_TIME and not (is_virtual or looks_for_lost_writes(item.nodeid)):
             item.add_marker(pytest.mark.flaky(reruns=1))
 
 

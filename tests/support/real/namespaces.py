@@ -16,7 +16,7 @@ from real.needed import missing
 
 T = TypeVar("T")
 
-only_lab = pytest.mark.skipif("GOSSAMER_LAB" not in os.environ, reason="for `make lab`")
+only_lab = pytest.mark.only_lab
 
 _CLONE_NEWNET: Final = 0x40000000
 _RUN = Path("/run/netns")

@@ -8,7 +8,7 @@ from typing import Final
 import pytest
 
 # For the tests that show least for their time.
-outside_ci = pytest.mark.skipif("CI" in os.environ, reason="for `make test-all` outside CI")
+outside_ci = pytest.mark.outside_ci
 only_all = pytest.mark.skipif("GOSSAMER_INTEROP" not in os.environ, reason="for `make interop-all`")
 
 # The Debian package of each program.

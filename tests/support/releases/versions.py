@@ -11,6 +11,7 @@ import pytest
 _ROOT = Path(__file__).resolve().parents[3]
 # Users run this version; every later version must keep its promises.
 RELEASED = "f97a7a7f8e7d31cc2d1424be2e653be14674d6e0"
+NO_HISTORY = "the git history here lacks"
 _START = "import sys; sys.path.insert(0, {!r}); from gossamer.cli import main; main()"
 
 
@@ -30,7 +31,7 @@ def earlier_version(directory: Path, commit: str = RELEASED) -> list[str]:
     try:
         done = subprocess.run(command, check=True, capture_output=True)
     except (OSError, subprocess.CalledProcessError):
-        pytest.skip(f"there is no {commit[:7]} in the history here: git fetch --unshallow")
+        pytest.skip(f"{NO_HISTORY} {commit[:7]}: git fetch --unshallow")
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
         extract(archive, directory)
     return [sys.executable, "-c", _START.format(str(directory / "src"))]

@@ -6,7 +6,6 @@ from random import Random
 
 import pytest
 from campaigns.exploring import broken_rule
-from real.needed import outside_ci
 from virtual.regions import Regions
 
 from gossamer.gossip import Capacity
@@ -118,7 +117,6 @@ def test_instances_that_many_peers_register_under_loss_never_disappear(seed):
 @long
 @pytest.mark.parametrize("side", ["eu", "us"])
 @pytest.mark.parametrize("how", ["crash", "host", "leave"])
-@outside_ci
 def test_bridges_that_end_and_start_in_turn_change_no_answer(side, how):
     world, eu, _ = two_regions()
     world.register(world.peers["us"][2], "stock", "s")
@@ -164,7 +162,6 @@ def test_a_bridge_on_the_small_side_of_a_partition_neither_removes_nor_keeps(cut
 @long
 @pytest.mark.parametrize("fault", ["inside", "outside", "paused"])
 @pytest.mark.parametrize("side", ["eu", "us"])
-@outside_ci
 def test_a_bridge_that_returns_after_long_brings_nothing_back(side, fault):
     world, eu, us = two_regions()
     answers = world.record(eu[2], "us", "orders")
@@ -198,7 +195,6 @@ def test_a_new_bridge_ends_what_one_beyond_a_partition_still_shows():
 
 @long
 @pytest.mark.parametrize("peers", [2, 5])
-@outside_ci
 def test_the_only_bridge_withdraws_nothing_while_it_is_isolated(peers):
     world, eu, us = two_regions(peers, 1)
     object.__setattr__(world[us[0]].config, "preserve_for", 60.0)
@@ -447,7 +443,6 @@ def test_the_copies_of_all_bridges_take_a_quarter_of_the_store():
 
 
 @long
-@outside_ci
 @pytest.mark.parametrize("exports", [(), ("others",)])
 def test_imports_give_way_to_local_registrations(exports):
     def count(peer):
@@ -534,7 +529,6 @@ def test_a_bridge_with_another_name_than_its_mesh_is_refused_also_after_restarts
 
 
 @long
-@outside_ci
 def test_bridges_that_restart_during_a_cut_meet_again_and_the_meshes_stay_apart():
     world, eu, us = two_regions()
     lose(world, eu)
@@ -588,7 +582,6 @@ def test_a_region_whose_bridges_leave_is_lost_and_not_withdrawn():
 
 
 @long
-@outside_ci
 def test_a_bridge_without_its_long_links_keeps_up_through_the_other_one():
     world, eu, us = two_regions()
     answers = world.record(eu[2], "us", "orders")

@@ -1,0 +1,111 @@
+"""The tests that guard each promise to users, and a pytest plugin that keeps them in CI.
+
+- In CI, a guard that is skipped fails, unless the machine cannot run it.
+- A guard of lost writes is never retried: a loss that shows only sometimes is a bug too.
+
+An entry is a file, a test, or one case of a test, relative to `tests/`.
+"""
+
+import os
+from collections.abc import Generator
+
+import pytest
+from real.namespaces import unavailable
+from releases.versions import NO_HISTORY
+
+_HISTORIES = "chaos/test_simulated.py"
+_ORDERS = "mesh/test_small_worlds.py::test_no_order_of_events_breaks_a_promise"
+_ROLLING_UPGRADE = (
+    "real/test_rolling_upgrade.py"
+    "::test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback[7790b951]"
+)
+
+# The first five are those of docs/explanation/failure-model.md.
+GUARDS = {
+    "Every peer responds, and connected peers agree": (
+        _ORDERS,
+        "mesh/test_cuts.py::test_ten_seconds",
+        "mesh/test_machine.py::TestMeshMachine",
+        "mesh/test_churn.py::test_what_is_kept_does_not_grow_with_who_has_gone",
+        "real/test_namespaces.py::test_a_partition_heals_by_itself",
+        "real/test_processes.py::test_a_restarted_peer_is_accepted",
+    ),
+    "The later decision wins": (
+        _HISTORIES,
+        "peers/state/kv/test_merge.py",
+        "peers/test_compare_and_set.py::test_no_addition_is_lost[each is killed]",
+    ),
+    "Each entry has a lifetime": (
+        _HISTORIES,
+        "peers/state/kv/test_clock_steps.py",
+        "real/test_processes.py::test_a_killed_peer_takes_its_instances_with_it",
+    ),
+    "A write cannot be lost while one copy survives": (
+        _HISTORIES,
+        _ROLLING_UPGRADE,
+        "peers/state/kv/test_disk.py",
+        "peers/state/kv/test_outages.py::test_keys_survive_a_second_stop_soon_after_the_start",
+        "real/test_restarts.py::test_nothing_durable_is_lost_by_crashes[few]",
+    ),
+    "A response is marked": (
+        "mesh/test_small_worlds.py::test_what_was_acknowledged_holds_or_the_answer_is_degraded",
+        "peers/state/registry/test_partitions.py",
+        "peers/test_seed_restarts.py::test_restarted_seeds_give_no_unmarked_empty_response",
+    ),
+    "Programs of released versions keep working": (
+        "promises/test_first_version.py",
+        "promises/test_manual.py",
+        "promises/test_surfaces.py",
+    ),
+    "Stored data opens, and released versions run in one mesh": (
+        _ROLLING_UPGRADE,
+        "promises/test_pickles.py",
+        "promises/test_stored.py",
+        "promises/test_stored_6fc8d742.py",
+        "promises/test_stored_b654ab5f.py",
+        "real/test_upgrades.py",
+        "real/test_versions.py",
+    ),
+}
+# Real-time tests that look for lost writes, and that `tiers.py` therefore does not retry.
+_LOST_WRITES = (
+    "lab/test_procedures.py",
+    "lab/test_quorum.py",
+    "peers/test_compare_and_set.py",
+    "peers/test_group_commit.py",
+    "promises/test_stored.py",
+    "promises/test_stored_6fc8d742.py",
+    "promises/test_stored_b654ab5f.py",
+    "real/test_restarts.py",
+    "real/test_rolling_upgrade.py",
+    "real/test_upgrades.py",
+)
+ENTRIES = sorted({entry for guards in GUARDS.values() for entry in guards} | {*_LOST_WRITES})
+
+
+def covers(entry: str, node_id: str) -> bool:
+    """Whether an entry names a test, or a file or function that contains it."""
+    name = node_id.removeprefix("tests/")
+    return name == entry or name.startswith((f"{entry}::", f"{entry}["))
+
+
+def looks_for_lost_writes(node_id: str) -> bool:
+    """Whether a failure of this test counts even if a retry would pass."""
+    return any(covers(entry, node_id) for entry in _LOST_WRITES)
+
+
+def _is_guard(node_id: str) -> bool:
+    return any(covers(entry, node_id) for guards in GUARDS.values() for entry in guards)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Item,
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    if report.skipped and os.environ.get("CI") and _is_guard(item.nodeid):
+        reason = report.longrepr[2].removeprefix("Skipped: ")
+        if not reason.startswith(NO_HISTORY) and reason != unavailable():
+            report.outcome = "failed"
+            report.longrepr = f"This test guards a promise, so CI must not skip it: {reason}"
+    return report

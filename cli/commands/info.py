@@ -8,6 +8,7 @@ import click
 
 from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient, with_release
+from gossamer.cli.common.drains import drain_extent
 from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.mesh_problems import find_problems
 from gossamer.cli.common.options import peer_options
@@ -154,7 +155,8 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
 def _drain(drain: Json) -> tuple[str, str]:
     until = f" until {moment(drain['expires_at'])}" if drain["expires_at"] else ""
     details = f"by {drain['by']} since {moment(drain['since'])}{until}{why(drain['reason'])}"
-    return f"drained {drain['kind']}", f"{drain['name']} {details}"
+    extent = drain_extent(drain)
+    return f"drained {drain['kind']}", f"{drain['name']}{extent and f' ({extent})'} {details}"
 
 
 def _region(region: Json) -> str:

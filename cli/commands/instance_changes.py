@@ -244,6 +244,14 @@ def drain(
     body = given_fields(status="OUT_OF_SERVICE", reason=reason, expires=expires)
     answer = _ask(peer, routes.set_status, service, id, body)
     _done(answer, as_json, service, id, "is OUT_OF_SERVICE")
+    if not as_json:
+        _note_if_emptied(PeerClient(peer), service)
+
+
+def _note_if_emptied(client: PeerClient, service: str) -> None:
+    with suppress(click.ClickException):  # the token may not read the service
+        if all(instance["status"] != "UP" for instance in client.every_instance(service)):
+            say(f"{service} is left with nothing UP.")
 
 
 @click.command(cls=Command, short_help="Put a drained instance back into service.")
@@ -252,9 +260,16 @@ def drain(
 @peer_options
 @namespace_option
 def undrain(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
-    """Remove the override of instance ID of SERVICE, and show its resulting status."""
+    """Remove the override of instance ID of SERVICE, and show its resulting status.
+
+    A drain of its host, zone or member still holds; 'gossamer maintenance off' ends that.
+    """
     instance = _ask(peer, routes.clear_status, service, id)
     _done(instance, as_json, service, id, _describe_status(instance))
+    if instance.get("override") and not as_json:
+        from .maintenance import note_remaining_drains
+
+        note_remaining_drains(PeerClient(peer), instance)
 
 
 @click.command("accept-loss", cls=Command, short_help="Remove the instances of lost peers.")

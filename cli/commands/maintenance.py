@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 import click
@@ -10,16 +10,29 @@ import click
 from gossamer.cli.common.click_classes import Command, CommandGroup
 from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.completion import suggest_every_member
+from gossamer.cli.common.drains import drain_label
 from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.cli.common.options import SECONDS, Function, not_empty, peer_options
-from gossamer.cli.common.output import Column, natural, note, number, print_json, say, show
+from gossamer.cli.common.output import (
+    Column,
+    Row,
+    age,
+    moment,
+    natural,
+    note,
+    number,
+    print_json,
+    say,
+    show,
+    terminal,
+)
 from gossamer.peers.inputs import Json, routes
 
 from .lookup import INSTANCE, note_doubt, text
+from .selectors import as_option, explain_no_match, find_instances, refuse_member_as_host, search
 
 # The peer reads every instance for these requests.
 _TIMEOUT = 60.0
-_PAGE = 500
 _NAMED = 20
 
 
@@ -27,7 +40,12 @@ def _selector_options(function: Function) -> Function:
     for flag, metavar, description, complete in (
         ("--member", "NAME", "All instances registered at this member.", suggest_every_member),
         ("--zone", "ZONE", "All instances in this zone.", None),
-        ("--host", "ADDRESS", "All instances with this IP address or host name.", None),
+        (
+            "--host",
+            "ADDRESS",
+            "All instances that registered this address; for a peer's name, use --member.",
+            None,
+        ),
     ):
         function = click.option(
             flag,
@@ -61,7 +79,7 @@ def maintenance() -> None:
     gossamer maintenance off --host 10.0.0.9
 
     Call any peer; without a selector, it drains its own instances. Maintenance survives restarts,
-    and 'gossamer info' shows it.
+    and 'gossamer maintenance list' shows it.
     """
 
 
@@ -71,7 +89,11 @@ def maintenance() -> None:
 @click.option(
     "--expires", type=SECONDS, metavar="SECONDS", help="End the maintenance after this time."
 )
-@click.option("--force", is_flag=True, help="Drain even if a service is left with nothing UP.")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Drain even if a service is left with nothing UP, or --host names a member.",
+)
 @peer_options
 def on(
     reason: str | None,
@@ -84,21 +106,38 @@ def on(
     """Take the selected instances out of service, including those that register later."""
     client, selector = PeerClient(peer, timeout=_TIMEOUT), _one_selector(options)
     if selector:
-        line = routes.BEGIN_DRAIN.with_query(**selector, force="true" if force else None)
-        result = _ask_drains(client, line, {"reason": reason, "expires": expires})
-    elif expires is not None:
+        _drain(client, selector, {"reason": reason, "expires": expires}, force, as_json)
+        return
+    if expires is not None:
         raise click.UsageError("--expires needs --host, --zone or --member.")
-    else:
-        result = client.ask(routes.BEGIN_MAINTENANCE, {"reason": reason})
+    result = client.ask(routes.BEGIN_MAINTENANCE, {"reason": reason})
     if as_json:
         print_json(result)
-    elif selector:
-        _show_drained(_label(selector), result)
-    else:
-        say(f"The peer at {peer.server.written} is out of service, with all its instances.")
-        _note_neighbors(client)
-    if selector and not as_json:
-        note_doubt(client.ask(routes.INFO))
+        return
+    say(f"The peer at {peer.server.written} is out of service, with all its instances.")
+    _show_services(result)
+    _note_neighbors(client)
+
+
+def _drain(
+    client: PeerClient, selector: dict[str, str], body: Json, force: bool, as_json: bool
+) -> None:
+    if "host" in selector and not force:
+        refuse_member_as_host(client, selector["host"])
+    line = routes.BEGIN_DRAIN.with_query(**selector, force="true" if force else None)
+    result = _ask_drains(client, line, body)
+    if not result["instances"]:
+        result["warning"] = explain_no_match(client, *next(iter(selector.items())))
+    if as_json:
+        print_json(result)
+        return
+    say(f"Drained {_label(selector)}: {number(result['instances'], 'instance')} out of service.")
+    _show_services(result)
+    if "warning" in result:
+        note(f"Warning: {result['warning']}")
+    if outdated := result["outdated_members"]:
+        note(f"Too old to obey the drain, so their callers ignore it: {_some(outdated)}.")
+    note_doubt(client.ask(routes.INFO))
 
 
 def _ask_drains(client: PeerClient, line: routes.RequestLine, body: Json | None = None) -> Json:
@@ -110,15 +149,11 @@ def _ask_drains(client: PeerClient, line: routes.RequestLine, body: Json | None 
         raise UserError("This peer is too old for drains; call an upgraded one.") from None
 
 
-def _show_drained(label: str, result: Json) -> None:
-    say(f"Drained {label}: {number(result['instances'], 'instance')} out of service.")
-    for service in sorted(result["services"], key=natural):
-        warning = ", nothing is left UP" if service in result["emptied"] else ""
-        say(f"  {service}: {result['services'][service]}{warning}")
-    if not result["instances"]:
-        note("No instance matches now; compare the name with 'gossamer instances'.")
-    if outdated := result["outdated_members"]:
-        note(f"Too old to obey the drain, so their callers ignore it: {_some(outdated)}.")
+def _show_services(impact: Json) -> None:
+    # Peers before 0.14.0 name none for their own maintenance.
+    for service in sorted(impact.get("services", ()), key=natural):
+        warning = ", nothing is left UP" if service in impact["emptied"] else ""
+        say(f"  {service}: {impact['services'][service]}{warning}")
 
 
 def _note_neighbors(client: PeerClient) -> None:
@@ -161,8 +196,84 @@ def off(peer: PeerAt, as_json: bool, **options: tuple[str, ...]) -> None:
         return
     say(message)
     if drains := client.ask(routes.INFO).get("drains"):
-        labels = [f"{drain['kind']} {drain['name']}" for drain in drains]
-        note(f"Still drained: {_some(labels)}.")
+        note(f"Still drained: {_some([drain_label(drain) for drain in drains])}.")
+
+
+def note_remaining_drains(client: PeerClient, instance: Json) -> None:
+    """Name what keeps an undrained instance out of service, and the command that ends it."""
+    from gossamer.peers.model import Instance, selectors_of
+
+    selectors = selectors_of(Instance.from_json(instance))
+    with suppress(click.ClickException):  # the token may not read; the status has the reason too
+        for drain in client.ask(routes.INFO).get("drains", ()):
+            if (drain["kind"], drain["name"]) in selectors:
+                command = f"gossamer maintenance off {as_option(drain['kind'], drain['name'])}"
+                note(f"The drain of {drain_label(drain)} still holds; to end it, run: {command}")
+        for member in client.ask(routes.MEMBERS)["members"]:
+            if member["name"] == instance["owner"] and member.get("maintenance"):
+                note(
+                    f"The maintenance of {member['name']} still holds; to end it, run"
+                    " 'gossamer maintenance off' on its host."
+                )
+
+
+def _until(expires_at: str | None) -> str:
+    # In a pipe, only the last column may contain spaces.
+    return moment(expires_at) if expires_at and terminal() else expires_at or ""
+
+
+def _remark(drain: Row) -> str:
+    matches = "matches nothing" if drain.get("instances") == 0 else ""
+    return "; ".join(filter(None, (matches, drain["reason"])))
+
+
+_DRAIN = (
+    Column("KIND", text("kind")),
+    Column("NAME", text("name")),
+    Column("INSTANCES", text("instances"), right=True),
+    Column("BY", text("by")),
+    Column("SINCE", lambda row: age(row["since"]), right=True),
+    Column("UNTIL", lambda row: _until(row["expires_at"]), ordinary=""),
+    Column("REMARK", _remark, ordinary=""),
+)
+
+
+@maintenance.command("list", short_help="List all drains.")
+@peer_options
+def list_command(peer: PeerAt, as_json: bool) -> None:
+    """List drained hosts, zones, members and single instances, and peers in maintenance.
+
+    'gossamer undrain' ends the kind 'instance', and 'gossamer maintenance off' the others; for the
+    kind 'peer', call that peer without a selector.
+    """
+    client = PeerClient(peer, timeout=_TIMEOUT)
+    info = client.ask(routes.INFO)
+    drains = [*info.get("drains", ()), *_peers_in_maintenance(client), *_drained_instances(client)]
+    if as_json:
+        print_json({"drains": drains, "degraded": info["degraded"], "reasons": info["reasons"]})
+        return
+    if drains:
+        show(_DRAIN, drains)
+    else:
+        note("Nothing is drained.")
+    note_doubt(info)
+
+
+def _peers_in_maintenance(client: PeerClient) -> Iterator[Json]:
+    for member in client.ask(routes.MEMBERS)["members"]:
+        if state := member.get("maintenance"):
+            subject = {"kind": "peer", "name": member["name"], "instances": member["instances"]}
+            yield {**subject, **state, "expires_at": None}
+
+
+def _drained_instances(client: PeerClient) -> Iterator[Json]:
+    for instance in search(client, {"status": "OUT_OF_SERVICE"})["instances"]:
+        override = instance["override"]
+        # The other kinds also show as overrides.
+        if override and not (override["reason"] or "").startswith("maintenance of "):
+            name = f"{instance['service']}/{instance['id']}"
+            details = {field: override[field] for field in ("reason", "by", "expires_at")}
+            yield {"kind": "instance", "name": name, "instances": 1, "since": None, **details}
 
 
 @click.command(cls=Command, short_help="List the instances of a host, zone or member.")
@@ -176,20 +287,7 @@ def instances(peer: PeerAt, as_json: bool, **options: tuple[str, ...]) -> None:
 
     Use a selector to preview 'gossamer maintenance on'.
     """
-    from gossamer.peers.model import BadInput, Instance, Selector, selectors_of
-
-    try:
-        selectors = {Selector.read(*pair) for pair in _one_selector(options).items()}
-    except BadInput as error:
-        raise UserError(str(error)) from None
-    filters = {selector.kind: selector.name for selector in selectors}
-    if "host" in filters:
-        filters = {"q": f"address:{filters['host']}"}
-    result = _search(PeerClient(peer, timeout=_TIMEOUT), filters)
-    # A search also matches parts of names.
-    result["instances"] = [
-        row for row in result["instances"] if selectors <= {*selectors_of(Instance.from_json(row))}
-    ]
+    result = find_instances(PeerClient(peer, timeout=_TIMEOUT), _one_selector(options))
     if as_json:
         print_json(result)
         return
@@ -198,17 +296,3 @@ def instances(peer: PeerAt, as_json: bool, **options: tuple[str, ...]) -> None:
     else:
         note("No instance matches.")
     note_doubt(result)
-
-
-def _search(client: PeerClient, filters: Mapping[str, str]) -> Json:
-    """Return all pages of a search."""
-    line = routes.INSTANCES.with_query(namespace="*", sort="service", limit=_PAGE, **filters)
-    rows: dict[tuple[str, str], Json] = {}
-    offset = 0
-    while True:
-        page = client.ask(line.with_query(offset=offset))
-        rows |= {(row["service"], row["id"]): row for row in page["instances"]}
-        offset += len(page["instances"])
-        if offset >= page["found"] or not page["instances"]:
-            doubt = {"degraded": page["degraded"], "reasons": page["reasons"]}
-            return {"instances": list(rows.values()), **doubt}

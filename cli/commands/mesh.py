@@ -11,6 +11,7 @@ import click
 from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient, with_release
 from gossamer.cli.common.completion import suggest_every_member, suggest_members
+from gossamer.cli.common.drains import describe_drains, is_out_of_service
 from gossamer.cli.common.failures import NegativeAnswer, UserError, tidy
 from gossamer.cli.common.options import Seconds, peer_options
 from gossamer.cli.common.output import (
@@ -49,7 +50,14 @@ def _round_trip(row: Row) -> str:
 
 def _maintenance(row: Row) -> str:
     found = row.get("maintenance")
-    return f"by {found['by']}{why(found['reason'])}" if isinstance(found, dict) else ""
+    own = f"by {found['by']}{why(found['reason'])}" if isinstance(found, dict) else ""
+    return "; ".join(filter(None, (own, describe_drains(row))))
+
+
+def _status(row: Row) -> str:
+    # Programs read the member's status in a pipe.
+    is_drained = terminal() and row["status"] == "alive" and is_out_of_service(row)
+    return "drained" if is_drained else str(row["status"])
 
 
 def _path(row: Row) -> str:
@@ -60,7 +68,7 @@ def _path(row: Row) -> str:
 MEMBER = (
     Column("NAME", text("name")),
     Column("ADDRESS", text("address"), narrowest=PLACE),
-    Column("STATUS", text("status"), coloured=True),
+    Column("STATUS", _status, coloured=True),
     Column("SINCE", lambda row: age(row.get("since")), right=True),
     Column("AGE", _life, right=True),
     Column("RTT", _round_trip, ordinary="", right=True),
@@ -102,6 +110,7 @@ def members(
     """List the members of the mesh, as one peer sees them.
 
     \b
+    STATUS   in a terminal, 'drained' is alive, but out of service
     SINCE    time in this status
     AGE      uptime
     RTT      last round-trip time from this peer

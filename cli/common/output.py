@@ -83,6 +83,7 @@ STYLES = {
     "OUT_OF_SERVICE": "magenta",
     "DOWN": "red",
     "alive": "green",
+    "drained": "magenta",
     "suspect": "yellow",
     "dead": "red",
     "left": "bright_black",

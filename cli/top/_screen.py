@@ -14,6 +14,7 @@ from rich.table import Table
 from rich.text import Text
 
 from gossamer.cli.commands.lookup import PLACE, address, remark, sort_failing_first
+from gossamer.cli.common.drains import drain_extent, drain_label, is_out_of_service
 from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.mesh_problems import unavailable_services
 from gossamer.cli.common.output import age, moment, number
@@ -21,11 +22,12 @@ from gossamer.peers.inputs import Json
 
 from ._screen_data import MeshView
 
-LEFT, DEAD = "○", "✕"
+LEFT, DEAD, DRAINED = "○", "✕", "■"
 _HELP = (
     ("A", "This peer, and all members with the same records."),
     ("B, C …", "Members with other records: a change is on its way, or there is a partition."),
     (DEAD, "A dead member, which does not respond."),
+    (DRAINED, "A member that an operator has drained, or put into maintenance."),
     (LEFT, "A member that has left gracefully."),
     ("unverified", "The peer of the instance does not respond, so the instance may be gone."),
 )
@@ -103,12 +105,12 @@ def folded(text: str, width: int, most: int | None = None) -> list[str]:
 # Members with the same digest have the same colour and letter.
 
 _DIGEST_STYLES = (
-    "black on cyan", "black on magenta", "black on yellow", "black on green", "bold white on blue",
+    "black on cyan", "black on white", "black on yellow", "black on green", "bold white on blue",
     "bold white on red",
 )  # fmt: skip
-_WARNING, _ERROR = "black on yellow", "bold white on red"
+_WARNING, _ERROR, _PLANNED = "black on yellow", "bold white on red", "black on magenta"
 _STYLES = {
-    "OUT_OF_SERVICE": "black on magenta",
+    "OUT_OF_SERVICE": _PLANNED,
     "DOWN": _ERROR,
     "suspect": _WARNING,
     "dead": _ERROR,
@@ -233,6 +235,8 @@ class Screen:
             _line(harmless(f"{problem.clause}: {problem.names}"), _ERROR)
             for problem in unavailable_services(info)
         ]
+        if drains := _drains(info, mesh.members):
+            lines.append(_line(harmless(f"drained: {', '.join(drains)}"), _PLANNED))
         for reason in info["reasons"][:2]:
             said = folded(f"degraded: {reason['text']}", width, most=3)
             lines += [_line(part, _WARNING) for part in said]
@@ -263,6 +267,9 @@ class Screen:
         lines, left = [Text(no_wrap=True)], len(self._mesh.members)
         for member in self._mesh.members:
             letter, style = grounds[str(member["name"])]
+            if is_out_of_service(member):
+                letter += DRAINED
+                style = _PLANNED if member["status"] == "alive" else style
             text = f" {letter} {harmless(str(member['name']))} "
             more = f" and {left} more"
             if len(lines[-1]) + len(text) + 1 > width - (len(more) if len(lines) == most else 0):
@@ -344,6 +351,15 @@ class Screen:
         return _line("type to filter, then Enter" if self._is_typing else _KEYS, "dim")
 
 
+def _drains(info: Json, members: Iterable[Json]) -> list[str]:
+    """Return the drains with their extents, and the members in maintenance."""
+    extents = {drain_label(drain): drain_extent(drain) for drain in info.get("drains", ())}
+    return [
+        *(f"{label} ({extent})" if extent else label for label, extent in extents.items()),
+        *(f"peer {member['name']}" for member in members if member.get("maintenance")),
+    ]
+
+
 def _letters(members: Iterable[Json], own: str) -> dict[str, tuple[str, str]]:
     """Return the letter and the style of each member; both depend on its digest."""
     places = {own: 0}
@@ -367,6 +383,8 @@ def _service_cells(service: Json, unverified: int) -> Sequence[Text]:
     count = Text(f"{up} of {instances} UP")
     if up < instances or unverified:
         style = _WARNING if up > unverified else _ERROR
+        if up and not unverified and service["statuses"].keys() <= {"UP", "OUT_OF_SERVICE"}:
+            style = _PLANNED
         count.stylize(style)  # the words alone, not the whole cell
     return Text(harmless(str(service["name"]))), count, Text(", ".join(others))
 

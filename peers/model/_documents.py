@@ -196,6 +196,8 @@ class MemberJson(TypedDict):
     release: Release
     disk: bool | None
     """Whether it has a data directory; null if that is unknown."""
+    drains: Annotated[list[str], "The drains that cover it or its instances, such as `zone a`."]
+    drained: Annotated[int, "How many of its instances they cover."]
 
 
 class MissingJson(TypedDict):
@@ -320,6 +322,7 @@ class DrainJson(TypedDict):
     by: str
     since: Moment
     expires_at: Moment | None
+    instances: Annotated[int | None, "How many instances it covers now; null if not known yet."]
 
 
 class InfoJson(DoubtJson):

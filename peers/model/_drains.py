@@ -100,6 +100,8 @@ class Drain:
     by: str
     since: float
     expires_at: float | None
+    instances: int | None = None
+    """How many instances it covers now; None if that is not known."""
 
     @staticmethod
     def encode(reason: object) -> str:
@@ -119,7 +121,12 @@ class Drain:
         """Read the document that `to_json` returns."""
         since, end = read_moment(shown["since"]), shown["expires_at"]
         return from_document(
-            cls, DrainJson, shown, since=since, expires_at=end and read_moment(end)
+            cls,
+            DrainJson,
+            shown,
+            since=since,
+            expires_at=end and read_moment(end),
+            instances=shown.get("instances"),
         )
 
     def to_json(self) -> DrainJson:

@@ -89,6 +89,10 @@ class MemberInfo:
     """Its version of Gossamer; None if it is unknown."""
     disk: bool | None = None
     """Whether it has a data directory; None if its release does not announce that."""
+    drains: tuple[str, ...] = ()
+    """The drains that cover it or its instances, such as `zone eu-1a`."""
+    drained: int = 0
+    """How many of its instances they cover."""
 
     @property
     def release(self) -> str | None:
@@ -117,6 +121,8 @@ class MemberInfo:
             root=shown["root"],
             version=shown["version"],
             disk=shown.get("disk"),
+            drains=tuple(shown.get("drains", ())),
+            drained=shown.get("drained", 0),
         )
 
     def to_json(self) -> MemberJson:
@@ -140,6 +146,8 @@ class MemberInfo:
             "version": self.version,
             "release": self.release,
             "disk": self.disk,
+            "drains": [*self.drains],
+            "drained": self.drained,
         }
 
 

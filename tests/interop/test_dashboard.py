@@ -49,11 +49,11 @@ def test_an_action_is_confirmed_and_undone(page: Page, demo: str) -> None:
     """After a confirmation, an instance goes out of service with a reason; undo brings it back."""
     page.goto(f"{demo}/#/services/orders")
     row = page.locator("tbody", has_text="orders-aarhus")
-    row.get_by_role("button", name="Take out").click()
+    row.get_by_role("button", name="Drain", exact=True).click()
     dialog = page.get_by_role("dialog")
     assert status(demo) == "UP"
     dialog.get_by_label("Reason").fill("<b>disk swap</b>")
-    dialog.get_by_role("button", name="Take it out").click()
+    dialog.get_by_role("button", name="Drain it").click()
     expect(row).to_contain_text("OUT_OF_SERVICE")
     expect(row).to_contain_text("<b>disk swap</b>")
     assert status(demo) == "OUT_OF_SERVICE"
@@ -70,8 +70,8 @@ def test_services_of_other_namespaces_have_their_full_names(page: Page, demo: st
     page.goto(f"{demo}/#/services")
     page.get_by_role("link", name="staging/bills").click()
     row = page.locator("tbody", has_text="one")
-    row.get_by_role("button", name="Take out").click()
-    page.get_by_role("dialog").get_by_role("button", name="Take it out").click()
+    row.get_by_role("button", name="Drain", exact=True).click()
+    page.get_by_role("dialog").get_by_role("button", name="Drain it").click()
     expect(row).to_contain_text("OUT_OF_SERVICE")
     send(path, "DELETE")
 
@@ -175,8 +175,8 @@ def test_a_token_opens_the_page_and_its_scopes_hold(browser: Browser, tmp_path: 
         expect(page.locator("main")).to_contain_text("does not know this token")
         page.get_by_label("Token").fill(secret)
         page.keyboard.press("Enter")
-        page.get_by_role("button", name="Take out").click()
-        page.get_by_role("button", name="Take it out").click()
+        page.get_by_role("button", name="Drain", exact=True).click()
+        page.get_by_role("button", name="Drain it").click()
         expect(page.locator(".toast")).to_contain_text("it needs the scope register:orders")
         page.close()
 
@@ -260,8 +260,8 @@ def test_it_works_behind_a_proxy_and_below_a_path(
         with proxy(found, settings_of(program, peer.http), tmp_path) as site:
             page = browser.new_page()
             page.goto(f"{site}/registry/#/services/orders")
-            page.get_by_role("button", name="Take out").click()
-            page.get_by_role("button", name="Take it out").click()
+            page.get_by_role("button", name="Drain", exact=True).click()
+            page.get_by_role("button", name="Drain it").click()
             expect(page.locator("tbody", has_text="one")).to_contain_text("OUT_OF_SERVICE")
             page.close()
 

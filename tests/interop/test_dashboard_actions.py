@@ -89,7 +89,7 @@ def value(peer: RunningPeer, key: str) -> Any:
 def test_an_instance_is_taken_out(page: Page, peer: RunningPeer, view: str) -> None:
     """Each view that lists instances can do it."""
     visit(page, peer, view)
-    act(page.locator("tbody", has_text="one"), "Take out", "Take it out", Reason="new disk")
+    act(page.locator("tbody", has_text="one"), "Drain", "Drain it", Reason="new disk")
     becomes(lambda: override(peer), ("OUT_OF_SERVICE", "new disk"))
     undo(page)
     assert override(peer) == ("UP", None)
@@ -100,7 +100,7 @@ def test_an_override_is_cleared(page: Page, peer: RunningPeer) -> None:
     """Undo restores its status and its reason, and it still expires."""
     peer.ask("PUT", f"{ONE}/status", {"status": "DOWN", "reason": "slow", "expires": 3600})
     visit(page, peer, "services/orders")
-    act(page.locator("tbody", has_text="one"), "Clear", "Clear it")
+    act(page.locator("tbody", has_text="one"), "Undrain", "Undrain it")
     becomes(lambda: override(peer), ("UP", None))
     undo(page)
     assert override(peer) == ("DOWN", "slow")

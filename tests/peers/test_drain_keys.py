@@ -11,6 +11,7 @@ from random import Random
 import pytest
 import trio
 from real.command_line import gossamer
+from real.needed import outside_ci
 from virtual.http_wire import serve_lab
 from virtual.whole_peers import open_town, until
 
@@ -191,6 +192,7 @@ async def test_the_reserve_for_drains_is_bounded(autojump_clock, monkeypatch):
             peer.kv.put(f"{DRAIN_KEYS}zone/c", '{"drain": null}')
 
 
+@outside_ci
 @pytest.mark.long
 async def test_a_full_peer_accepts_all_drains_and_another_takes_them_over(autojump_clock):
     async with open_town() as town:

@@ -1,11 +1,15 @@
 """Drains of hosts, zones and members, and the restart grace."""
 
+from collections import Counter
+from random import Random
+
 import pytest
 import trio
 from virtual.http_wire import serve_lab
 from virtual.whole_peers import all_see, open_town, until
 
 from gossamer.peers import Registration
+from gossamer.peers.model import selectors_of
 from gossamer.peers.runtime.peer import http_front, restart_grace
 
 
@@ -54,6 +58,34 @@ async def test_a_drain_needs_force_to_empty_a_service_and_expires(autojump_clock
         assert (drained["emptied"], drained["outdated_members"]) == (["db"], ["p2"])
         await until(lambda: all_see([a, b], "db"), 1)
         assert await until(lambda: all_see([a, b], "db", "1", "2"), 7) > 4
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long) for n in (1, 2))])
+async def test_drains_and_members_count_the_instances_that_lookups_show(autojump_clock, seed):
+    random, selectors = Random(seed), ["host=10.0.9.1", "zone=a", "member=p2", "member=p3"]
+    async with open_town(seed) as town:
+        peers = [await town.start(number, zone=zone) for number, zone in enumerate("baa", 1)]
+        for step in range(40):
+            peer, name = random.choice(peers), random.choice("wxyz")
+            match random.randrange(5):
+                case 0 | 1:
+                    address = f"10.0.9.{random.randrange(2)}"
+                    peer.register("web", id=name, address=address, port=80, permanent=name == "z")
+                case 2:
+                    await ask(peer, "DELETE", f"/v1/services/web/instances/{name}")
+                case 3:
+                    await ask(peer, "PUT", f"/v1/drains?{random.choice(selectors)}&force=true", {})
+                case 4:
+                    await ask(peer, "DELETE", f"/v1/drains?{random.choice(selectors)}")
+            if step == 30:
+                peers.pop().crash()
+            await trio.sleep(1)
+            shown = list(peers[0].peek("web"))
+            for drain in peers[0].info().drains:
+                covered = [i for i in shown if (drain.kind, drain.name) in selectors_of(i)]
+                assert drain.instances == len(covered), step
+            drained = Counter(i.owner for i in shown if i.override and not i.permanent)
+            assert Counter({m.name: m.drained for m in peers[0].members()}) == drained, step
 
 
 async def test_a_scope_for_keys_cannot_drain(autojump_clock, tmp_path):

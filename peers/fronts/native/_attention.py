@@ -355,7 +355,13 @@ def _drain(drain: Drain) -> Problem:
     until = (
         strftime(" until %Y-%m-%d %H:%M UTC", gmtime(drain.expires_at)) if drain.expires_at else ""
     )
-    cause = f"Taken out of service by {drain.by}{until}."
+    what = "Taken"
+    if drain.instances:
+        what = f"{_count(drain.instances, 'instance', 'was', 'were')} taken"
+    cause = f"{what} out of service by {drain.by}{until}."
+    if drain.instances == 0:
+        title = f"The drain of {drain.kind} {drain.name} matches nothing"
+        cause = f"Set by {drain.by}{until}. It applies to instances that register later."
     return Problem("planned", "maintenance", title, cause, drain.since, output=drain.reason or "")
 
 

@@ -1,14 +1,11 @@
 """Routes that drain a host, a zone or a member; they need the scope `operate`."""
 
-import json
-from functools import partial
-from itertools import count
-from typing import Annotated, NamedTuple, TypedDict
+from functools import cache, partial
+from typing import Annotated, TypedDict
 
 import trio
 
 from gossamer.peers.model import (
-    ALL_NAMESPACES,
     DRAIN_KEYS,
     MAX_DRAINS,
     REASON_LENGTH,
@@ -19,13 +16,14 @@ from gossamer.peers.model import (
     Effect,
     GossamerError,
     Selector,
+    check_reason,
     check_seconds,
     is_older,
     read_duration,
     selectors_of,
     with_effect,
 )
-from gossamer.peers.model.api import Catalog, KeyValueAccess, unguarded
+from gossamer.peers.model.api import Catalog, KeyValueAccess
 from gossamer.peers.system.http import (
     Contract,
     HttpError,
@@ -39,10 +37,10 @@ from gossamer.peers.system.http import (
     read_flag,
 )
 
+from ._drain_impact import Impact, ImpactJson, measure_impact
 from ._shared import as_http
 
 _FIRST_RELEASE = (0, 13)
-_SLICE = 200
 _NAMED = 10
 _SELECTORS = tuple(Parameter(kind, f"The {kind}; give one selector.") for kind in SELECTOR_KINDS)
 _FORCE = Parameter("force", "Drain even if a service is left with nothing UP.", bool)
@@ -55,12 +53,9 @@ class DrainRequestJson(TypedDict, total=False):
     expires: Annotated[float | None, ("minimum", TTL_LEAST), ("maximum", TTL_MOST)]
 
 
-class DrainedJson(TypedDict):
+class DrainedJson(ImpactJson):
     """What a drain covers now; it names only services that you may read."""
 
-    instances: int
-    services: Annotated[dict[str, int], "The number of covered instances of each service."]
-    emptied: Annotated[list[str], "The services that are left with nothing UP."]
     outdated_members: Annotated[list[str], "Live members whose release ignores drains."]
 
 
@@ -69,11 +64,6 @@ class UndrainedJson(TypedDict):
 
     kind: str
     name: str
-
-
-class _Impact(NamedTuple):
-    covered: dict[str, int]
-    emptied: list[str]
 
 
 class DrainRoutes:
@@ -104,32 +94,35 @@ class DrainRoutes:
         """Take all current and future instances of a host, zone or member out of service."""
         current_caller().require("operate")
         selector, force = _read_selector(request), read_flag(request.arguments, "force")
-        value, ttl = Drain.encode(request.fields.get("reason")), request.fields.get("expires")
+        reason, ttl = check_reason(request.fields.get("reason")), request.fields.get("expires")
         if ttl is not None:
             ttl = check_seconds("expires", read_duration(ttl), TTL_LEAST, TTL_MOST) / 1000
-        return Pending(partial(self._drain, selector, value, ttl, force), abandoned=False)
+        return Pending(partial(self._drain, selector, reason, ttl, force), abandoned=False)
 
     async def _drain(
-        self, selector: Selector, value: str, ttl: float | None, force: bool
+        self, selector: Selector, reason: str | None, ttl: float | None, force: bool
     ) -> Response:
         caller = current_caller()
         async with self._lock:
-            impact = await self._measure(selector)
-            readable = {service.name for service in self._catalog.each_service(ALL_NAMESPACES)}
+            has_drain = cache(self._has_drain)
+            impact = await measure_impact(
+                self._catalog,
+                lambda instance: selector in selectors_of(instance),
+                lambda instance: any(has_drain(own.key) for own in selectors_of(instance)),
+            )
             if not force:
-                self._require_safe(selector, impact.emptied, readable)
-            if len({selector.key, *self._kv.keys(DRAIN_KEYS)}) > MAX_DRAINS:
+                self._require_safe(selector, impact)
+            others = set(self._kv.keys(DRAIN_KEYS)) - {selector.key}
+            if len(others) >= MAX_DRAINS and sum(map(has_drain, others)) >= MAX_DRAINS:
                 raise HttpError(409, f"There are {MAX_DRAINS} drains; end some, or drain a zone.")
             try:
-                self._kv.put(selector.key, value, ttl=ttl, by=caller.name)
+                self._kv.put(selector.key, Drain.encode(reason), ttl=ttl, by=caller.name)
             except GossamerError as error:
                 raise as_http(error) from None
-        details = {"reason": json.loads(value)["drain"], "expires": ttl, "force": force}
+        details = {"reason": reason, "expires": ttl, "force": force}
         caller.record("drain", f"drained {selector}", details, **{selector.kind: selector.name})
         result: DrainedJson = {
-            "instances": sum(impact.covered.values()),
-            "services": {name: n for name, n in impact.covered.items() if name in readable},
-            "emptied": [name for name in impact.emptied if name in readable],
+            **impact.to_json(),
             "outdated_members": [
                 member.name
                 for member in self._catalog.each_member()
@@ -139,34 +132,17 @@ class DrainRoutes:
         }
         return json_response(result)
 
-    async def _measure(self, selector: Selector) -> _Impact:
-        """Return the impact on all namespaces, whichever the caller may read."""
-        catalog, impact, steps = unguarded(self._catalog), _Impact({}, []), count(1)
-        # Lookups may not show the latest of them yet.
-        drained = {entry.key for entry in self._kv.each(DRAIN_KEYS) if Drain.decode(entry)}
-        for service in catalog.each_service(ALL_NAMESPACES):
-            loses_up = keeps_up = False
-            for instance in catalog.peek(service.name):
-                keys = {covering.key for covering in selectors_of(instance)}
-                is_up = instance.status == "UP" and drained.isdisjoint(keys)
-                if selector.key in keys:
-                    impact.covered[service.name] = impact.covered.get(service.name, 0) + 1
-                    loses_up |= is_up
-                else:
-                    keeps_up |= is_up and instance.verified
-                if next(steps) % _SLICE == 0:
-                    await trio.lowlevel.checkpoint()
-            if loses_up and not keeps_up:
-                impact.emptied.append(service.name)
-        return impact
+    def _has_drain(self, key: str) -> bool:
+        entry = self._kv.get(key)
+        return entry is not None and Drain.decode(entry) is not None
 
-    def _require_safe(self, selector: Selector, emptied: list[str], readable: set[str]) -> None:
+    def _require_safe(self, selector: Selector, impact: Impact) -> None:
         remedy = "Nothing was changed; add --force (force=true) to drain anyway."
         if reasons := with_effect(self._catalog.condition().reasons, Effect.NOT_JOINED):
             raise HttpError(409, f"The impact is unknown: {reasons[0].text}. {remedy}", "force")
-        if emptied:
-            names = [name for name in emptied if name in readable][:_NAMED]
-            if others := len(emptied) - len(names):
+        if impact.emptied:
+            names = impact.to_json()["emptied"][:_NAMED]
+            if others := len(impact.emptied) - len(names):
                 names.append(f"{others} not named here")
             problem = (
                 f"Draining {selector} would leave services with nothing UP: {', '.join(names)}"

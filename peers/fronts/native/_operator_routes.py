@@ -9,9 +9,11 @@ from gossamer.peers.model import (
     MaintenanceJson,
     PartedMemberJson,
     ReasonJson,
+    Selector,
     format_address,
     missing,
     one_name,
+    selectors_of,
     show_reasons,
 )
 from gossamer.peers.model.api import Catalog, Operator
@@ -27,6 +29,8 @@ from gossamer.peers.system.http import (
     json_response,
     read_flag,
 )
+
+from ._drain_impact import ImpactJson, measure_impact
 
 
 class DroppedJson(TypedDict):
@@ -57,6 +61,10 @@ class StateJson(TypedDict):
     """Whether the peer is in maintenance."""
 
     maintenance: MaintenanceJson | None
+
+
+class BegunJson(StateJson, ImpactJson):
+    """The peer's maintenance, and what it takes out of service."""
 
 
 class MaintenanceWishJson(TypedDict, total=False):
@@ -122,7 +130,7 @@ class OperatorRoutes:
                 "PUT",
                 "/v1/maintenance",
                 self._begin_maintenance,
-                Contract(body=MaintenanceWishJson, answer=StateJson),
+                Contract(body=MaintenanceWishJson, answer=BegunJson),
             ),
             Route("DELETE", "/v1/maintenance", self._end_maintenance, Contract(answer=StateJson)),
             Route(
@@ -193,16 +201,29 @@ class OperatorRoutes:
     def _begin_maintenance(self, request: Request) -> Pending:
         """Take the peer out of service with all its instances; this survives restarts."""
         reason = request.fields.get("reason")
-        return Pending(partial(self._set_maintenance, True, reason), abandoned=False)
+
+        async def begin() -> Response:
+            state = await self._set_maintenance(True, reason)
+            own = Selector("member", self._operator.info().name)
+            impact = await measure_impact(
+                self._catalog, lambda instance: own in selectors_of(instance), is_applied=True
+            )
+            return json_response(state | impact.to_json())
+
+        return Pending(begin, abandoned=False)
 
     def _end_maintenance(self, _: Request) -> Pending:
         """Put the peer back into service."""
-        return Pending(partial(self._set_maintenance, False, None), abandoned=False)
 
-    async def _set_maintenance(self, enabled: bool, reason: str | None) -> Response:
+        async def end() -> Response:
+            return json_response(await self._set_maintenance(False, None))
+
+        return Pending(end, abandoned=False)
+
+    async def _set_maintenance(self, enabled: bool, reason: str | None) -> dict[str, object]:
         await self._operator.set_maintenance(enabled, reason)
-        found = self._operator.info().maintenance
-        return json_response({"maintenance": None if found is None else found.to_json()})
+        state = self._operator.info().maintenance
+        return {"maintenance": None if state is None else state.to_json()}
 
     def _forget(self, request: Request) -> Response:
         """Make all peers forget a member that is gone."""

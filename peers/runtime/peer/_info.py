@@ -86,7 +86,7 @@ def each_member(
         member = gossip.members.get(name) or kept.get(name)
         if member is None:
             if name == gossip.name:
-                yield own
+                yield registry.drains.mark(own)
             continue
         try:
             other = MemberInfo(
@@ -111,7 +111,7 @@ def each_member(
         except Exception as error:  # noqa: BLE001 - one member must not hide the others
             quarantine.set_aside(error, "members", member.name)
         else:
-            yield other
+            yield registry.drains.mark(other)
 
 
 def _has_disk(member: Member) -> bool | None:

@@ -4,20 +4,32 @@ Each peer applies them itself and changes no record. So a drain covers instances
 including later ones, and their own overrides return when it ends.
 """
 
+from collections import Counter
 from dataclasses import replace
 from math import inf
+from typing import NamedTuple
 
 from gossamer.peers.model import (
     Drain,
     Instance,
     KeyValue,
+    MemberInfo,
     Override,
+    Selector,
     selectors_at,
     selectors_of,
 )
-from gossamer.peers.state.records import Record, stamp_at
+from gossamer.peers.state.records import InstanceKey, Record, stamp_at
 
 _MAX_SEARCHED = 32
+
+
+class _Covered(NamedTuple):
+    """A drained instance."""
+
+    member: str | None
+    """None if it is permanent, and so does not run at its owner."""
+    selectors: frozenset[Selector]
 
 
 class Drains:
@@ -26,13 +38,50 @@ class Drains:
     def __init__(self) -> None:
         self._by_key: dict[str, Drain] = {}
         self._has_changed = False
+        self._covered: dict[InstanceKey, _Covered] = {}
+        # By member: the number of its instances that have each combination of drains.
+        self._counts: dict[str | None, Counter[frozenset[Selector]]] = {}
 
     def __bool__(self) -> bool:
         return bool(self._by_key)
 
     def current(self) -> tuple[Drain, ...]:
-        """Return all drains, by kind and name."""
-        return tuple(drain for _, drain in sorted(self._by_key.items()))
+        """Return all drains with their numbers of instances, by kind and name."""
+        drains = tuple(drain for _, drain in sorted(self._by_key.items()))
+        if self._has_changed:
+            return drains
+        totals = Counter[tuple[str, str]]()
+        for counts in self._counts.values():
+            for selectors, count in counts.items():
+                totals.update(dict.fromkeys(selectors, count))
+        return tuple(replace(drain, instances=totals[drain.kind, drain.name]) for drain in drains)
+
+    def mark(self, member: MemberInfo) -> MemberInfo:
+        """Return a member with the drains of its instances; without instances, of its location."""
+        if not self._by_key:
+            return member
+        counts = self._counts.get(member.name, Counter())
+        location = selectors_at(member.address[0], None, member.zone, member.name)
+        if member.instances:
+            location = [Selector("member", member.name)]
+        drains = sorted(map(str, self._drained(location).union(*counts)))
+        return replace(member, drains=tuple(drains), drained=counts.total()) if drains else member
+
+    def note_shown(self, name: InstanceKey, shown: object) -> None:
+        """Count an instance that lookups show from now on; a drained one is never packed."""
+        if (before := self._covered.pop(name, None)) is not None:
+            self._counts[before.member] -= Counter([before.selectors])
+            if not self._counts[before.member]:
+                del self._counts[before.member]
+        if not self._by_key or not isinstance(shown, Instance) or shown.override is None:
+            return
+        if selectors := self._drained(selectors_of(shown)):
+            member = None if shown.permanent else shown.owner
+            self._covered[name] = _Covered(member, selectors)
+            self._counts.setdefault(member, Counter())[selectors] += 1
+
+    def _drained(self, selectors: list[Selector]) -> frozenset[Selector]:
+        return frozenset(selector for selector in selectors if selector.key in self._by_key)
 
     def update(self, entry: KeyValue) -> None:
         """Handle a change or the deletion of a key; lookups follow with the next tick."""

@@ -533,6 +533,7 @@ class RegistryView:
             self._expiries.forget(subject)
 
     def _show(self, name: InstanceKey, shown: Shown | None) -> None:
+        self.drains.note_shown(name, shown)
         if self._is_reading_on:
             self._pending[name] = shown
         else:

@@ -68,16 +68,61 @@ def test_commands_name_a_lost_service_until_it_is_accepted(peer, run):
 
 
 def test_list_and_drain_a_host(peer, run, monkeypatch):
-    monkeypatch.setattr("gossamer.cli.commands.maintenance._PAGE", 2)
+    monkeypatch.setattr("gossamer.cli.commands.selectors._PAGE", 2)
     for address, port in (("10.0.1.7", 1), ("10.0.1.7", 2), ("10.0.1.7", 3), ("10.0.1.70", 1)):
         peer.register("api", namespace="red", address=address, port=port)
     assert "  red/api: 3\n" in run("maintenance on --host 10.0.1.7 --reason kernel").out
     listed = run("instances --host 10.0.1.7 --json").json()["instances"]
     assert [row["status"] for row in listed] == ["OUT_OF_SERVICE"] * 3
     assert "drained host  10.0.1.7" in run("info").out
-    assert "maintenance of host 10.0.1.7: kernel" in run("undrain red/api 10.0.1.7:1").out
+    undrained = run("undrain red/api 10.0.1.7:1")
+    assert "maintenance of host 10.0.1.7: kernel" in undrained.out
+    assert "still holds; to end it, run: gossamer maintenance off --host 10.0.1.7" in undrained.err
     assert "--force" in run("maintenance on --host 10.0.1.70").err
     assert "Still drained: host 10.0.1.7" in run("maintenance off").err
     assert run("maintenance off --host 10.0.1.7 --host 10.0.1.8").code == 2
     assert run("maintenance off --host 10.0.1.7").code == 0
     assert run("instances --host 10.0.1.7").out.count(" UP ") == 3
+
+
+def test_a_drain_says_what_it_covers_and_what_was_meant():
+    config = PeerConfig(name="web-3", zone="eu-1a", bind="127.0.0.1:0", http="127.0.0.1:0")
+    with run_in_thread(config) as peer:
+
+        def run(command):
+            return gossamer(*command.split(), http=peer.info().http_address)
+
+        peer.register("db", address="10.0.0.9", port=1, id="d")
+        peer.register("web", address="10.0.0.10", port=1, id="w")
+        peer.register("mail", address="10.0.0.11", port=1, permanent=True)
+        refused = run("maintenance on --host WEB-3")
+        assert (refused.code, peer.info().drains) == (2, ())
+        assert "--host 10.0.0.9 or --host 10.0.0.10 or --member web-3" in refused.err
+        for selector, meant in {
+            "--host web-3 --force": "--member web-3",
+            "--host 10.0.0.99": "--host 10.0.0.9",
+            "--zone eu1a": "--zone eu-1a",
+            "--member web-4": "--member web-3",
+        }.items():
+            in_advance = run(f"maintenance on {selector}")
+            assert (in_advance.code, f"Did you mean {meant}?" in in_advance.err) == (0, True)
+        assert "drained" not in run("members").out
+
+        run("maintenance on --host 10.0.0.9 --force --reason kernel")
+        assert "1 of 3 instances drained with host 10.0.0.9" in run("members").out
+        assert "web is left with nothing UP." in run("drain web w").out
+        rows = [line.split() for line in run("maintenance list").out.splitlines()]
+        assert [row[:3] + row[6:] for row in (rows[1], rows[2], rows[-1])] == [
+            ["host", "10.0.0.9", "1", "kernel"],
+            ["host", "10.0.0.99", "0", "matches", "nothing"],
+            ["instance", "web/w", "1", "-"],
+        ]
+        assert "10.0.0.99 (matches nothing)" in run("info").out
+
+        run("undrain web w")
+        begun = run("maintenance on")
+        assert (begun.code, "  web: 1, nothing is left UP\n" in begun.out) == (0, True)
+        taken_out = {service.name for service in peer.services() if not service.up}
+        assert taken_out == {line.split()[0][:-1] for line in begun.out.splitlines()[1:]}
+        assert "maintenance of web-3 still holds" in run("undrain web w").err
+        assert run("maintenance list --json").json()["drains"][-1]["kind"] == "peer"

@@ -17,11 +17,16 @@ export const STANDINGS = Object.fromEntries(
   ].map(([state, kind, text]) => [state, { state, kind, text }]),
 );
 
+/** Whether an operator has taken out a member with all its instances. */
+export function isOutOfService({ maintenance, drains, drained, instances }) {
+  return Boolean(maintenance) || (drains?.length > 0 && drained >= instances);
+}
+
 /** Return `{state, kind, text}` for a member's status and its agreement with this peer. */
 export function standing(member, info) {
   if (member.status !== "alive") return STANDINGS[member.status] ?? STANDINGS.new;
   if (member.root && member.name !== info.name && member.root !== ownDigest(info)) return STANDINGS.behind;
-  if (member.maintenance) return STANDINGS.maintenance;
+  if (isOutOfService(member)) return STANDINGS.maintenance;
   return member.root ? STANDINGS.synced : STANDINGS.new;
 }
 

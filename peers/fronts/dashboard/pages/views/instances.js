@@ -122,22 +122,26 @@ function InstanceActions({ instance }) {
     const left = override.expires_at && (Date.parse(override.expires_at) - Date.now()) / 1000;
     return setStatus(override.status, override.reason, left);
   };
-  const takeOut = () =>
+  const drain = () =>
     confirm({
-      title: `Take ${id} out of service`,
-      text: "Lookups do not return it any more, but its process continues. This lasts until you clear it.",
-      verb: "Take it out",
+      title: `Drain ${id}`,
+      text: "Lookups do not return it any more, but its process continues. This lasts until you undrain it.",
+      verb: "Drain it",
       fields: [{ name: "reason", label: "Reason, for other operators", maxlength: 200 }],
       act: async ({ reason }) => {
         await setStatus("OUT_OF_SERVICE", reason);
         return restore;
       },
     });
+  const isDrained = override?.status === "OUT_OF_SERVICE";
+  const afterwards = override?.reason?.startsWith("maintenance of ")
+    ? `The ${override.reason.split(": ")[0]} still holds afterwards; "gossamer maintenance off" ends it.`
+    : "Afterwards, the status that the service reports applies.";
   const clearStatus = () =>
     confirm({
-      title: `Clear the status of ${id}`,
-      text: `It was set to ${override.status} by ${override.by}. Afterwards, the status that the service reports applies.`,
-      verb: "Clear it",
+      title: isDrained ? `Undrain ${id}` : `Clear the status of ${id}`,
+      text: `It was set to ${override.status} by ${override.by}. ${afterwards}`,
+      verb: isDrained ? "Undrain it" : "Clear it",
       act: async () => {
         await clear();
         return restore;
@@ -156,8 +160,8 @@ function InstanceActions({ instance }) {
     });
   return html`<div class="actions">
     ${override
-      ? html`<button class="small" onClick=${clearStatus}>Clear</button>`
-      : html`<button class="small" onClick=${takeOut}>Take out</button>`}
+      ? html`<button class="small" onClick=${clearStatus}>${isDrained ? "Undrain" : "Clear"}</button>`
+      : html`<button class="small" onClick=${drain}>Drain</button>`}
     <button class="small" onClick=${end}>Deregister</button>
   </div>`;
 }

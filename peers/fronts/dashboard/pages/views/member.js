@@ -4,7 +4,7 @@
 
 import { html, useEffect, useState } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
-import { standing } from "../state/members.js";
+import { isOutOfService, standing } from "../state/members.js";
 import { inOrder } from "../state/order.js";
 import { ask } from "../state/requests.js";
 import { useSearch } from "../state/search.js";
@@ -12,7 +12,7 @@ import { Age, duration, moment, Status, useClock, useMesh } from "../parts/commo
 import { Table } from "../parts/table.js";
 import { EventList } from "./events.js";
 import { InstanceTable } from "./instances.js";
-import { clockFault, Forget, isGone, Maintenance, releaseOf } from "./member_facts.js";
+import { clockFault, drainsOf, Forget, isGone, Maintenance, releaseOf } from "./member_facts.js";
 import { Paths } from "./member_paths.js";
 
 // The most that the peer gives at once; failing instances come first.
@@ -101,6 +101,10 @@ function findings(member, info, members, page) {
       ${" "}Lookups return none of its instances.
       ${!isOwn && !isGone(member) && html` To end this, run <code>gossamer maintenance off</code> on its host.`}`,
     ],
+    member.drains?.length > 0 && [
+      "off",
+      html`Planned: <bdi>${drainsOf(member)}</bdi>. To end this, run <code>gossamer maintenance off --${member.drains[0]}</code>.`,
+    ],
     ...(page ? ofInstances(member, page) : []),
     standing(member, info).state === "behind" && ["warn", "It was out of sync with this peer when they last compared, so lookups there may give different results."],
     !isGone(member) && member.path && ["warn", `The path between it and this peer has a fault: ${member.path}.`],
@@ -123,7 +127,7 @@ const TROUBLES = [
   ["warn", "UP with a check warning", ({ status, verified, checks = [] }) => status === "UP" && verified && checks.some((check) => check.status === "warning")],
   ["warn", "STARTING", ({ status }) => status === "STARTING"],
   ["warn", "UNKNOWN", ({ status }) => status === "UNKNOWN"],
-  ["off", "out of service", ({ status }, { maintenance }) => status === "OUT_OF_SERVICE" && !maintenance],
+  ["off", "out of service", ({ status }, member) => status === "OUT_OF_SERVICE" && !isOutOfService(member)],
 ];
 
 function ofInstances(member, { instances, found }) {

@@ -30,11 +30,18 @@ export function clockFault({ clock_offset: offset }) {
   return Math.abs(offset) > SKEW && `${Math.abs(offset).toFixed(0)} s ${offset > 0 ? "ahead" : "behind"}`;
 }
 
+/** Return the drains that cover a member or its instances; empty if there are none. */
+export function drainsOf({ drains, drained, instances }) {
+  if (!drains?.length) return "";
+  return `${drained < instances ? `${drained} of ${instances} instances ` : ""}drained with ${drains.join(", ")}`;
+}
+
 /** Return in one line what is unusual about a member, apart from its status. */
 export function remarks(member) {
   const { maintenance, conflict } = member;
   const said = [
     maintenance && `in maintenance${maintenance.reason ? `: ${maintenance.reason}` : ""}`,
+    drainsOf(member),
     member.path && `path: ${pathFault(member)}`,
     conflict && `another process at ${conflict} claims its name`,
     clockFault(member) && `its clock is ${clockFault(member)}`,

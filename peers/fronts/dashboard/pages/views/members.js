@@ -16,7 +16,7 @@ function toRow(member, info) {
   const { state, kind, text } = standing(member, info);
   const release = releaseOf(member);
   const said = remarks(member);
-  const states = new Set([member.status, state === "new" ? "alive" : state, member.maintenance && "maintenance"]);
+  const states = new Set([member.status, state === "new" ? "alive" : state, (member.maintenance || member.drains?.length > 0) && "maintenance"]);
   const words = [member.name, member.address, member.zone, release, member.status, text, said].join("\n").toLowerCase();
   // Among those in sync, one with a remark or a failing instance comes first.
   const rank = WORST_FIRST.indexOf(kind === "good" ? "synced" : state) - (said || member.failing ? 0.5 : 0);

@@ -6,7 +6,7 @@
 
 import { html } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
-import { standing } from "../state/members.js";
+import { isOutOfService, standing } from "../state/members.js";
 import { send } from "../state/requests.js";
 import { amount } from "../parts/chart.js";
 import { confirm, dated, duration, moment, StatusBar, useClock, useMesh } from "../parts/common.js";
@@ -129,7 +129,7 @@ function MemberFigure({ info }) {
   const { alive = 0, suspect = 0, dead = 0 } = info.members;
   const present = members.filter(({ status }) => status !== "left");
   const zones = new Set(present.map(({ zone }) => zone).filter(Boolean)).size;
-  const resting = present.filter(({ maintenance }) => maintenance).length;
+  const resting = present.filter(isOutOfService).length;
   return html`<${Figure}
     name="Members"
     href=${link("members")}

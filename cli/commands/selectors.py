@@ -1,0 +1,110 @@
+"""What `--host`, `--zone` and `--member` match, and what a user meant if they match nothing."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping
+from contextlib import suppress
+
+import click
+
+from gossamer.cli.common.client import PeerClient
+from gossamer.cli.common.failures import UserError
+from gossamer.cli.common.output import natural, number
+from gossamer.peers.inputs import Json, routes
+
+_PAGE = 500
+_SUGGESTED_HOSTS = 3
+
+
+def as_option(kind: str, name: str) -> str:
+    """Return a selector as a user types it."""
+    return f"--{kind} {shlex.quote(name)}"
+
+
+def find_instances(client: PeerClient, selector: Mapping[str, str]) -> Json:
+    """Return the instances that a selector covers, or all if it is empty."""
+    from gossamer.peers.model import BadInput, Instance, Selector, selectors_of
+
+    try:
+        selectors = {Selector.read(*pair) for pair in selector.items()}
+    except BadInput as error:
+        raise UserError(str(error)) from None
+    filters = dict(selectors)
+    if "host" in filters:
+        filters = {"q": f"address:{filters['host']}"}
+    result = search(client, filters)
+    # A search also matches parts of names.
+    result["instances"] = [
+        row for row in result["instances"] if selectors <= {*selectors_of(Instance.from_json(row))}
+    ]
+    return result
+
+
+def search(client: PeerClient, filters: Mapping[str, str]) -> Json:
+    """Return all pages of a search."""
+    line = routes.INSTANCES.with_query(namespace="*", sort="service", limit=_PAGE, **filters)
+    rows: dict[tuple[str, str], Json] = {}
+    offset = 0
+    while True:
+        page = client.ask(line.with_query(offset=offset))
+        rows |= {(row["service"], row["id"]): row for row in page["instances"]}
+        offset += len(page["instances"])
+        if offset >= page["found"] or not page["instances"]:
+            doubt = {"degraded": page["degraded"], "reasons": page["reasons"]}
+            return {"instances": list(rows.values()), **doubt}
+
+
+def refuse_member_as_host(client: PeerClient, host: str) -> None:
+    """Raise `UserError` if a host matches nothing, but is the name of a member with instances."""
+    for member in client.ask(routes.MEMBERS)["members"]:
+        name, count = member["name"], member["instances"]
+        is_named = count and name.lower() == host.lower()
+        if not is_named or find_instances(client, {"host": host})["instances"]:
+            continue
+        instances = find_instances(client, {"member": name})["instances"]
+        addresses = sorted({instance["address"] for instance in instances}, key=natural)
+        options = [as_option("host", address) for address in addresses[:_SUGGESTED_HOSTS]]
+        raise UserError(
+            f"No instance has the address {host}, but the member {name} has"
+            f" {number(count, 'instance')}. Nothing was changed; use"
+            f" {' or '.join([*options, as_option('member', name)])}, or add --force to drain this"
+            " address in advance."
+        )
+
+
+def explain_no_match(client: PeerClient, kind: str, name: str) -> str:
+    """Return a warning about a drain without instances, with the nearest real name."""
+    warning = f"{kind} {name} matches nothing; the drain applies to instances that register later."
+    with suppress(click.ClickException):  # the drain is made, which must not look like a failure
+        nearest = _nearest(kind, name, _known_selectors(client))
+        if nearest is not None and nearest != (kind, name):
+            return f"{warning} Did you mean {as_option(*nearest)}?"
+    return warning
+
+
+def _known_selectors(client: PeerClient) -> set[tuple[str, str]]:
+    from gossamer.peers.model import Instance, MemberInfo, selectors_at, selectors_of
+
+    known = set[tuple[str, str]]()
+    for instance in search(client, {})["instances"]:
+        known.update(selectors_of(Instance.from_json(instance)))
+    for member in map(MemberInfo.from_json, client.ask(routes.MEMBERS)["members"]):
+        # The instances of a member may have other addresses.
+        address = "" if member.instances else member.address[0]
+        known.update(selectors_at(address, None, member.zone, member.name))
+    return {(kind, name) for kind, name in known if name}
+
+
+def _nearest(kind: str, name: str, known: set[tuple[str, str]]) -> tuple[str, str] | None:
+    """Return the most similar selector; one of another kind must be clearly more similar."""
+    from difflib import SequenceMatcher
+
+    def similarity(selector: tuple[str, str]) -> float:
+        ratio = SequenceMatcher(None, name.lower(), selector[1].lower()).ratio()
+        return ratio + (0.15 if selector[0] == kind else 0)
+
+    candidates = (
+        selector for selector in known if selector[0] == kind or similarity(selector) > 0.6
+    )
+    return max(sorted(candidates), key=similarity, default=None)

@@ -63,6 +63,15 @@ def test_instances_come_and_go(peers: Peers, shop: Shop) -> None:
     assert caller.end() == ([], [])
 
 
+@outside_ci
+def test_an_instance_that_fails_every_call_is_ejected(peers: Peers, shop: Shop) -> None:
+    xds = free_address()
+    register(peers.start("peer", "--xds", xds), *shop.instances("a", "b", "broken"))
+    caller = shop.caller(xds)
+    eventually(lambda: "broken" in caller.output.read_text(), LIMIT)
+    eventually(lambda: caller.hears("a", "b"), LIMIT)
+
+
 def test_a_canary_comes_and_goes(peers: Peers, shop: Shop) -> None:
     """No call fails while its share changes; the others get all calls before it has an instance."""
     xds, key = free_address(), "gossamer/traffic/orders"

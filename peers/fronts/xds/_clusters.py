@@ -36,6 +36,27 @@ _THRESHOLDS: Final = {
     "maxRequests": 10_000,
     "retryBudget": {"budgetPercent": {"value": 20.0}, "minRetryConcurrency": 100},
 }
+# An instance that fails gets no calls for a while. gRPC ignores the rules for failures in a row.
+# The success rate is off: one of three instances cannot be 1.9 deviations below the mean.
+_OUTLIERS: Final = {
+    "splitExternalLocalOriginErrors": True,
+    "consecutiveLocalOriginFailure": 3,
+    "enforcingConsecutive5xx": 0,
+    "enforcingSuccessRate": 0,
+    "enforcingLocalOriginSuccessRate": 0,
+    "consecutiveGatewayFailure": 5,
+    "enforcingConsecutiveGatewayFailure": 100,
+    # High, because gRPC counts every status but OK, such as NOT_FOUND.
+    "failurePercentageThreshold": 85,
+    "enforcingFailurePercentage": 100,
+    "failurePercentageRequestVolume": 3,
+    # With 1, gRPC would eject the only instance of a service.
+    "failurePercentageMinimumHosts": 2,
+    "interval": "2s",
+    "baseEjectionTime": "5s",
+    "maxEjectionTime": "30s",
+    "maxEjectionPercent": 50,
+}
 # Linux has TCP_USER_TIMEOUT. Without it, a request to a dead host is sent again for 15 minutes.
 _GIVE_UP: Final = {"level": 6, "name": 18, "intValue": 10_000, "state": "STATE_PREBIND"}
 
@@ -65,18 +86,7 @@ def cluster_fields(features: frozenset[str]) -> bytes:
         "type": "EDS",
         "edsClusterConfig": {"edsConfig": FROM_STREAM},
         "connectTimeout": "5s",
-        # An instance that fails gets no calls for a while. An error 500 is an answer.
-        "outlierDetection": {
-            "splitExternalLocalOriginErrors": True,
-            "consecutiveLocalOriginFailure": 3,
-            "enforcingConsecutive5xx": 0,
-            "enforcingSuccessRate": 0,
-            "enforcingLocalOriginSuccessRate": 0,
-            "consecutiveGatewayFailure": 5,
-            "enforcingConsecutiveGatewayFailure": 100,
-            "baseEjectionTime": "5s",
-            "maxEjectionPercent": 50,
-        },
+        "outlierDetection": _OUTLIERS,
         # Else Envoy uses a dead instance for up to a second if another one has just come.
         "commonLbConfig": {"updateMergeWindow": "0s"},
         "circuitBreakers": {"thresholds": [_THRESHOLDS]},

@@ -1,7 +1,7 @@
 """An instance that answers with its name: `xds_instance.py NAME ADDRESS http|grpc`.
 
 It prints its address and port, and serves until it is killed. Each answer takes a while, so that
-calls are always under way.
+calls are always under way. With the name `broken`, it fails every call.
 """
 
 import sys
@@ -27,7 +27,7 @@ class Http(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         found = answer()
-        self.send_response(200)
+        self.send_response(500 if name == "broken" else 200)
         self.send_header("Content-Length", str(len(found)))
         self.end_headers()
         self.wfile.write(found)
@@ -38,7 +38,13 @@ class Http(BaseHTTPRequestHandler):
 
 class Names(grpc.GenericRpcHandler):
     def service(self, _: object) -> Any:
-        return grpc.unary_unary_rpc_method_handler(lambda *_: answer())
+        return grpc.unary_unary_rpc_method_handler(respond)
+
+
+def respond(_: object, context: Any) -> bytes:
+    if name == "broken":
+        context.abort(grpc.StatusCode.UNAVAILABLE, name)
+    return answer()
 
 
 def say(port: int) -> None:

@@ -31,7 +31,7 @@ from gossamer.cli.common.options import (
 from gossamer.cli.common.output import Column, Row, moment, natural, note, print_json, say, show
 from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_option
 from gossamer.peers.inputs import Json, describe_end, routes
-from gossamer.peers.inputs.ranking import JsonInstance, keep_best, rank_of, tier_of
+from gossamer.peers.inputs.ranking import JsonInstance, keep_serving, tier_of
 
 from .rtt import milliseconds, without_coordinates
 
@@ -227,7 +227,7 @@ def choose(instances: Sequence[Json], near: str | None, *, nearest: bool = False
     instances = [each for each in instances if each.get("routed", True)]
     if not instances:
         return []
-    candidates = keep_best(instances, lambda instance: rank_of(JsonInstance(instance)))
+    candidates = keep_serving(instances, JsonInstance)
     if near:
         candidates = [each for each in candidates if each.get("zone") == near] or candidates
     if nearest and candidates[0].get("rtt") is not None:
@@ -283,6 +283,8 @@ def remark(row: Row) -> str:
         said.append("unverified: its peer does not respond")
     elif row.get("suspect"):
         said.append("suspect: its peer is hard to reach")
+    if row.get("failing"):
+        said.append(f"failing: {row.get('failing_reason')}")
     own, failing = row.get("own_status"), [*_failing(row)]
     # The output of checks is shown only when they fail.
     output = None if row.get("checks") else row.get("output")

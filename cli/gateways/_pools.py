@@ -19,7 +19,7 @@ from functools import partial
 from typing import Unpack
 
 from gossamer.gossip import BoundedMap
-from gossamer.peers.inputs.ranking import keep_best, tier_of
+from gossamer.peers.inputs.ranking import keep_best_tier, serving_tiers
 from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
@@ -82,7 +82,7 @@ def lend_weights(instances: tuple[Instance, ...]) -> tuple[Instance, ...]:
     server. So weight 0 becomes 1 if no other `UP` instance of the best tier has an IP address.
     """
     usable = [each for each in instances if each.status == "UP" and each.ip is not None]
-    usable = keep_best(usable, tier_of)
+    usable = keep_best_tier(usable, lambda instance: instance)
     if any(each.weight for each in usable):
         return instances
     return tuple([replace(each, weight=each.weight or 1) for each in instances])
@@ -90,9 +90,10 @@ def lend_weights(instances: tuple[Instance, ...]) -> tuple[Instance, ...]:
 
 def _without_last_resorts(up: tuple[Instance, ...]) -> tuple[Instance, ...]:
     """Drop doubtful instances if there is a better one that every gateway can call."""
-    tiers = [tier_of(instance) for instance in up if instance.ip is not None]
-    best = min(tiers or map(tier_of, up), default=0)
-    return tuple(instance for instance in up if tier_of(instance) <= best)
+    tiers = list(zip(serving_tiers(up), up, strict=True))
+    callable_tiers = [tier for tier, instance in tiers if instance.ip is not None]
+    best = min(callable_tiers or (tier for tier, _ in tiers), default=0)
+    return tuple(instance for tier, instance in tiers if tier <= best)
 
 
 def is_newcomer(found: Lookup) -> bool:

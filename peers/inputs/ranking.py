@@ -101,16 +101,23 @@ def serving_ranks(instances: Sequence[Weighted]) -> list[int]:
 
 def keep_serving(items: Sequence[_T], instance_of: Callable[[_T], Weighted]) -> list[_T]:
     """Return the items that get the calls of a caller that does not learn, in their order."""
-    ranks = serving_ranks([instance_of(item) for item in items])
+    return _keep_lowest(items, serving_ranks([instance_of(item) for item in items]))
+
+
+def keep_best_tier(items: Sequence[_T], instance_of: Callable[[_T], Weighted]) -> list[_T]:
+    """As `keep_serving`, but with the items of weight 0, for callers that read weights."""
+    return _keep_lowest(items, serving_tiers([instance_of(item) for item in items]))
+
+
+def _keep_lowest(items: Sequence[_T], ranks: Sequence[int]) -> list[_T]:
     best = min(ranks, default=ABSENT)
     return [item for rank, item in zip(ranks, items, strict=True) if rank == best]
 
 
 def keep_best(items: Iterable[_T], key: Callable[[_T], int]) -> list[_T]:
     """Return the items of the best rank or tier, in their order."""
-    ranked = [(key(item), item) for item in items]
-    best = min((rank for rank, _ in ranked), default=ABSENT)
-    return [item for rank, item in ranked if rank == best]
+    listed = list(items)
+    return _keep_lowest(listed, [key(item) for item in listed])
 
 
 def first_best(items: Iterable[_T], key: Callable[[_T], int]) -> _T | None:

@@ -5,7 +5,7 @@ from random import Random
 from string import ascii_lowercase
 from typing import TYPE_CHECKING, NamedTuple
 
-from gossamer.peers.inputs.ranking import keep_best, rank_of
+from gossamer.peers.inputs.ranking import keep_best, keep_serving, rank_of
 from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
@@ -174,7 +174,8 @@ class Chooser:
     def _prepare(self, found: Lookup, policy: PolicyName | Policy, region: str | None) -> _Pick:
         make = read_policy(policy)
         home = home_of(self._peer, region) if any(each.region for each in found) else None
-        best = prefer([Target(each, 0.0, home) for each in found if each.routed], 0.0)
+        routed = [Target(instance, 0.0, home) for instance in found if instance.routed]
+        best = keep_serving(routed, lambda target: target.instance)
         if not best:
             raise nothing(found, found.filter)
         near = found.filter.near

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import dns.name
 import dns.rdatatype
 
-from gossamer.peers.inputs.ranking import HEALTHY, keep_best, rank_of, tier_of
+from gossamer.peers.inputs.ranking import HEALTHY, keep_serving, rank_of, serving_ranks, tier_of
 from gossamer.peers.model import Instance, Lookup
 
 from ._consul import weight_of
@@ -143,7 +143,7 @@ def addresses(offers: Sequence[DnsOffer], version: int, ttl: int) -> list[DnsRec
 
 def _best(offers: Sequence[DnsOffer]) -> list[DnsOffer]:
     """Return the offers of the best rank among those with an address."""
-    return keep_best((offer for offer in offers if offer.address), rank_of)
+    return keep_serving([offer for offer in offers if offer.address], lambda offer: offer)
 
 
 def of_address(owner: bytes, ttl: int, address: IPv4Address | IPv6Address) -> DnsRecord:
@@ -164,9 +164,10 @@ def services(
     if not any(offer.weight for offer in _best(offers)):
         offers = [offer._replace(weight=offer.weight or 1) for offer in offers]
     # Priority 1 is for healthy instances, and the other ranks follow without gaps.
-    ranks = sorted(set(map(rank_of, offers)))
+    ranks = serving_ranks(offers)
+    distinct_ranks = sorted(set(ranks))
     first = 1 if HEALTHY in map(tier_of, offers) else 2
-    for each in offers:
+    for each, rank in zip(offers, ranks, strict=True):
         target, address = each.name, b""
         if each.address is not None:
             label = each.address.packed.hex().encode()
@@ -175,7 +176,7 @@ def services(
             address = of_address(owner + pointer, ttl, each.address).wire
         weight = min(each.weight * scale, _WEIGHT_MOST)
         # Clients try the lowest number first; for nginx, weight 0 alone is a small share.
-        priority = first + ranks.index(rank_of(each))
+        priority = first + distinct_ranks.index(rank)
         data = struct.pack("!HHH", priority, weight, each.port) + target
         yield DnsRecord(encode(ASKED, dns.rdatatype.SRV, ttl, data), address)
 

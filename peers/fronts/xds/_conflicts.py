@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from math import inf
 from typing import Final
 
-from gossamer.peers.inputs.ranking import rank_of, tier_of
+from gossamer.peers.inputs.ranking import serving_ranks, tier_of
 from gossamer.peers.model import FAILOVER, Instance, format_address, split_name
 from gossamer.peers.model.api import Catalog, Metric, counter
 
@@ -57,8 +57,10 @@ def one_per_address(found: Iterable[Instance]) -> tuple[list[Instance], dict[str
     twice; mostly a program has started again under a new id, so the newest one counts.
     """
     reachable = [each for each in found if each.ip is not None]
-    top = min(map(rank_of, reachable), default=None)
-    usable = [instance for instance in reachable if instance.weight or rank_of(instance) == top]
+    ranks = serving_ranks(reachable)
+    top = min(ranks, default=None)
+    ranked = zip(reachable, ranks, strict=True)
+    usable = [instance for instance, rank in ranked if instance.weight or rank == top]
     best = {
         (each.ip, each.port): each
         for each in sorted(usable, key=lambda each: (-tier_of(each), each.registered_at, each.id))

@@ -5,7 +5,7 @@ from typing import Any
 
 from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 
-from gossamer.peers.inputs.ranking import tier_of
+from gossamer.peers.inputs.ranking import serving_tiers
 from gossamer.peers.model import TLS_MARK, Canary, Instance
 
 from ._clusters import TRANSPORT
@@ -21,14 +21,14 @@ def assign(
     """Return the endpoints of a cluster: those in the zone of the client first.
 
     If there is a canary, the instances of the other version come after those of the cluster's own.
-    Behind all others come suspect instances, and then unverified ones.
+    Behind all others come suspect instances, then failing ones, and then unverified ones.
     All are of one `region`, whose name is empty if it has none.
     """
     is_canary = name.endswith(CANARY)
     groups: dict[tuple[int, bool, bool], dict[str, list[Instance]]] = {}
-    for each in usable:
+    for each, tier in zip(usable, serving_tiers(usable), strict=True):
         is_other = canary is not None and canary.has(each) is not is_canary
-        group = tier_of(each), is_other, zone not in {"", each.zone}
+        group = tier, is_other, zone not in {"", each.zone}
         groups.setdefault(group, {}).setdefault(each.zone or "", []).append(each)
     assignment = ClusterLoadAssignment(cluster_name=name)
     # Clients refuse priorities with a gap.

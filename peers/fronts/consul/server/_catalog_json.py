@@ -17,7 +17,7 @@ from zlib import crc32
 
 import trio
 
-from gossamer.peers.inputs.ranking import ABSENT, tier_of
+from gossamer.peers.inputs.ranking import FAILING, keep_best_tier, tier_of
 from gossamer.peers.model import Instance, full_name, split_name
 from gossamer.peers.model.api import Reading
 from gossamer.peers.system.http import HttpError, ResponseCache, encode_json
@@ -374,22 +374,36 @@ class ListCache:
         if question.kind.startswith("health"):
             found_all.append(self._nodes.lost(services[0], exact=question.service is None))
         instances: Iterable[Instance] = chain.from_iterable(found_all)
-        # Clients call whatever passes, so they get doubtful instances only as a last resort.
-        is_ranked = question.passing and question.kind == "health/service"
-        listed_tier = ABSENT
-        for instance in sorted(instances, key=tier_of) if is_ranked else instances:
-            if tier_of(instance) > listed_tier:
-                return
-            try:
-                found = self._show(instance, question, fits)
-            except HttpError:
-                raise  # about the filter
-            except Exception as error:  # noqa: BLE001 - one instance must not hide the others
-                self._registry.set_aside(instance, error, by="consul")
-                found = ()
-            if found and is_ranked:
-                listed_tier = tier_of(instance)
-            yield from found or (None,)
+        if question.passing and question.kind == "health/service":
+            yield from self._of_best_tier(instances, question, fits)
+            return
+        for instance in instances:
+            yield from self._show_or_set_aside(instance, question, fits) or (None,)
+
+    # Clients call whatever passes, so they get doubtful instances only as a last resort.
+    def _of_best_tier(
+        self, instances: Iterable[Instance], question: ListQuery, fits: Predicate
+    ) -> Iterator[ListItem | None]:
+        matches: list[tuple[Instance, Sequence[ListItem]]] = []
+        for instance in sorted(instances, key=tier_of):
+            if matches and tier_of(instance) > max(FAILING, tier_of(matches[0][0])):
+                break
+            if items := self._show_or_set_aside(instance, question, fits):
+                matches.append((instance, items))
+            yield None
+        for _, items in keep_best_tier(matches, lambda match: match[0]):
+            yield from items
+
+    def _show_or_set_aside(
+        self, instance: Instance, question: ListQuery, fits: Predicate
+    ) -> Sequence[ListItem]:
+        try:
+            return self._show(instance, question, fits)
+        except HttpError:
+            raise  # about the filter
+        except Exception as error:  # noqa: BLE001 - one instance must not hide the others
+            self._registry.set_aside(instance, error, by="consul")
+            return ()
 
     def _show_own(self, instance: Instance, kind: str, fits: Predicate) -> Sequence[ListItem]:
         """Return the items for an instance that was registered at this peer."""

@@ -6,7 +6,7 @@ The answer has the instances of the best rank that can be called, in random orde
 from collections.abc import Sequence
 from random import sample
 
-from gossamer.peers.inputs.ranking import keep_best, rank_of
+from gossamer.peers.inputs.ranking import keep_serving
 from gossamer.peers.model import FAILOVER, NEAREST, Instance, Traffic, full_name
 from gossamer.peers.system.http import HttpError, Request, Response, current_caller, encode_json
 
@@ -36,7 +36,7 @@ def execute(registry: OwnRegistry, own: Nodes, others: Datacenters, request: Req
     while nodes.refresh(1):
         yield
     nodes.renew()
-    found = keep_best(found, rank_of)
+    found = keep_serving(found, lambda instance: instance)
     found = sample(found, len(found))
     near = query.get("near", "")
     if near == "_ip":  # the node of the client

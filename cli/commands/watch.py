@@ -31,9 +31,10 @@ from .lookup import address, portless_hint, remark
 
 # Fields that matter to callers. `updated_at` does not: it changes when an instance repeats its
 # registration.
-_IMPORTANT = (*REGISTERED_FIELDS, "status", "owner", "verified", "suspect", "override", "routed")
+_MARKS = ("verified", "suspect", "failing")
+_IMPORTANT = (*REGISTERED_FIELDS, "status", "owner", *_MARKS, "override", "routed")
 # Fields that each line shows anyway, or that its remark explains.
-_SHOWN = {"status", "override", "verified", "suspect", "routed"}
+_SHOWN = {"status", "override", *_MARKS, "routed"}
 _SIGNS = {"added": ("+", "green"), "removed": ("-", "red"), "changed": ("~", "yellow")}
 _EVIDENT = {"registered", "found"}
 

@@ -64,6 +64,8 @@ def _reasons(instance: Json) -> Iterator[tuple[str, str]]:
         yield "unverified", "its peer does not respond, so it may be gone"
     elif instance.get("suspect"):
         yield "suspect", "its peer is hard to reach, so it is a last resort"
+    if instance.get("failing"):
+        yield "failing", str(instance.get("failing_reason"))
     if override := instance.get("override"):
         until = f", until {moment(override['expires_at'])}" if override.get("expires_at") else ""
         why = f": {override['reason']}" if override.get("reason") else ""

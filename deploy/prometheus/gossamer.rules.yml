@@ -21,6 +21,18 @@ groups:
           summary: "{{ or $labels.exported_service $labels.service }} has no reachable instance that is UP."
           action: Run "gossamer lookup SERVICE --all" for the cause. If the service will not return, run "gossamer accept-loss SERVICE".
 
+      - alert: GossamerServiceFailing
+        # The range covers the gaps between a mark's expiry and the next failed requests.
+        expr: >-
+          max by (job, namespace, service, exported_namespace, exported_service) (max_over_time((
+          sum without (reason) (gossamer_service_instances_failing)
+          >= ignoring (status) gossamer_service_instances{status="UP"})[1m:10s]))
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "All instances of {{ or $labels.exported_service $labels.service }} are UP, but serve no request."
+          action: Run "gossamer lookup SERVICE" for the cause, and check the last release and the service's dependencies.
+
       - alert: GossamerMembersDiffer
         expr: >-
           max by (job) (gossamer_members{status="alive"})

@@ -133,6 +133,14 @@ def clear_status(service: str, id: str) -> RequestLine:
     return RequestLine("DELETE", _instance(service, id, "status"))
 
 
+def mark_failing(service: str, id: str) -> RequestLine:
+    return RequestLine("PUT", _instance(service, id, "failing"))
+
+
+def clear_failing(service: str, id: str) -> RequestLine:
+    return RequestLine("DELETE", _instance(service, id, "failing"))
+
+
 def batch(securing: Query = _NONE) -> RequestLine:
     return RequestLine("POST", "/v1/batch", securing)
 

@@ -291,6 +291,8 @@ class ServiceSummary(_Summary):
     """How many instances have each status that occurs."""
     unverified: int = 0
     """How many of the `UP` instances are unverified, since their peers do not answer."""
+    failing: Mapping[str, int] = MappingProxyType({})
+    """How many of the `UP` instances are `failing`, by reason; only embedded peers count them."""
 
     def __new__(
         cls,
@@ -299,11 +301,13 @@ class ServiceSummary(_Summary):
         up: int,
         statuses: Mapping[InstanceStatus, int] = MappingProxyType({}),
         unverified: int = 0,
+        failing: Mapping[str, int] = MappingProxyType({}),
     ) -> Self:
-        """Return a summary; `statuses` and `unverified` are attributes, and not items."""
+        """Return a summary; only the first three arguments are items, the rest attributes."""
         summary = super().__new__(cls, name, instances, up)
         summary.statuses = dict(statuses)
         summary.unverified = unverified
+        summary.failing = dict(failing)
         return summary
 
     def __getitem__(self, index: Any) -> Any:
@@ -318,7 +322,7 @@ class ServiceSummary(_Summary):
         }
 
     def _replace(self, **values: Any) -> Self:
-        return type(self)(**{**self._asdict(), **values})
+        return type(self)(**{**self._asdict(), "failing": self.failing, **values})
 
     def to_json(self) -> SummaryJson:
         """Return the JSON document that the HTTP interface and `--json` show."""

@@ -11,7 +11,7 @@ Method = TypeVar("Method", bound=Callable[..., Any])
 
 WITH_ID = frozenset(
     {"find", "report", "heartbeat", "report_check", "check_runs"}
-    | {"set_status", "clear_status", "deregister"}
+    | {"set_status", "clear_status", "mark_failing", "clear_failing", "deregister"}
 )
 """The operations whose first arguments are a service and an id."""
 DELEGATED = WITH_ID | {"drain", "register_or_replace", "begin_maintenance", "end_maintenance"}

@@ -81,6 +81,22 @@ tests:
           - {labels: '{alertname="GossamerComponentFails"}', value: 1}
           - {labels: '{alertname="GossamerFewDescriptors"}', value: 1}
 
+  # All of pay fails, for two reasons; one of two instances of web fails, and all of job briefly.
+  - interval: 15s
+    input_series:
+      - {series: 'gossamer_service_instances{instance="a", service="pay", status="UP"}', values: "2x30"}
+      - {series: 'gossamer_service_instances_failing{instance="a", service="pay", reason="x"}', values: "1x30"}
+      - {series: 'gossamer_service_instances_failing{instance="a", service="pay", reason="y"}', values: "1x13 stale 1x15"}
+      - {series: 'gossamer_service_instances{instance="a", service="web", status="UP"}', values: "2x30"}
+      - {series: 'gossamer_service_instances_failing{instance="a", service="web", reason="x"}', values: "1x30"}
+      - {series: 'gossamer_service_instances{instance="a", service="job", status="UP"}', values: "1x30"}
+      - {series: 'gossamer_service_instances_failing{instance="a", service="job", reason="x"}', values: "_x17 1 stale"}
+    promql_expr_test:
+      - expr: count by (alertname, service) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="GossamerServiceFailing", service="pay"}', value: 1}
+
   # db is lost, web restarts for a minute, job is deregistered, and one peer cannot reach mail.
   - interval: 1m
     input_series:

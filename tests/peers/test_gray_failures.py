@@ -282,3 +282,33 @@ async def test_retries_and_tags_prefer_a_region_with_a_direct_path(autojump_cloc
             assert balanced(Balancer(eu, "db", tag="primary")) == ip(world[expected][0])
             assert eu.choose("db", tag="primary").region == expected
             world.cut("eu", "us")
+
+
+async def test_all_callers_leave_failing_instances_but_keep_half_of_the_weight(autojump_clock):
+    async with open_regions(eu=4, us=1) as world:
+        (caller, *owners), (abroad,) = world["eu"], world["us"]
+        for number, owner in enumerate((*owners, abroad)):
+            owner.register("db", id=str(number), port=80)
+        caller.kv.put(*RULE)
+        await trio.sleep(10)
+
+        async def mark(number, **options):
+            owners[number].mark_failing("db", str(number), expires=600, **options)
+            await trio.sleep(3)
+            return await destinations()
+
+        async with open_callers(caller) as destinations:
+            all_go_to(await mark(0, tentative=True), *owners[1:])
+            now = await mark(1, tentative=True)
+            assert now.pop("balancer") == {ip(owners[2])}
+            all_go_to(now, owners[0], owners[2])
+            now = await mark(2, tentative=True)
+            del now["balancer"]
+            all_go_to(now, *owners)
+
+            for number in range(3):
+                now = await mark(number)
+            assert now.pop("passing") == set(map(ip, owners))
+            all_go_to(now, abroad)
+            marked = [instance.failing for instance in abroad.lookup("db", region="eu")]
+            assert marked == [True] * 3

@@ -47,6 +47,7 @@ _VERBS = {
     "registered": "{was} registered", "found": "{was} received",
     "deregistered": "{was} deregistered", "replaced": "{was} registered again",
     "lease-over": "expired without a heartbeat", "moved": "moved to another peer",
+    "failing": "{was} marked as failing", "unmarked": "{is} no longer marked as failing",
     "resolved": "got another IP address",
     "written": "{was} written", "deleted": "{was} deleted", "expired": "expired",
 }  # fmt: skip
@@ -89,7 +90,7 @@ def severity_of(event: HistoryEvent) -> Severity:
         return "ok" if event.status == "UP" else "warning"
     if word in {"returned", "verified", "recovered"} or event.why in {"whole", "ended"}:
         return "ok"
-    if event.level == "warning" or word in {"suspected", "unverified", "peer-restarted"}:
+    if event.level == "warning" or word in {"suspected", "unverified", "peer-restarted", "failing"}:
         return "warning"
     return "warning" if word == "maintenance" else "info"
 

@@ -259,6 +259,17 @@ class StatusJson(StatusFields, total=False):
     status: Required[KnownStatus]
 
 
+class FailingJson(TypedDict, total=False):
+    """The mark of an instance that serves no request."""
+
+    reason: str | None
+    expires: Annotated[float | None, "The seconds until it expires; 5 by default."]
+    tentative: Annotated[bool, "Whether it must cause no regional failover."]
+
+
+_MARK_REFUSALS = {404: _UNKNOWN, 409: "Another peer owns the instance."}
+
+
 def _answers_instance(
     *,
     query: tuple[Parameter, ...] = (),
@@ -328,6 +339,18 @@ class InstanceRoutes:
                 self._clear_status,
                 _answers_instance(query=SECURING, headers=(IF_MATCH,)),
             ),
+            Route(
+                "PUT",
+                one + "/failing",
+                self._mark_failing,
+                Contract(body=FailingJson, answer=InstanceJson, refusals=_MARK_REFUSALS),
+            ),
+            Route(
+                "DELETE",
+                one + "/failing",
+                self._clear_failing,
+                Contract(answer=InstanceJson, refusals=_MARK_REFUSALS),
+            ),
         ]
 
     def _register(self, request: Request) -> Answer:
@@ -390,6 +413,14 @@ class InstanceRoutes:
         secured = read_securing(self._catalog.securing, request)
         self._check_stamp(request)
         return secured(show(self._catalog.clear_status(*_names(request))))
+
+    def _mark_failing(self, request: Request) -> Response:
+        """Mark an instance as failing for a while, at its owner; callers then prefer others."""
+        return show(self._catalog.mark_failing(*_names(request), **request.fields))
+
+    def _clear_failing(self, request: Request) -> Response:
+        """Clear an instance's mark `failing`, at its owner."""
+        return show(self._catalog.clear_failing(*_names(request)))
 
     def _present(self, request: Request) -> Instance | None:
         if "id" not in request.parameters:

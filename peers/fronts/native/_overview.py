@@ -12,7 +12,7 @@ from collections.abc import Callable, Hashable, Iterator
 from contextlib import closing
 from functools import partial
 from math import inf
-from typing import Annotated, TypedDict
+from typing import Annotated, NotRequired, TypedDict
 
 import trio
 
@@ -65,6 +65,7 @@ class OverviewServiceJson(SummaryJson):
     """A service."""
 
     unverified: Annotated[int, "How many of the `UP` instances are unverified."]
+    failing: NotRequired[Annotated[int, "How many of them are marked as failing, if any."]]
 
 
 class MemberChangesJson(TypedDict):
@@ -240,7 +241,7 @@ class View:
         lacks, work = {}, 0
         for each in self._catalog.each_service(ALL_NAMESPACES):
             services.append(each)
-            state = each.statuses, each.unverified
+            state = each.statuses, each.unverified, each.failing
             self._services.put(each.name, state, self._version, partial(_service, each))
             work += 1
             if each.up < each.instances:
@@ -263,7 +264,8 @@ def _member(member: MemberInfo, failing: int, *, in_sync: bool, cut_off: bool) -
 
 
 def _service(service: ServiceSummary) -> object:
-    return {**service.to_json(), "unverified": service.unverified}
+    shown = {**service.to_json(), "unverified": service.unverified}
+    return {**shown, "failing": sum(service.failing.values())} if service.failing else shown
 
 
 class OverviewRoutes:

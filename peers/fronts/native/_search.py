@@ -33,7 +33,15 @@ _CONSUL_STATUSES = {"passing": "up", "critical": "down"}
 _IPV4 = re.compile(r"\d+(\.\d+){3}")
 _NUMBER = re.compile(r"[0-9]+")
 # The worst first.
-_RANKS = {"DOWN": 0, "unverified": 1, "STARTING": 3, "OUT_OF_SERVICE": 4, "warning": 5, "UP": 6}
+_RANKS = {
+    "DOWN": 0,
+    "unverified": 1,
+    "failing": 1,
+    "STARTING": 3,
+    "OUT_OF_SERVICE": 4,
+    "warning": 5,
+    "UP": 6,
+}
 _RANK_OF_OTHERS = 2
 # The work between two pauses, about 3 ms; a test of one word on one instance counts 1.
 _SLICE = 10_000
@@ -87,6 +95,8 @@ def _states(instance: Instance) -> list[str]:
         return [instance.status]
     if not instance.verified:
         return ["UP", "unverified"]
+    if instance.failing:
+        return ["UP", "failing"]
     warns = any(each.status == "warning" for each in instance.checks)
     return ["UP", "warning"] if warns else ["UP"]
 
@@ -218,13 +228,13 @@ class Service:
     def health(self) -> tuple[bool, float, float]:
         """A key that puts the worst first."""
         _, total, up = found = self.summary
-        lost = found.statuses.get("DOWN", 0) + found.unverified
+        lost = found.statuses.get("DOWN", 0) + found.unverified + sum(found.failing.values())
         return up > 0, -lost / (total or 1), (up - found.unverified) / (total or 1)
 
     def is_well(self, peek: Callable[..., Iterable[Instance]], pace: Pace) -> bool:
         """Whether all its instances have the best rank; this decodes hardly any."""
         _, total, up = found = self.summary
-        if up < total or found.unverified:
+        if up < total or found.unverified or found.failing:
             return False
         if self._well is None or self._well[0] != self.index:
             pace.add(2 * total)

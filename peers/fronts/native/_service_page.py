@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 from operator import attrgetter
-from typing import Annotated, TypedDict
+from typing import Annotated, NotRequired, TypedDict
 
 from gossamer.peers.model import DoubtJson, GossamerError, one_name, show_moment, show_reasons
 from gossamer.peers.model.api import Catalog
@@ -30,7 +30,7 @@ CountsOf = Callable[[str], tuple[float, Sequence[Point]]]
 
 # The answers of each route that are kept, so that all pages of one service share the work.
 _KEPT = 16
-_kind = attrgetter("zone", "status", "verified", "scheme")
+_kind = attrgetter("zone", "status", "verified", "failing", "scheme")
 
 
 class ZoneCountsJson(TypedDict):
@@ -39,6 +39,7 @@ class ZoneCountsJson(TypedDict):
     zone: str | None
     statuses: dict[str, int]
     unverified: Annotated[int, "How many of those that are UP are unverified."]
+    failing: NotRequired[Annotated[int, "How many of them are marked as failing, if any."]]
 
 
 class ServiceSummaryJson(DoubtJson):
@@ -131,10 +132,12 @@ class _Routes:
         found = self._catalog.lookup(service, all=True, portless=True)
         zones: dict[str, ZoneCountsJson] = {}
         schemes = Counter[str]()
-        for (zone, status, verified, scheme), count in Counter(map(_kind, found)).items():
+        for (zone, status, verified, failing, scheme), count in Counter(map(_kind, found)).items():
             counts = zones.setdefault(zone or "", {"zone": zone, "statuses": {}, "unverified": 0})
             counts["statuses"][status] = counts["statuses"].get(status, 0) + count
             counts["unverified"] += count * (status == "UP" and not verified)
+            if status == "UP" and failing:
+                counts["failing"] = counts.get("failing", 0) + count
             schemes[scheme] += count
         summary = {
             "service": found.service,

@@ -3,6 +3,7 @@
 The text is written by hand: it is the same in both formats, and may have 15,000 lines.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 
 import trio
@@ -20,6 +21,12 @@ gossamer_services_omitted {}
 # HELP gossamer_service_instances Instances of a service; UNVERIFIED is UP at an unreachable peer.
 # TYPE gossamer_service_instances gauge
 """
+_FAILING_HEAD = """\
+# HELP gossamer_service_instances_failing Instances that are UP and marked as failing, by reason.
+# TYPE gossamer_service_instances_failing gauge
+"""
+# Users choose reasons, so the rarer ones of a service share the label "other".
+_MAX_REASONS = 4
 
 
 async def expose_services(services: Iterable[ServiceSummary], lost: Iterable[str]) -> bytes:
@@ -29,13 +36,30 @@ async def expose_services(services: Iterable[ServiceSummary], lost: Iterable[str
         summaries[service.name] = service
         if count % _SLICE == 0:
             await trio.lowlevel.checkpoint()
-    ranked = sorted(summaries.values(), key=lambda service: service.up > service.unverified)
+    ranked = sorted(summaries.values(), key=_is_available)
     pieces = [_HEAD.format(max(len(ranked) - MAX_SERVICES, 0)).encode()]
+    failing = [_FAILING_HEAD.encode()]
     for count, service in enumerate(ranked[:MAX_SERVICES], 1):
         pieces.append("".join(_lines(service)).encode())
+        if service.failing:
+            failing.append("".join(_failing_lines(service)).encode())
         if count % _SLICE == 0:
             await trio.lowlevel.checkpoint()
-    return b"".join(pieces)
+    return b"".join(pieces + failing)
+
+
+def _is_available(service: ServiceSummary) -> bool:
+    return service.up > service.unverified + sum(service.failing.values())
+
+
+def _failing_lines(service: ServiceSummary) -> Iterator[str]:
+    namespace, name = split_name(service.name.translate(_ESCAPES))
+    counts = Counter(dict(Counter(service.failing).most_common(_MAX_REASONS)))
+    if rest := sum(service.failing.values()) - counts.total():
+        counts["other"] += rest
+    for reason, count in counts.items():
+        labels = f'namespace="{namespace}",service="{name}",reason="{reason.translate(_ESCAPES)}"'
+        yield f"gossamer_service_instances_failing{{{labels}}} {count}\n"
 
 
 def _lines(service: ServiceSummary) -> Iterator[str]:

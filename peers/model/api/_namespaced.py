@@ -97,12 +97,7 @@ class _NamespacedCatalog:
 
     def each_service(self, *, region: str | None = None) -> Iterator[ServiceSummary]:
         found = self._catalog.each_service(self._namespace, region=region)
-        return (
-            ServiceSummary(
-                split_name(each.name)[1], each.instances, each.up, each.statuses, each.unverified
-            )
-            for each in found
-        )
+        return (each._replace(name=split_name(each.name)[1]) for each in found)
 
     def emptied(self) -> Sequence[str]:
         return [split_name(each)[1] for each in self._catalog.emptied(self._namespace)]

@@ -179,6 +179,12 @@ PEER: Operations = {
     "clear_status": _acts(
         _SERVICE, "cleared the status of {result.id} of {result.service}", subject=Scope.SERVICE
     ),
+    "mark_failing": _acts(
+        _SERVICE, "marked {result.id} of {result.service} as failing", subject=Scope.SERVICE
+    ),
+    "clear_failing": _acts(
+        _SERVICE, "cleared the mark of {result.id} of {result.service}", subject=Scope.SERVICE
+    ),
     "deregister": _acts(_SERVICE, _deregistered, subject=Scope.SERVICE),
     "drain": _waits(late="this peer has not drained", after_end=True),
     "set_aside": _acts(ANYONE, subject=Scope.SEVERAL),

@@ -398,6 +398,27 @@ class Changing(Protocol):
         """Clear an instance's status override; raises `NotFound`."""
         ...
 
+    def mark_failing(
+        self,
+        service: str,
+        id: str,
+        reason: str | None = None,
+        *,
+        expires: float | None = None,
+        tentative: bool = False,
+    ) -> Instance:
+        """Mark an instance of this peer as `failing`, so that callers prefer the others.
+
+        Its status stays. The mark expires after `expires` seconds: 5 by default, at most an hour.
+        Call this again to extend it. A `tentative` mark causes no regional failover.
+        Raises `BadInput`, `NotFound`, or `Conflict` if another peer owns the instance.
+        """
+        ...
+
+    def clear_failing(self, service: str, id: str) -> Instance:
+        """Clear the mark of `mark_failing` before it expires; raises as that does."""
+        ...
+
     @spelled_out()
     def deregister(self, service: str, id: str, **fields: Unpack[DeregisterFields]) -> Instance:
         """Deregister an instance of any owner, and return it.

@@ -31,6 +31,7 @@ from gossamer.peers.state.records import INSTANCES, LARGE, VALUES, family_of, na
 from gossamer.peers.state.registry import (
     Contested,
     Lapsed,
+    MarkChanged,
     NotRestored,
     Outdated,
     OwnChange,
@@ -154,7 +155,7 @@ def earlier_members_log(gossip: Gossip) -> Observer:
 
 
 class WithdrawalLog:
-    """Logs the changes that other peers make to instances of this one."""
+    """Logs the changes that other peers make to instances of this one, and their marks."""
 
     def __init__(self, peer: str) -> None:
         self._peer = peer
@@ -182,7 +183,7 @@ class WithdrawalLog:
         extra = {
             "peer": self._peer,
             "event": type(change).__name__,
-            "member": None if isinstance(change, Lapsed | Outdated | NotRestored) else change.by,
+            "member": change.by if isinstance(change, Withdrawn | Contested) else None,
             "about": (change.service, change.id),
         }
         logger.log(level, "%s", sentence, extra=extra)
@@ -208,6 +209,10 @@ def _withdrawal(change: OwnChange) -> tuple[int, str]:
     match change:
         case Lapsed(ttl=ttl):
             return logging.INFO, f"{what} has expired: its service sent no heartbeat for {ttl:g} s"
+        case MarkChanged(reason=None):
+            return logging.INFO, f"{what} is no longer marked as failing"
+        case MarkChanged(reason=reason):
+            return logging.WARNING, f"{what} is failing, so callers prefer others: {reason}"
         case Outdated():
             return logging.WARNING, (
                 f"this peer withdraws {what} from its disk, because the mesh has a later copy of"

@@ -33,6 +33,7 @@ from gossamer.peers.model import (
     without_check,
 )
 from gossamer.peers.model.api import Changing, DeregisterFields, Operator, OverrideFields
+from gossamer.peers.model.failing import read_mark
 from gossamer.peers.state.lazy import LazyDirectory
 from gossamer.peers.state.registry import Registry, bare
 from gossamer.peers.system.log import logger
@@ -270,6 +271,28 @@ class Actions(Changing, Operator):
         with self._life.acting() as now:
             current = self._registry.current_id(service, id)
             return self._registry.clear_status(service, current, now=now)
+
+    def mark_failing(
+        self,
+        service: str,
+        id: str,
+        reason: str | None = None,
+        *,
+        expires: float | None = None,
+        tentative: bool = False,
+        namespace: str | None = None,
+    ) -> Instance:
+        service = full_name(service, namespace)
+        mark, seconds = read_mark(reason, expires, tentative)
+        with self._life.acting() as now:
+            current = self._registry.current_id(service, id)
+            return self._registry.set_failing(service, current, mark, seconds, now=now)
+
+    def clear_failing(self, service: str, id: str, *, namespace: str | None = None) -> Instance:
+        service = full_name(service, namespace)
+        with self._life.acting() as now:
+            current = self._registry.current_id(service, id)
+            return self._registry.set_failing(service, current, None, now=now)
 
     def begin_maintenance(self, reason: str | None = None, *, by: str | None = None) -> None:
         with self._life.acting() as now:

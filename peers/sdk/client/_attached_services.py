@@ -283,6 +283,8 @@ class AttachedServices:
     find = request_method(requests.find)
     heartbeat = request_method(requests.heartbeat)
     clear_status = request_method(requests.clear_status)
+    mark_failing = request_method(requests.mark_failing)
+    clear_failing = request_method(requests.clear_failing)
     set_status = request_method(requests.set_status)
     report_check = request_method(requests.report_check)
     check_runs = request_method(requests.check_runs)

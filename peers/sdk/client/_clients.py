@@ -169,6 +169,8 @@ class _Methods:
     report_check = RequestMethod(requests.report_check)
     set_status = RequestMethod(requests.set_status)
     clear_status = RequestMethod(requests.clear_status)
+    mark_failing = RequestMethod(requests.mark_failing)
+    clear_failing = RequestMethod(requests.clear_failing)
     accept_loss = RequestMethod(requests.accept_loss)
     forget = RequestMethod(requests.forget)
     begin_maintenance = RequestMethod(requests.begin_maintenance)

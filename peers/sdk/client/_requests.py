@@ -291,6 +291,25 @@ def clear_status(service: str, id: str, *, namespace: str | None = None) -> ApiR
     return ApiRequest(routes.clear_status(service, id), read=_instance)
 
 
+def mark_failing(
+    service: str,
+    id: str,
+    reason: str | None = None,
+    *,
+    expires: float | None = None,
+    tentative: bool = False,
+    namespace: str | None = None,
+) -> ApiRequest[Instance]:
+    service = full_name(service, namespace)
+    body = {"reason": reason, "expires": expires, "tentative": tentative}
+    return ApiRequest(routes.mark_failing(service, id), body=body, read=_instance)
+
+
+def clear_failing(service: str, id: str, *, namespace: str | None = None) -> ApiRequest[Instance]:
+    service = full_name(service, namespace)
+    return ApiRequest(routes.clear_failing(service, id), read=_instance)
+
+
 def accept_loss(service: str | None = None, *, region: str | None = None) -> ApiRequest[int]:
     line = routes.accept_loss(service)
     if region is not None:

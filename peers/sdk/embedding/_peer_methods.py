@@ -148,6 +148,8 @@ class PeerMethods(ThreadProxy[Peer], Finder):
     check_runs = ProxiedMethod(Peer.check_runs)
     set_status = ProxiedMethod(Peer.set_status)
     clear_status = ProxiedMethod(Peer.clear_status)
+    mark_failing = ProxiedMethod(Peer.mark_failing)
+    clear_failing = ProxiedMethod(Peer.clear_failing)
     broadcast = ProxiedMethod(Peer.broadcast)
     members_without_broadcasts = ProxiedMethod(Peer.members_without_broadcasts)
     kept_broadcasts = ProxiedMethod(Peer.kept_broadcasts)

@@ -88,6 +88,7 @@ _CHANGES = {
     "cleared": "is {status}: its override was cleared",
     "expired": "is {status}: its override has expired",
     "moved": "has moved to the peer {owner}",
+    "unmarked": "is no longer marked as failing",
     "unverified": "is unverified: its peer {owner} does not respond",
     "verified": "is verified again: its peer {owner} responds",
 }
@@ -172,6 +173,8 @@ def _sentence(change: InstanceChange, shown: Instance) -> str:
     if why == "reported":
         output = f" ({' '.join(shown.output.split())})" if shown.output else ""
         return f"reports {shown.own_status}{output}"
+    if why == "failing":
+        return f"is failing: {shown.failing_reason}"
     if why == "resolved":
         if shown.ip is None:
             return f"has no IP address: {shown.address} does not resolve"

@@ -52,6 +52,7 @@ from ._permanent_placement import PermanentInstances as PermanentInstances
 from ._reconcile import (
     Contested as Contested,
     Lapsed as Lapsed,
+    MarkChanged as MarkChanged,
     NotRestored as NotRestored,
     Outdated as Outdated,
     OwnChange as OwnChange,

@@ -40,7 +40,7 @@ _ENDED_FOR = 180.0
 _ENDED_MOST = 20_000
 
 _STATUS_FIELDS = ("status", "own_status", "override", "output")
-FIELDS = (*_STATUS_FIELDS, "ip", *REGISTERED_FIELDS, "permanent", "owner", "verified")
+FIELDS = (*_STATUS_FIELDS, "ip", *REGISTERED_FIELDS, "permanent", "owner", "verified", "failing")
 """The fields whose changes are reported."""
 _values = attrgetter(*FIELDS)
 _OF_REPORTS = {"status", "own_status", "output"}
@@ -68,6 +68,7 @@ def _packed_values(instance: PackedInstance) -> tuple[object, ...]:
         record.permanent,
         owner,
         instance.verified,
+        instance.failing,
     )
 
 
@@ -223,8 +224,10 @@ class ChangeNotifier:
             why, by = "moved", after.owner
         elif fields == ("ip",):
             why = "resolved"
-        elif fields == ("verified",):
+        elif fields in {("verified",), ("verified", "failing")}:
             why = "verified" if after.verified else "unverified"
+        elif fields == ("failing",):
+            why = "failing" if after.failing else "unmarked"
         elif _OF_REPORTS.issuperset(fields):
             why = "reported"
         return InstanceChange(before, after, why, by, fields)

@@ -14,6 +14,7 @@ from gossamer.peers.model import (
     split_name,
 )
 from gossamer.peers.state.records import (
+    Deadlines,
     InstanceKey,
     MemberFromDisk,
     Record,
@@ -142,6 +143,8 @@ class OwnRecords:
         self.leases = Leases()
         self.host_names = HostNames(mesh.name)
         self.zones = InheritedZones(mesh.name, self._zone_of)
+        self.mark_expiries = Deadlines[InstanceKey]()
+        """When each mark `failing` expires."""
         # Room for the instances of the previous run, and as many overrides from other peers.
         self.provenance = Provenances(2 * config.instances)
         self.unpublished = 0
@@ -374,17 +377,22 @@ class OwnRecords:
                 self._mesh.withdraw(former, now)
         self._view.read_own([*records, *moved.values()], now)
         for subject in values:
-            self._note(subject)
+            self._note(subject, now)
 
     def _read(self, subject: InstanceKey, keys: list[str], now: float) -> None:
         self._view.read_own(keys, now)
-        self._note(subject)
+        self._note(subject, now)
 
-    def _note(self, subject: InstanceKey) -> None:
-        """Follow the inputs from which a changed record derives its IP address and zone."""
+    def _note(self, subject: InstanceKey, now: float) -> None:
+        """Follow the inputs of a changed record's IP address and zone, and its mark's expiry."""
         record = self.get(subject)
         self.host_names.note(subject, record)
         self.zones.note(subject, record)
+        if record is None or read_tail(record.tail).failing_by != self._mesh.name:
+            self.mark_expiries.discard(subject)
+        elif subject not in self.mark_expiries:
+            # A mark from the disk, or one that returns in a takeover, is out of date.
+            self.mark_expiries.set(subject, now)
 
 
 def corrected_record(record: Record, ms: int) -> Record:

@@ -101,10 +101,19 @@ class Contested:
     shown: bool
 
 
-OwnChange = Withdrawn | Contested | Lapsed | Outdated | NotRestored
-"""The end of an own instance, or a conflict of ids."""
+@frozen
+class MarkChanged:
+    """An instance of this peer got the mark `failing` for a reason, or lost it."""
+
+    service: str
+    id: str
+    reason: str | None
+
+
+OwnChange = Withdrawn | Contested | Lapsed | Outdated | NotRestored | MarkChanged
+"""The end of an own instance, a change of its mark, or a conflict of ids."""
 Notify = Callable[[OwnChange, float], object]
-"""Reports a change that no call at this peer has made, with the time."""
+"""Reports a change of an own instance, with the time."""
 
 # A lease that waits for those of its reserves is checked again after this share of its length.
 _RECHECK_SHARE = 0.05

@@ -30,6 +30,7 @@ from gossamer.peers.model import (
     one_name,
     split_name,
 )
+from gossamer.peers.model.failing import Mark
 from gossamer.peers.state.records import (
     MAINTENANCE,
     Family,
@@ -428,6 +429,25 @@ class Registry:
         self._advance_leases(now)
         return self._decide((service, id), None, now)
 
+    def set_failing(
+        self, service: str, id: str, mark: Mark | None, seconds: float = 0.0, *, now: float
+    ) -> Instance:
+        """Mark an own instance as failing for `seconds`; None clears its mark.
+
+        Raises `BadInput`, `NotFound`, and `Conflict` if another peer owns it.
+        """
+        subject, marks = check_subject(service, id), self._inside.marks
+        self._advance_leases(now)
+        self._refresh_instance(*subject, now)
+        marks.check_owner(self.finding.shown(subject))
+        with raising_unavailable():
+            if mark is None:
+                marks.clear(self._view.spelled(subject), now)
+            else:
+                marks.set(self._view.spelled(subject), mark, seconds, now)
+        self._commit(now)
+        return self.finding.shown(subject)
+
     def awaits_handover(self, owner: str, now: float) -> bool:
         """Whether a departed owner has permanent instances or remote ops that no live peer has."""
         if self.is_reading(owner) or self.permanents.awaits_handover(owner):
@@ -528,6 +548,7 @@ class Registry:
             self.noops.deadline,
             self.permanents.deadline,
             self._inside.old_disk.deadline,
+            self._inside.marks.deadline,
         )
 
     def handle_all(self, events: Iterable[Event], now: float) -> None:

@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import cast
 
 from gossamer.gossip import Reason
+from gossamer.peers.inputs.ranking import FAILING, tier_of
 from gossamer.peers.model import Instance, InstanceStatus, Lookup, ServiceSummary, left_out
 from gossamer.peers.state.records import InstanceKey
 
@@ -91,9 +92,19 @@ class Snapshot:
             return 0
         return len(up) - bisect_left(up, True, key=is_unverified)
 
+    @property
+    def failing(self) -> Mapping[str, int]:
+        """The number of failing instances among those that are `UP`, by reason."""
+        up = self._up
+        if not up or tier_of(up[-1]) < FAILING:
+            return {}
+        first, end = bisect_left(up, FAILING, key=tier_of), len(up) - self.unverified
+        return Counter(unpacked(instance).failing_reason for instance in up[first:end])
+
     def summary(self, name: str) -> ServiceSummary:
         """Return the numbers of its instances."""
-        return ServiceSummary(name, len(self._every), len(self._up), self.statuses, self.unverified)
+        counts = len(self._every), len(self._up), self.statuses, self.unverified, self.failing
+        return ServiceSummary(name, *counts)
 
     def peek(self, wanted: Callable[[Shown], bool] | None = None) -> Iterator[Instance]:
         """Yield all instances, or the wanted ones; the objects of packed ones are not kept."""

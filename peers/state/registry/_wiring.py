@@ -53,6 +53,7 @@ from gossamer.peers.state.records import (
 )
 
 from ._change_notifier import ChangeNotifier, ServiceSubscribers
+from ._failing_marks import FailingMarks
 from ._find_instance import InstanceFinder
 from ._leases import ForwardedHeartbeats
 from ._loss_reports import LossReports
@@ -135,6 +136,7 @@ class RegistryObjects:
         self.losses = PreservedInstances(view, self.preservation, mesh.clock)
         self.own = OwnRecords(mesh, view, config, self.readiness, zone)
         view.followed = self.own.provenance
+        self.marks = FailingMarks(mesh.name, self.own, notify)
         remote_ops = RemoteOpQueue(mesh, view, remote_op_record_key, config=config)
         reports = RemoteOpQueue(mesh, view, report_key, config=config)
         self.queues = remote_ops, reports
@@ -268,6 +270,7 @@ def run_due(inside: RegistryObjects, now: float) -> None:
         inside.actions.take_over_unanswered,
         inside.old_disk.tick,  # before any copy from that disk is taken over
         inside.permanents.tick,
+        inside.marks.tick,
     ):
         inside.quarantine.attempt("registry", step, now)
 

@@ -195,6 +195,7 @@ class GuardedPeer:
         for port, method, target, parameter, body in (
             ("http", "PUT", path, "namespace", json.dumps(native)),
             ("http", "PUT", f"{path}/checks/beat", "namespace", json.dumps(beat)),
+            ("http", "PUT", f"{path}/failing", "namespace", '{"reason": "a", "expires": 3600}'),
             ("consul", "PUT", "/v1/agent/service/register", "ns", json.dumps(consul)),
             ("nacos", "POST", "/nacos/v1/ns/instance", "namespaceId", nacos),
         ):

@@ -86,8 +86,9 @@ export function addressOf({ address, port }) {
 }
 
 /** An instance that was `UP` may be gone if its peer does not respond. */
-export function statusOf({ status, verified, suspect, checks = [] }) {
+export function statusOf({ status, verified, suspect, failing, checks = [] }) {
   if (status === "UP" && !verified) return { value: "UP, unverified", kind: "unverified" };
+  if (status === "UP" && failing) return { value: "UP, failing", kind: "down" };
   if (status === "UP" && suspect) return { value: "UP, suspect", kind: "warn" };
   if (status === "UP" && checks.some((check) => check.status === "warning")) return { value: "UP, warning", kind: "warn" };
   return { value: status, kind: status.toLowerCase() };
@@ -98,11 +99,12 @@ function pairs(metadata) {
 }
 
 /** The reasons for the status of an instance. */
-function why({ override, output, own_status: own, status, verified, suspect, checks = [] }) {
+function why({ override, output, own_status: own, status, verified, suspect, failing_reason: failure, checks = [] }) {
   const until = override?.expires_at ? `, until ${moment(override.expires_at)}` : "";
   const failing = checks.filter((check) => check.status !== "passing");
   return [
     override && html`<div>set by ${override.by}${until}${override.reason ? `: ${override.reason}` : ""}</div>`,
+    failure && html`<div>${failure}</div>`,
     own !== status && html`<div class="quiet">it reports ${own}</div>`,
     ...failing.map((check) => html`<div>${check.name === "check" ? "its check" : `check ${check.name}`} is ${check.status}${check.output && `: ${check.output}`}</div>`),
     !failing.length && output && html`<div class="quiet">${output}</div>`,

@@ -76,16 +76,18 @@ function sum(zones) {
   const statuses = Object.create(null);
   for (const [status, count] of zones.flatMap((zone) => Object.entries(zone.statuses))) statuses[status] = (statuses[status] ?? 0) + count;
   const add = (numbers) => numbers.reduce((one, other) => one + other, 0);
-  return { statuses, up: statuses.UP ?? 0, instances: add(Object.values(statuses)), unverified: add(zones.map((zone) => zone.unverified)) };
+  const total = (name) => add(zones.map((zone) => zone[name] ?? 0));
+  return { statuses, up: statuses.UP ?? 0, instances: add(Object.values(statuses)), unverified: total("unverified"), failing: total("failing") };
 }
 
 function number(value) {
   return value.toLocaleString("en");
 }
 
-function Health({ up, instances, unverified }) {
-  const kind = up === 0 ? "bad" : up < instances || unverified ? "warn" : "good";
-  return html`<${Status} kind=${kind} value=${`${number(up)} of ${number(instances)} UP${unverified ? `, ${number(unverified)} unverified` : ""}`} />`;
+function Health({ up, instances, unverified, failing = 0 }) {
+  const kind = up === failing ? "bad" : up < instances || unverified || failing ? "warn" : "good";
+  const marks = Object.entries({ failing, unverified }).map(([mark, count]) => (count ? `, ${number(count)} ${mark}` : ""));
+  return html`<${Status} kind=${kind} value=${`${number(up)} of ${number(instances)} UP${marks.join("")}`} />`;
 }
 
 function Absent({ name, meant, last }) {

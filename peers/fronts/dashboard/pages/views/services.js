@@ -44,13 +44,13 @@ function columnsOf(asked, traffic) {
 }
 
 /** What is wrong with a service, the worst first. */
-function health({ up, instances, unverified, statuses }) {
-  if (up === instances && !unverified) return html`<${Status} kind="good" value="healthy" />`;
+function health({ up, instances, unverified, failing, statuses }) {
+  if (up === instances && !unverified && !failing) return html`<${Status} kind="good" value="healthy" />`;
   const { UP, DOWN, ...others } = statuses;
-  const counts = Object.entries({ DOWN, unverified, ...others }).filter(([, count]) => count);
+  const counts = Object.entries({ DOWN, failing, unverified, ...others }).filter(([, count]) => count);
   return html`<div class="health">
     ${up === 0 && html`<strong class="none-up">none UP</strong>`}
-    ${counts.map(([status, count]) => html`<${Status} kind=${status} value=${`${count} ${status}`} />`)}
+    ${counts.map(([status, count]) => html`<${Status} kind=${status === "failing" ? "bad" : status} value=${`${count} ${status}`} />`)}
   </div>`;
 }
 

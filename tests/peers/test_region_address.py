@@ -1,6 +1,7 @@
 """The address at which other regions call an instance, on each of its ways through a mesh."""
 
 import pytest
+import trio
 from virtual.whole_peers import open_town, until
 from virtual.whole_regions import open_regions
 
@@ -128,3 +129,18 @@ async def test_what_other_regions_can_call(autojump_clock):
         routed = [instance for instance in eu.lookup("pay-api", region="us") if instance.routed]
         assert [instance.netloc for instance in routed] == ["192.0.2.1:443", "10.2.0.1:81"]
         assert not eu.lookup("staging/pay-api", region="us")
+
+
+async def test_a_bridge_logs_each_service_whose_export_differs_from_0_12(autojump_clock, caplog):
+    caplog.set_level("INFO", "gossamer")
+    async with open_regions() as world:
+        bridge = await world.start("eu", is_bridge=True, export=["*-api", "shop-*", "test/*"])
+        for port in (80, 81):
+            for service in ("prod/pay-api", "prod/db", "test/pay-api", "pay-api"):
+                bridge.register(service, port=port)
+            bridge.register("shop-a", port=port, region_address=OUTSIDE)
+            bridge.register("shop-b", port=port, metadata={"region_address": OUTSIDE})
+            await trio.sleep(2)
+    dropped, moved = [message for message in caplog.messages if "0.12.0" in message]
+    assert dropped.startswith("prod/pay-api is not exported")
+    assert f"of shop-b at {OUTSIDE}" in moved

@@ -202,7 +202,14 @@ class BridgePort:
 
     def follow(self, inner: Gossip, state: PeerState) -> Follower:
         """Tie the two cores together; return the follower for the first one."""
-        self._bridge = Bridge(inner, state.registry, state.kv.start, self.gossip, self._settings)
+
+        def log(level: int, message: str) -> None:
+            # Once for each service, so a rate limit would hide some for good.
+            logger.log(level, "%s", message, extra={"peer": inner.name, "always": True})
+
+        self._bridge = Bridge(
+            inner, state.registry, state.kv.start, self.gossip, self._settings, log=log
+        )
         self._followers.append(self._bridge.outer_follower)
         return self._bridge.inner_follower
 

@@ -17,11 +17,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from fnmatch import translate
+from logging import INFO, WARNING
 from re import compile as compile_pattern
 from typing import NamedTuple
 from zlib import crc32
 
-from gossamer.gossip import Gossip, Status, encode
+from gossamer.gossip import BoundedMap, Gossip, Status, encode
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     BadInput,
@@ -58,6 +59,10 @@ _GLANCES = 100
 _ON_ITS_WAY = 1000
 # Behind an id among the host names, where the instance may also be for its own address.
 _ABROAD = "/region_address"
+_LOGGED_SERVICES = 10_000
+
+Log = Callable[[int, str], object]
+"""Writes a message with a level of `logging`."""
 
 
 class BridgeSettings(NamedTuple):
@@ -81,6 +86,11 @@ def _as_regex(pattern: str) -> str:
     return (
         translate(pattern) if "/" in pattern or pattern == "*" else f"(?!.*/){translate(pattern)}"
     )
+
+
+def _matcher(exports: tuple[str, ...], as_regex: Callable[[str], str]) -> Callable[[str], object]:
+    patterns = (as_regex(one_name(pattern)) for pattern in exports or ("*",))
+    return compile_pattern("(?!)" if exports == ("off",) else "|".join(patterns)).match
 
 
 def _region_address(instance: Instance) -> str | None:
@@ -109,15 +119,18 @@ class Exports:
         registry: Registry,
         store: KeyValueStore | None,
         wake: Callable[[], None],
+        log: Log,
     ) -> None:
         self._settings = settings
         self._inner = inner
         self._registry = registry
         self._store = store
         self._wake = wake
-        patterns = (one_name(each) for each in settings.exports or ("*",))
-        expression = "(?!)" if settings.exports == ("off",) else "|".join(map(_as_regex, patterns))
-        self._is_named = compile_pattern(expression).match
+        self._is_named = _matcher(settings.exports, _as_regex)
+        # Until 0.12.0, each pattern matched in all namespaces.
+        self._was_named = _matcher(settings.exports, translate)
+        self._log = log
+        self._logged = BoundedMap[str, None](_LOGGED_SERVICES)
         self.packer = Packer(settings.region)
         self.siblings = Copies(settings.region)
         """What the other bridges of this region export."""
@@ -144,6 +157,19 @@ class Exports:
         if self._is_named(service):
             self._services[service] = None
             self._wake()
+        elif self._was_named(service):
+            self._log_once(
+                WARNING,
+                service,
+                f"{service} is not exported, unlike in 0.12.0: an --export pattern"
+                " without a namespace now matches only the default one; to export it, add"
+                f" --export {service}",
+            )
+
+    def _log_once(self, level: int, service: str, message: str) -> None:
+        if service not in self._logged:
+            self._logged.keep(service, None)
+            self._log(level, message)
 
     def _note_name(self, name: str) -> None:
         for service, marked in self._names.subjects(name):
@@ -213,6 +239,13 @@ class Exports:
             each = replace(each, suspect=False)  # callers there take other paths
         subject = each.service, each.id + _ABROAD
         if region_address := _region_address(each):
+            if not each.region_address:
+                self._log_once(
+                    INFO,
+                    each.service,
+                    f"other regions call {each.id} of {each.service} at {region_address}, from its"
+                    " metadata region_address, which 0.12.0 ignored",
+                )
             address, port = parse_address(region_address, "region_address")
             # DNS, Envoy and HAProxy need an IP address.
             self._names.follow(subject, None if numeric(address) else address)

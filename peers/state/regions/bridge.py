@@ -32,7 +32,7 @@ from gossamer.peers.state.records import RecordRefused, RecordUnknown
 from gossamer.peers.state.registry import Registry
 
 from ._claims import CONFLICT, Claim, decide, mesh_contest, name_contest
-from ._exports import BridgeSettings, Exports
+from ._exports import BridgeSettings, Exports, Log
 from ._format import (
     BRIDGE,
     GIVEN_UP,
@@ -133,6 +133,7 @@ class Bridge:
     Add `inner_follower` to the followers of `inner`, behind its stores, and `outer_follower` to
     those of `outer`. The tick of either acts on both cores: `flush` must then drain both runners.
     `start_store` returns the key-value store. `report` gets each new problem, for the log.
+    `log` gets the services whose export differs from that of earlier releases.
     """
 
     def __init__(
@@ -145,6 +146,7 @@ class Bridge:
         *,
         flush: Callable[[], object] = lambda: None,
         report: Callable[[Reason], object] = lambda _: None,
+        log: Log = lambda _, __: None,
     ) -> None:
         self._inner, self._outer, self._settings = inner, outer, settings
         self._registry, self._links = registry, Links(outer)
@@ -157,7 +159,7 @@ class Bridge:
         self.has_started = False
         """Whether it has once exported and imported all that there was, or was refused."""
         store = start_store() if settings.key_prefixes else None
-        self._exports = Exports(settings, inner, self._registry, store, self._wake)
+        self._exports = Exports(settings, inner, self._registry, store, self._wake, log)
         self._exports.packer.room = Capacity(
             *(limit // 2 for limit in outer.parts[outer.name].limit)
         )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 from typing import TYPE_CHECKING, Any
@@ -266,6 +267,11 @@ def _own_peer(given: dict[str, Any], *, zone: str | None, with_xds: bool) -> Pee
         given["xds"] = ("127.0.0.1:0",)
     settings, log = read_settings(file, given, lasting=False)
     configure_logging(log.format, log.level, reword=name_flags)
+    if not settings.join:
+        from ._local_peer import local_peer_warning
+
+        if warning := local_peer_warning():
+            logging.getLogger("gossamer").warning(warning, extra={"peer": settings.name})
     return settings
 
 

@@ -17,7 +17,7 @@ _PATHS = {"FILE", "[FILE]", "FILE|plain", "DIR", "PATH"}
 # Subcommands that mean the same in every group.
 _ALIASES = (("ls", "list"), ("rm", "remove", "delete"))
 # The options that say which peer to call, and how.
-CONNECTION = frozenset({"http", "token_file", "cacert", "cert", "key"})
+CONNECTION = frozenset({"http", "token_file", "cacert", "cert", "key", "tls_server_name"})
 
 
 class Command(click.Command):

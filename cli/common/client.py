@@ -5,6 +5,7 @@ Each connection carries one request. Proxies of the environment are ignored.
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 import time
@@ -66,7 +67,7 @@ class PeerClient:
         self, peer: PeerAt, *, timeout: float | None = None, notes_doubt: bool = False
     ) -> None:
         """With `notes_doubt`, it tells the user if an answer about keys is degraded."""
-        self.server, self._access, self.namespace = peer
+        self.server, self._access, self.namespace = peer.server, peer.access, peer.namespace
         self._peer = peer
         self._date = ""
         self._notes_doubt = notes_doubt
@@ -208,7 +209,7 @@ class PeerClient:
         except ValueError as error:
             raise UserError(f"{error}; see --cacert, --cert and --key.") from None
         headers = {"Accept": "application/json", **self._access.headers()}
-        return ConnectionSettings(headers, tls, self.timeout)
+        return ConnectionSettings(headers, tls, self.timeout, self._peer.tls_server_name)
 
     def _check_encryption(self, error: OSError) -> None:
         """Raise an error that explains a failure of TLS; return if the cause is another one."""
@@ -219,7 +220,10 @@ class PeerClient:
         if isinstance(error, SSLCertVerificationError):
             remedy = "give its CA certificate with --cacert FILE"
             if error.verify_code in _OF_ANOTHER_HOST:
-                remedy = "use a name or address that the certificate contains"
+                remedy = (
+                    "use a name or address that the certificate contains, in --http or in"
+                    " --tls-server-name"
+                )
             raise NoPeer(
                 f"The certificate of {self.authority} is not accepted"
                 f" ({error.verify_message.rstrip('.')}); {remedy}."
@@ -266,6 +270,7 @@ class PeerAt(NamedTuple):
     access: Credentials
     namespace: str = ""
     """The namespace of all services that a command names."""
+    tls_server_name: str | None = None
 
 
 def read_peer(text: str | None, given: Mapping[str, str | None]) -> PeerAt:
@@ -274,7 +279,14 @@ def read_peer(text: str | None, given: Mapping[str, str | None]) -> PeerAt:
     The text of a ValueError continues a sentence that begins with the address.
     """
     server = read_server(text or address_from_env())
-    return PeerAt(server, read_credentials(given))
+    name = given.get("tls_server_name") or os.environ.get("GOSSAMER_TLS_SERVER_NAME")
+    return PeerAt(server, read_credentials(given), tls_server_name=name and _check_name(name))
+
+
+def _check_name(name: str) -> str:
+    if not re.fullmatch(r"[\w:-]{1,63}(\.[\w-]{1,63})*\.?", name) or name.count(":") == 1:
+        raise UserError(f"--tls-server-name must be a host name or an IP address, not {name!r}.")
+    return name
 
 
 def read_credentials(given: Mapping[str, str | None]) -> Credentials:

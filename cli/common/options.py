@@ -180,6 +180,13 @@ _access_options = (
     ),
 )
 
+_server_name_option = click.option(
+    "--tls-server-name",
+    metavar="NAME",
+    help="Name to expect in the peer's certificate.  [default: GOSSAMER_TLS_SERVER_NAME, or the"
+    " host of --http]",
+)
+
 
 def access_options(function: Function) -> Function:
     """Add the credentials, and turn them and `--http` into the argument `peer`."""
@@ -193,10 +200,10 @@ def _access(
 ) -> Function:
     @wraps(function)
     def command(http: Any, **given: Any) -> Any:
-        access = {name: given.pop(name) for name in ACCESS}
+        access = {name: given.pop(name) for name in (*ACCESS, "tls_server_name")}
         return function(**read(http, access), **given)
 
-    return credential_options(cast(Function, command))
+    return credential_options(_server_name_option(cast(Function, command)))
 
 
 def credential_options(function: Function) -> Function:

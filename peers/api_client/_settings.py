@@ -18,6 +18,8 @@ class ConnectionSettings(NamedTuple):
     headers: dict[str, str]
     tls: "ssl.SSLContext | None"
     timeout: float
+    server_name: str | None = None
+    """The name that the peer's certificate must have, if not the host of its address."""
 
 
 def address_from_env() -> str:

@@ -42,7 +42,8 @@ class Connection:
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self.local_host: str = self.socket.getsockname()[0]
             if server.scheme == "https" and access.tls is not None:
-                self.socket = access.tls.wrap_socket(self.socket, server_hostname=server.host)
+                name = access.server_name or server.host
+                self.socket = access.tls.wrap_socket(self.socket, server_hostname=name)
         except BaseException:
             self.socket.close()
             raise

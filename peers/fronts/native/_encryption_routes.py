@@ -132,7 +132,8 @@ def _read(request: Request) -> Mapping[str, Any]:
     ):
         raise HttpError(
             403,
-            "You can change keys only from the peer's own machine; send the request to loopback.",
+            "You can change keys only from the peer's own machine; send the request to loopback."
+            " If its certificate lacks 127.0.0.1, add --tls-server-name with a name that it has.",
         )
     return request.fields
 

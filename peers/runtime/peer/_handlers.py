@@ -60,7 +60,7 @@ _SHELL = "/bin/sh"
 _JSON_FIELDS = ("id", "address", "port", "zone", "weight", "tags", "metadata", "region")
 _CHANGES = ("joined", "moved", "suspected", "died", "left", "returned", "forgotten")
 # Of the peer's variables, a handler gets only these: others are secrets, or settings of this peer.
-_PASSED_ON = ("GOSSAMER_HTTP", "GOSSAMER_CACERT", "GOSSAMER_NAMESPACE")
+_PASSED_ON = ("GOSSAMER_HTTP", "GOSSAMER_CACERT", "GOSSAMER_TLS_SERVER_NAME", "GOSSAMER_NAMESPACE")
 # The first word of a command, if it is a program whose name the shell does not change.
 _PROGRAM = re.compile(r"""\s*(?:(['"])([\w ./+-]+)\1|((?:~/)?[\w./+-]+))(?=$|[\s;|&])(?!\s*\()""")
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")

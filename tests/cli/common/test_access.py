@@ -54,6 +54,17 @@ def test_a_token_and_an_authority_open_the_peer(url: str, files: Path) -> None:
     assert ended.out.split() == ["plain,orders"]
 
 
+def test_a_server_name_reaches_loopback_with_a_certificate_for_another_name(url, files):
+    """Encryption keys change only over loopback, which few certificates name."""
+    command = "ready", "--cacert", str(files / "localhost.pem")
+    loopback = url.replace("localhost", "127.0.0.1")
+    assert "--tls-server-name" in gossamer(*command, http=loopback).err
+    assert gossamer(*command, "--tls-server-name", "localhost", http=loopback).code == 0
+    assert gossamer(*command, http=loopback, GOSSAMER_TLS_SERVER_NAME="localhost").code == 0
+    assert gossamer(*command, "--tls-server-name", "other", http=url).code == 3
+    assert gossamer(*command, "--tls-server-name", "localhost:8761", http=url).code == 2
+
+
 def test_health_checks_need_no_token(url: str, files: Path) -> None:
     """A container image runs `gossamer ready` every 10 s, and has no token."""
     ended = gossamer("ready", "--cacert", str(files / "localhost.pem"), http=url)

@@ -50,7 +50,7 @@ def find_problems(client: PeerClient, info: Json) -> Iterator[Problem]:
 def unavailable_services(info: Json) -> Iterator[Problem]:
     """Yield the services that a peer reports as lost or unreachable."""
     lost = [service["service"] for service in info.get("lost_services", ())]
-    for state, names in (("gone", lost), ("unreachable", info.get("unreachable_services"))):
+    for state, names in (("lost", lost), ("unreachable", info.get("unreachable_services"))):
         if names:
             clause = _count(names, "service", f"is {state}", f"are {state}")
             yield Problem(clause, state, _some(names, "services --namespace '*'"))

@@ -225,7 +225,7 @@ def _silent_members(
                 f"The network is partitioned, or these hosts died together.{_unverified(together)}"
             )
             if lost:
-                cause += f" {_count(len(lost), 'service', 'is', 'are')} gone."
+                cause += f" {_count(len(lost), 'service', 'is', 'are')} lost."
             if count := len(info.unreachable_services):
                 cause += f" {_count(count, 'service', 'runs', 'run')} only there."
             if any(each.code == "isolated" for each in info.reasons):
@@ -242,7 +242,7 @@ def _silent_members(
             title = f"{_who(group, 'is', 'are')} dead"
             if lost:
                 what = f"{lost[0]} is" if len(lost) == 1 else f"{len(lost):,} services are"
-                title += f", and {what} gone with {'it' if len(group) == 1 else 'them'}"
+                title += f", and {what} lost with {'it' if len(group) == 1 else 'them'}"
             cause = (
                 f"Stopped responding without leaving: a crash, or no network.{_unverified(group)}"
             )
@@ -264,7 +264,7 @@ def _unavailable_services(info: PeerInfo, known: Sequence[Problem]) -> list[Prob
         names, first = [service.service for service in lost], lost[0]
         cause = f"{first.service} was not deregistered: {describe_end(first.why, first.member)}."
         since = min(service.since for service in lost)
-        problems.append(Problem("critical", "gone", _are(names, "gone"), cause, since, (), names))
+        problems.append(Problem("critical", "gone", _are(names, "lost"), cause, since, (), names))
     if names := [name for name in info.unreachable_services if name not in explained]:
         title, cause = _are(names, "unreachable"), "All instances that are UP are unverified."
         problems.append(Problem("warning", "nothing-up", title, cause, services=names))

@@ -67,8 +67,8 @@ def test_services_that_ended_with_a_dead_member_are_named(answers: dict[str, Any
         for service, why in (("db", "peer-died"), ("web", "peer-died"), ("old", "deregistered"))
     ]
     sentence, _, line, *_ = gossamer("info").out.splitlines()
-    assert sentence.endswith("; 1 member is dead and 1 service is gone.")
-    assert line.split() == ["gone", "db"]
+    assert sentence.endswith("; 1 member is dead and 1 service is lost.")
+    assert line.split() == ["lost", "db"]
 
 
 def test_releases_are_shown_through_an_older_peer(answers: dict[str, Any]) -> None:

@@ -118,7 +118,7 @@ async def test_a_dead_member_names_the_service_that_vanished(autojump_clock) -> 
         await until(lambda: peers[0].knows("mail"), 10)
         peers[3].crash()
         await until(lambda: status(peers[0], "p4") == "dead" and not peers[0].knows("mail"), 900)
-        assert await problems(lab) == [("critical", "p4 is dead, and mail is gone with it")]
+        assert await problems(lab) == [("critical", "p4 is dead, and mail is lost with it")]
 
 
 @pytest.mark.long

@@ -144,14 +144,14 @@ function ServiceFigure({ info, services }) {
   const empty = services.filter(({ up }) => !up).length;
   const partly = services.filter(({ up, instances }) => up && up < instances).length;
   const available = services.filter(({ up, unverified }) => up > unverified).length;
-  const gone = info.lost_services.length;
+  const lost = info.lost_services.length;
   const unreachable = info.unreachable_services.length;
   return html`<${Figure}
     name="Services"
     href=${link("services")}
     value=${available}
-    of=${`of ${figure(services.length + gone)} available`}
-    notes=${[[gone, "gone", "bad"], [empty, "with nothing UP", "bad"], [unreachable, "unreachable", "bad"], [partly, "partly UP", "warn"]]}
+    of=${`of ${figure(services.length + lost)} available`}
+    notes=${[[lost, "lost", "bad"], [empty, "with nothing UP", "bad"], [unreachable, "unreachable", "bad"], [partly, "partly UP", "warn"]]}
     calm=${services.length ? "all fully UP" : "none is registered yet"}
   />`;
 }
@@ -266,7 +266,7 @@ function AcceptLoss({ preserved, lost }) {
       title: "Accept the loss",
       text: [
         preserved.length && `All peers drop the ${all} whose peers are gone. If these peers return, their instances return too.`,
-        lost.length && `All peers stop reporting ${counted(lost.length, "service")} as gone.`,
+        lost.length && `All peers stop reporting ${counted(lost.length, "service")} as lost.`,
       ]
         .filter(Boolean)
         .join(" "),

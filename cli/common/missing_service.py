@@ -38,14 +38,27 @@ def explaining(service: str, client: PeerClient) -> Iterator[PeerClient]:
 
 
 def ended_service(service: str, client: PeerClient) -> NegativeAnswer | None:
-    """Return an error that says when and why a service ended; None if the history lacks that."""
+    """Return an error that says when and why a service ended; None if the peer does not know."""
     name = client.full_name(service)
+    # A loss first: the peers agree on it, while the history has only what this peer has seen.
+    if (end := _loss(name, client) or _last_end(name, client)) is None:
+        return None
+    ago = client.now() - datetime.fromisoformat(end["at"]).timestamp()
+    return NegativeAnswer(f"There is no service {name!r} here; {_end(end, ago)}.")
+
+
+def _loss(name: str, client: PeerClient) -> Json | None:
     with suppress(ClickException):
-        found = client.ask(routes.events(service=name, last=_LAST_EVENTS))
-        for event in reversed(found.get("events", [])):
-            if event["change"] == "ended":
-                ago = client.now() - datetime.fromisoformat(event["at"]).timestamp()
-                return NegativeAnswer(f"There is no service {name!r} here; {_end(event, ago)}.")
+        for loss in client.ask(routes.INFO).get("lost_services", []):
+            if loss["service"] == name:
+                return {**loss, "at": loss["since"], "text": loss["why"]}
+    return None
+
+
+def _last_end(name: str, client: PeerClient) -> Json | None:
+    with suppress(ClickException):
+        events = client.ask(routes.events(service=name, last=_LAST_EVENTS)).get("events", [])
+        return next((event for event in reversed(events) if event["change"] == "ended"), None)
     return None
 
 

@@ -10,7 +10,7 @@ import json
 import os
 import signal
 import socket
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -55,6 +55,11 @@ class CompanionsEnd:
     def __init__(self, plain: socket.socket) -> None:
         self._socket = trio.socket.from_stdlib_socket(plain)
         self._supervisor = os.getppid()
+        self._has_ended_normally = False
+
+    def has_failed(self) -> bool:
+        """Whether the command's end makes its service lost: any but a reported normal end does."""
+        return not self._has_ended_normally
 
     async def say(self, **document: Any) -> None:
         """Send a document to the supervisor."""
@@ -70,7 +75,11 @@ class CompanionsEnd:
         lines = JsonLines()
         while data := await self._socket.recv(_PIECE):
             for document in lines.read(data):
-                yield document["order"]
+                # Noted here, since the closed connection may cancel the reader of the orders.
+                if document["order"] == "ended":
+                    self._has_ended_normally = True
+                else:
+                    yield document["order"]
 
 
 class CommandHome(Protocol):
@@ -104,15 +113,17 @@ class CommandHome(Protocol):
         ...
 
 
-def open_home(spec: CommandSpec) -> AbstractAsyncContextManager[CommandHome]:
+def open_home(
+    spec: CommandSpec, has_failed: Callable[[], bool]
+) -> AbstractAsyncContextManager[CommandHome]:
     """Open the peer for a command; the instance is deregistered at the end of the block."""
     if isinstance(spec.peer, PeerAt):
         from ._with_running_peer import open_running_peer
 
-        return open_running_peer(spec, spec.peer)
+        return open_running_peer(spec, spec.peer, has_failed)
     from ._with_own_peer import open_own_peer
 
-    return open_own_peer(spec, spec.peer)
+    return open_own_peer(spec, spec.peer, has_failed)
 
 
 def accompany(spec: CommandSpec, end: socket.socket) -> int:
@@ -137,7 +148,7 @@ def _leave_to_the_supervisor(_number: int, _frame: FrameType | None) -> None:
 async def _accompany(spec: CommandSpec, end: socket.socket) -> None:
     channel = CompanionsEnd(end)
     try:
-        async with _until_over(channel) as orders, open_home(spec) as home:
+        async with _until_over(channel) as orders, open_home(spec, channel.has_failed) as home:
             await home.register()
             found = dict(home.variables)
             for service, prefix in spec.needs.items():

@@ -247,6 +247,8 @@ def _become(
 
 # Signals that end most commands.
 _ENDING = frozenset({signal.SIGINT, signal.SIGTERM})
+# A command that one of these kills was asked to stop.
+_STOPPING = frozenset({*_ENDING, signal.SIGHUP})
 _PASSED_ON = frozenset({*_ENDING, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2})
 _BLOCKED = frozenset({*_PASSED_ON, signal.SIGCHLD})
 # Seconds beyond the grace of a drain, after which the command ends even if the companion hangs.
@@ -317,12 +319,14 @@ class _CommandSupervisor:
         self._waiting: deque[_News] = deque()
         self._companion: int | None = pid
         self._passed = passed
+        self._is_stopping = False
         self._notifications = Notifications()
 
     def run(self) -> int:
         """Start the command when it is registered, and wait for its end."""
         found = self._registered()
         if isinstance(found, ProcessSignal):
+            self._order("ended")
             self._dismiss()
             return 128 + found.number
         try:
@@ -338,6 +342,8 @@ class _CommandSupervisor:
         self._order("begin")
         end = self._accompany(command)
         self._notifications.finish()
+        if end.code == 0 or end.signal in _STOPPING or self._is_stopping:
+            self._order("ended")
         self._await_answers()
         self._dismiss()
         end_by(end.signal)
@@ -364,7 +370,6 @@ class _CommandSupervisor:
 
     def _accompany(self, command: int) -> _Ended:
         """Wait for the end of the command, and return it."""
-        is_draining = False
         # The signal that the command gets after the drain, and when it gets it at the latest.
         held: int | None = None
         ends_at: float | None = None
@@ -374,20 +379,22 @@ class _CommandSupervisor:
                     return end
                 case _Ended(pid, code) if pid == self._companion:
                     self._companion = None
-                    if self._spec.proxy is not None and not is_draining:
+                    if self._spec.proxy is not None and not self._is_stopping:
                         self._give_up(command, code)
                     note(
                         f"The peer of {self._spec.service} has stopped (exit code {code});"
                         f" {self._spec.command[0]} continues, but is not registered any more."
                     )
-                case ProcessSignal(number, from_terminal) if number not in _ENDING or is_draining:
+                case ProcessSignal(number, from_terminal) if (
+                    number not in _ENDING or self._is_stopping
+                ):
                     if not from_terminal:
                         os.kill(command, number)
                     if number not in _ENDING:
                         continue
                     held = None
                 case ProcessSignal(number, from_terminal):
-                    is_draining = True
+                    self._is_stopping = True
                     held = None if from_terminal else number
                     if self._companion is not None:
                         self._order("drain")

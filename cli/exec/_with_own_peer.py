@@ -33,18 +33,32 @@ _PAUSE = 0.02
 
 
 @asynccontextmanager
-async def open_own_peer(spec: CommandSpec, settings: PeerConfig) -> AsyncIterator[OwnPeer]:
+async def open_own_peer(
+    spec: CommandSpec, settings: PeerConfig, has_failed: Callable[[], bool]
+) -> AsyncIterator[OwnPeer]:
     """Run a peer until the block ends, and then leave gracefully."""
-    async with open_peer(settings) as peer, trio.open_nursery() as nursery:
+    async with (
+        open_peer(settings) as peer,
+        _noting_failure(peer, has_failed),
+        trio.open_nursery() as nursery,
+    ):
         nursery.start_soon(_keep_name, peer)
         if spec.proxy is None:
-            yield OwnPeer(peer, spec)
+            yield OwnPeer(peer, spec, has_failed)
         else:
             from ._envoy_process import open_proxy
 
             async with open_proxy(peer, spec.proxy, spec.fields.get("namespace", "")) as proxy:
-                yield OwnPeer(peer, spec, proxy)
+                yield OwnPeer(peer, spec, has_failed, proxy)
         nursery.cancel_scope.cancel()
+
+
+@asynccontextmanager
+async def _noting_failure(peer: Peer, has_failed: Callable[[], bool]) -> AsyncIterator[None]:
+    try:
+        yield
+    finally:
+        peer._life.has_program_failed = has_failed()
 
 
 async def _keep_name(peer: Peer) -> None:
@@ -56,7 +70,14 @@ async def _keep_name(peer: Peer) -> None:
 class OwnPeer:
     """Keeps the command registered with a peer in this process; see `CommandHome`."""
 
-    def __init__(self, peer: Peer, spec: CommandSpec, proxy: RunningProxy | None = None) -> None:
+    def __init__(
+        self,
+        peer: Peer,
+        spec: CommandSpec,
+        has_failed: Callable[[], bool],
+        proxy: RunningProxy | None = None,
+    ) -> None:
+        self._has_failed = has_failed
         self.variables: Mapping[str, str] = {} if proxy is None else proxy.variables
         self._proxy = proxy
         self._peer = peer
@@ -115,6 +136,8 @@ class OwnPeer:
         """Deregister the instance, and let its Envoy finish the answers under way."""
         assert self._instance is not None
         with suppress(NotFound):  # after a drain
-            self._peer.deregister(self._instance.service, self._instance.id)
+            self._peer.deregister(
+                self._instance.service, self._instance.id, failed=self._has_failed()
+            )
         if self._proxy is not None:
             await self._proxy.finish_calls()

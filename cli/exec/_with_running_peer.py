@@ -7,7 +7,7 @@ companion is killed.
 from __future__ import annotations
 
 import random
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any
@@ -17,7 +17,7 @@ import trio
 
 from gossamer.cli.commands.lookup import ask_for_caller, choose
 from gossamer.cli.common.client import PeerAt, PeerClient, says_starting
-from gossamer.cli.common.failures import NegativeAnswer, NoPeer
+from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.common.output import note
 from gossamer.peers import KnownStatus
 from gossamer.peers.inputs import Json, routes
@@ -38,7 +38,9 @@ _LOOK = 0.05
 
 
 @asynccontextmanager
-async def open_running_peer(spec: CommandSpec, peer: PeerAt) -> AsyncIterator[RunningPeer]:
+async def open_running_peer(
+    spec: CommandSpec, peer: PeerAt, has_failed: Callable[[], bool]
+) -> AsyncIterator[RunningPeer]:
     """Keep the command registered until the block ends."""
     home = RunningPeer(spec, PeerClient(peer))
     async with trio.open_nursery() as nursery:
@@ -49,7 +51,7 @@ async def open_running_peer(spec: CommandSpec, peer: PeerAt) -> AsyncIterator[Ru
         finally:
             nursery.cancel_scope.cancel()
             with trio.CancelScope(shield=True):
-                await home.deregister()
+                await home.deregister(failed=has_failed())
 
 
 class RunningPeer:
@@ -126,10 +128,14 @@ class RunningPeer:
                 await self._ask(routes.find(*self._names()))
                 await trio.sleep(_LOOK)
 
-    async def deregister(self) -> None:
+    async def deregister(self, *, failed: bool) -> None:
         """Remove the instance; if the peer does not answer, the lease expires."""
-        if self._id is not None:
-            with suppress(click.ClickException):
+        if self._id is None:
+            return
+        with suppress(click.ClickException):
+            try:
+                await self._ask(routes.deregister(*self._names(), failed=failed))
+            except UserError:  # a peer before 0.14.0 refuses `failed`
                 await self._ask(routes.deregister(*self._names()))
 
     # Called by `follow`, which runs the health check

@@ -3,6 +3,7 @@
 # By the `why` of an event; docs/guides/run/history.md lists them.
 _CAUSES = {
     "deregistered": "it was deregistered at {by}",
+    "failed": "its program or its health check failed at {member}",
     "lease-over": "its lease expired without a heartbeat",
     "peer-died": "{member} was declared dead",
     "peer-left": "{member} left the mesh",

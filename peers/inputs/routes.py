@@ -104,9 +104,15 @@ def find(service: str, id: str, *, owner: str | None = None) -> RequestLine:
 
 
 def deregister(
-    service: str, id: str, *, owner: str | None = None, drain: float | str | None = None
+    service: str,
+    id: str,
+    *,
+    owner: str | None = None,
+    drain: float | str | None = None,
+    failed: bool = False,
 ) -> RequestLine:
-    return RequestLine("DELETE", _instance(service, id), {"owner": owner, "drain": drain})
+    query = {"owner": owner, "drain": drain, "failed": "true" if failed else None}
+    return RequestLine("DELETE", _instance(service, id), query)
 
 
 def heartbeat(service: str, id: str) -> RequestLine:

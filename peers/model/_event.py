@@ -30,7 +30,7 @@ _NOTHING: Mapping[str, tuple[str, str]] = MappingProxyType({})
 _IMPORTANT = frozenset({
     "left", "returned", "maintenance", "path", "recovered", "mesh", "traffic", "lease-over",
     "peer-died", "peer-left", "peer-restarted", "unverified", "verified", "suspected",
-    "failed-back", "failing", "unmarked",
+    "failed-back", "failed", "failing", "unmarked",
 })  # fmt: skip
 
 

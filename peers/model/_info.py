@@ -77,7 +77,7 @@ class LostService:
     since: float
     """In Unix seconds."""
     why: str
-    """`lease-over`, `peer-died`, `peer-left` or `peer-restarted`."""
+    """`failed`, `lease-over`, `peer-died`, `peer-left` or `peer-restarted`."""
     member: str
     """The owner of that instance."""
 

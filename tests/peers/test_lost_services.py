@@ -6,7 +6,9 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families
 from virtual.http_wire import serve_lab
 from virtual.whole_peers import all_see, open_town, until
 
+from gossamer.peers import Registration
 from gossamer.peers.fronts.prometheus import _services
+from gossamer.peers.model import is_failure
 from gossamer.peers.runtime.peer import http_front
 from gossamer.peers.state.registry import _lost_services
 
@@ -39,7 +41,8 @@ async def test_a_loss_lasts_until_return_acceptance_or_expiry(autojump_clock, mo
     async with open_town() as town:
         a, b, c = await town.start_many(3)
         for name in ("db", "mail", "retired", "web"):
-            c.register(name, id="1", port=80)
+            c.register_or_replace(Registration(service=name, id="1", port=80, source="http"))
+        c.register("job", port=80)
         b.register("web", id="2", port=80)
         b.register("cart", id="1", port=80, ttl=2)
         await until(lambda: all_see([a, b], "web", "1", "2"), 5)
@@ -52,7 +55,7 @@ async def test_a_loss_lasts_until_return_acceptance_or_expiry(autojump_clock, mo
             assert (await lab.connect().ask("POST", "/v1/services/mail/accept-loss")).status == 200
             await until(lambda: [*lost(a)] == [*lost(b)] == ["db"], 1)
             [problem] = (await lab.connect().get("/v1/overview")).json["problems"]
-            assert (problem["level"], problem["title"]) == ("critical", "db is gone")
+            assert (problem["level"], problem["title"]) == ("critical", "db is lost")
             assert await series(lab, "UP") == {"db": 0, "web": 1, "cart": 1}
             monkeypatch.setattr(_services, "MAX_SERVICES", 1)
             assert await series(lab, "UP") == {"db": 0}
@@ -126,3 +129,82 @@ async def test_a_peer_that_was_down_learns_of_a_loss(autojump_clock, tmp_path, h
         c = await town.start(3)
         await trio.sleep(3)
         assert lost(a) == lost(b) == lost(c) == {"db": "lease-over"}
+
+
+async def test_a_failure_is_a_loss_and_shows_in_the_history(autojump_clock):
+    async with open_town() as town:
+        a, b = await town.start_many(2)
+        b.register("db", id="1", port=80)
+        await until(lambda: a.knows("db"), 5)
+        async with serve_lab(http_front(b).server(b)) as lab:
+            await lab.connect().ask("DELETE", "/v1/services/db/instances/1?failed=true")
+        await until(lambda: lost(a) == lost(b) == {"db": "failed"}, 1)
+        [*_, end] = a.events(service="db")
+        assert (end.why, end.text) == ("failed", "1 of db has failed, and was removed")
+
+
+async def test_an_edited_instance_is_lost_with_its_process(autojump_clock):
+    async with open_town() as town:
+        a, b = await town.start_many(2)
+        b.register("db", id="1", port=80)
+        await until(lambda: a.knows("db"), 5)
+        a.register_or_replace(a.find("db", "1").change(weight=2))
+        b.abort()
+        await until(lambda: lost(a) == {"db": "peer-died"}, 30)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("cut_off", [0, 4])
+@pytest.mark.parametrize("failed", [False, True])
+async def test_peers_agree_on_an_end_that_one_has_missed(autojump_clock, cut_off, failed):
+    """The first three peers publish the losses, and the fifth does not."""
+    async with open_town() as town:
+        *peers, owner = await town.start_many(6)
+        owner.register("db", id="1", port=80)
+        await until(lambda: all_see(peers, "db", "1"), 5)
+        town._mesh.cut([cut_off])
+        owner.deregister("db", "1", failed=failed)
+        await owner.leave()
+        await trio.sleep(15)
+        town._mesh.heal()
+        await until(lambda: not peers[cut_off].knows("db"), 1000)
+        await trio.sleep(10)
+        peers.append(await town.start(7))
+        await trio.sleep(5)
+        assert [lost(peer) for peer in peers] == [{"db": "failed"} if failed else {}] * 6
+
+
+@pytest.mark.long
+async def test_a_restart_keeps_all_losses(autojump_clock, tmp_path):
+    async with open_town() as town:
+        a, b = await town.start(1, data_dir=tmp_path), await town.start(2)
+        for number in range(2500):
+            a.register(f"service-{number}", port=80, ttl=2)
+        await until(lambda: not a.knows("service-2499"), 10)
+        await trio.sleep(3)
+        await b.leave()
+        b = await town.start(2)
+        await trio.sleep(3)
+        assert len(lost(b)) == 2500
+
+        a.abort()
+        await b.leave()
+        a, b = await town.start(1, data_dir=tmp_path), await town.start(2)
+        await trio.sleep(10)
+        assert len(lost(a)) == len(lost(b)) == 2500
+
+
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [
+        (ValueError(), True),
+        (SystemExit(1), True),
+        (SystemExit("no database"), True),
+        (ExceptionGroup("", [OSError()]), True),
+        (SystemExit(0), False),
+        (KeyboardInterrupt(), False),
+        (None, False),
+    ],
+)
+def test_which_exceptions_are_failures(error, expected):
+    assert is_failure(error) is expected

@@ -48,7 +48,7 @@ _VERBS = {
     "deregistered": "{was} deregistered", "replaced": "{was} registered again",
     "lease-over": "expired without a heartbeat", "moved": "moved to another peer",
     "failing": "{was} marked as failing", "unmarked": "{is} no longer marked as failing",
-    "resolved": "got another IP address",
+    "failed": "failed", "resolved": "got another IP address",
     "written": "{was} written", "deleted": "{was} deleted", "expired": "expired",
 }  # fmt: skip
 # The reasons of degraded answers that come and go with members.
@@ -80,7 +80,7 @@ class LineJson(TypedDict):
 def severity_of(event: HistoryEvent) -> Severity:
     """Return how bad an event is for those who call the services."""
     word = _word(event)
-    if event.level == "error" or word in {"died", "peer-died", "lease-over"}:
+    if event.level == "error" or word in {"died", "peer-died", "lease-over", "failed"}:
         return "error"
     if event.kind == "instance" and word in _OF_STATUS:
         if event.status == "DOWN":

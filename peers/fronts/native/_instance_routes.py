@@ -35,6 +35,7 @@ from gossamer.peers.system.http import (
     Route,
     is_excluded,
     json_response,
+    read_flag,
     read_securing,
     required_tag,
 )
@@ -231,6 +232,7 @@ _DRAIN = Parameter(
     "Drain first: deregister when all peers know, or after this many seconds.",
     Annotated[float, ("minimum", 0), ("maximum", GRACE_MOST)],
 )
+_FAILED = Parameter("failed", "It has crashed: if it is the last one, its service is lost.", bool)
 
 
 class ReportJson(TypedDict, total=False):
@@ -297,7 +299,7 @@ class InstanceRoutes:
                 "DELETE",
                 one,
                 self._deregister,
-                _answers_instance(query=(_OWNER, _DRAIN, *SECURING), headers=(IF_MATCH,)),
+                _answers_instance(query=(_OWNER, _DRAIN, _FAILED, *SECURING), headers=(IF_MATCH,)),
             ),
             Route(
                 "PUT",
@@ -375,6 +377,7 @@ class InstanceRoutes:
             stamp=stamp,
             # The registry checks it.
             drain=cast("float | None", read_duration(query.get("drain"))),
+            failed=read_flag(query, "failed"),
         )
         return secured(json_response(ended.to_json()))
 

@@ -94,8 +94,9 @@ def _registered(result: tuple[Any, bool], **_: Any) -> str:
     return f"{did} {instance.id} of {instance.service} at {instance.netloc}"
 
 
-def _deregistered(result: Any, drain: float | None, **_: Any) -> str:
-    return f"{'deregistered' if drain is None else 'drains'} {result.id} of {result.service}"
+def _deregistered(result: Any, drain: float | None, failed: bool = False, **_: Any) -> str:
+    action = "deregistered" if drain is None else "drains"
+    return f"{action} {result.id} of {result.service}{', which has failed' if failed else ''}"
 
 
 def _gave_up(service: str | None, result: int, region: str | None = None, **_: Any) -> str:

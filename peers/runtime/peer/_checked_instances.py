@@ -90,9 +90,9 @@ class CheckedInstances:
             self._registry.report(service, id, status, output=output, checks=checks, now=now)
 
     def deregister(self, service: str, id: str) -> None:
-        """End an instance registered at this peer."""
+        """End an instance registered at this peer, since its check has failed."""
         with self._life.acting() as now:
-            self._registry.deregister(service, id, now, owner=self.name)
+            self._registry.deregister(service, id, now, owner=self.name, failed=True)
 
     def is_on_trial(self, service: str, id: str) -> bool:
         """As `PermanentInstances.is_on_trial`."""

@@ -119,6 +119,8 @@ class Lifecycle:
         self._before_leave: list[Callable[[], Awaitable[None]]] = []
         self._nursery: trio.Nursery | None = None
         self._refused_full = 0
+        self.has_program_failed = False
+        """Whether the program that embeds this peer ends with a failure; any thread may set it."""
         self.pulse: LoopHeartbeat = self._lags.pulse if brake is None else brake.pulse
         """Whether the event loop runs this peer's tasks in time; any thread may read it."""
         if brake is not None:

@@ -13,7 +13,13 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from gossamer.peers.model import GossamerError, RegistryConfig, WrongLoop, format_address
+from gossamer.peers.model import (
+    GossamerError,
+    RegistryConfig,
+    WrongLoop,
+    format_address,
+    is_failure,
+)
 from gossamer.peers.model.api import Source
 from gossamer.peers.runtime.network import Network, SocketNetwork
 from gossamer.peers.runtime.settings import PeerConfig, check_config
@@ -25,6 +31,7 @@ from ._driver import PauseSwitch
 from ._fronts_and_sources import make_sources, serve_fronts, serve_sources
 from ._peer import Fronts, Peer
 from ._reload import Reloader
+from ._restart import announce_failure
 
 
 @asynccontextmanager
@@ -45,6 +52,7 @@ async def open_peer(
     `run_in_thread`.
     The peer leaves even if you cancel the block, which takes a second or so at most;
     `peer.abort()` stops it immediately.
+    If the block raises an error, the services that end with this peer count as lost.
 
     `network`, `wall` (Unix seconds), `rng`, `registry` and `brake` are for tests and simulations.
     """
@@ -75,6 +83,8 @@ async def open_peer(
                 raise
             finally:
                 with trio.CancelScope(shield=True):
+                    if is_failure(body_error) or parts.life.has_program_failed:
+                        await announce_failure(parts.peer)
                     await parts.peer.leave()
     except BaseExceptionGroup as group:
         bare = _unwrap(group, body_error)

@@ -1,4 +1,4 @@
-"""Tells the mesh that a peer which is about to leave will restart."""
+"""Tells the mesh why a peer is about to leave: it will restart, or its program has failed."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
@@ -12,6 +12,17 @@ from ._durability import wait_for_all
 from ._peer import Peer
 
 _ANNOUNCE_TIMEOUT = 1.0
+
+
+async def announce_failure(peer: Peer) -> None:
+    """Make the services of a failed program count as lost, unless its peer is already leaving."""
+    if not any(peer._registry.finding.own("process")):
+        return
+    with trio.move_on_after(_ANNOUNCE_TIMEOUT), suppress(GossamerError):
+        with peer._life.acting() as now:
+            peer._registry.announce_failure(now)
+        # A member that learns of the leave first would take it for a normal end.
+        await wait_for_all(peer._gossip, peer._life)
 
 
 @asynccontextmanager

@@ -212,10 +212,15 @@ class Actions(Changing, Operator):
         service = full_name(service, fields.get("namespace"))
         owner, stamp, drain = fields.get("owner"), fields.get("stamp"), fields.get("drain")
         current = id if owner else self._registry.current_id(service, id)
+        failed: object = fields.get("failed", False)
+        if not isinstance(failed, bool) or (failed and drain is not None):
+            raise BadInput("failed", "failed must be true or false, and excludes drain")
         if drain is not None:
             return self._drains.start_drain(service, current, drain, owner=owner, stamp=stamp)
         with self._life.acting() as now:
-            ended = self._registry.deregister(service, current, now, owner=owner, stamp=stamp)
+            ended = self._registry.deregister(
+                service, current, now, owner=owner, stamp=stamp, failed=failed
+            )
         if self._checks.started is not None:
             self._checks.started.end_if_gone(service, current)
         return ended

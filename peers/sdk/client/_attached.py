@@ -22,6 +22,7 @@ from gossamer.peers.model import (
     Lookup,
     PartedMember,
     WaitTimeout,
+    is_exiting_by_failure,
 )
 from gossamer.peers.sdk.delegation import Delegation, delegated
 from gossamer.peers.sdk.loops import in_thread
@@ -166,10 +167,13 @@ class AttachedPeer(AttachedMethods, Handle):
 
         Lookups keep their last results. Idempotent.
         """
+        self._close_now(failed=is_exiting_by_failure())
+
+    def _close_now(self, *, failed: bool) -> None:
         atexit.unregister(self.close)
         if self._attachment.leaving is not None:
             self._attachment.leaving.join()  # it may still be deregistering
-        self._close()
+        self._close(failed=failed)
 
     def leave(self, timeout: float | None = None) -> None:
         """Like `close`, with a timeout."""
@@ -187,7 +191,7 @@ class AttachedPeer(AttachedMethods, Handle):
         return AsyncAttachedPeer(self._attachment)
 
     async def __aexit__(self, *_: object) -> None:
-        await in_thread(self.close)
+        await in_thread(partial(self._close_now, failed=is_exiting_by_failure()))
 
 
 class AsyncAttachedPeer(AttachedMethods):

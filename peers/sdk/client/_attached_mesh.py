@@ -212,9 +212,9 @@ class AttachedMesh(AttachedServices):
 
     # Leaving
 
-    def _close(self) -> None:
+    def _close(self, *, failed: bool = False) -> None:
         try:
-            self._end_all(None)
+            self._end_all(None, failed=failed)
         finally:
             self._attachment.close()
 

@@ -425,14 +425,17 @@ class AttachedServices:
         with leases.lock:
             leases.end(service, id)
 
-    def _end_all(self, drain: float | None) -> Sequence[Instance]:
+    def _end_all(self, drain: float | None, *, failed: bool = False) -> Sequence[Instance]:
         """Deregister the instances of this program; return those that a peer has answered for."""
         leases = self._attachment.leases
         if leases is None or self._attachment.is_closed:
             return ()
         link, ended = self._attachment.link, []
         own = leases.end_all()
-        asked = (requests.deregister(e.service, e.id, owner=e.owner, drain=drain) for e in own)
+        asked = (
+            requests.deregister(e.service, e.id, owner=e.owner, drain=drain, failed=failed)
+            for e in own
+        )
         jobs = [link.submit(each, self._attachment.access.timeout) for each in asked]
         left: list[str] = []
         cause = ""

@@ -232,7 +232,13 @@ def deregister(service: str, id: str, **fields: Unpack[DeregisterFields]) -> Api
     check_arguments(fields, DeregisterFields.__annotations__)
     name = full_name(service, fields.get("namespace"))
     return ApiRequest(
-        routes.deregister(name, id, owner=fields.get("owner"), drain=fields.get("drain")),
+        routes.deregister(
+            name,
+            id,
+            owner=fields.get("owner"),
+            drain=fields.get("drain"),
+            failed=fields.get("failed", False),
+        ),
         headers=if_match(fields.get("stamp")),
         read=_instance,
     )

@@ -16,6 +16,7 @@ from gossamer.peers.model import (
     Lookup,
     ServiceFields,
     Unavailable,
+    is_exiting_by_failure,
     spelled_out,
 )
 from gossamer.peers.model.api import PutAllFields, PutFields
@@ -232,7 +233,13 @@ def start_peer(config: PeerConfig, *, network: Network | None = None) -> Threade
     """
     refuse_trio("start_peer")
     thread = peer_thread(config, network)
-    peer = ThreadedPeer(*await_start(thread), partial(end, thread))
+    target, bridge = await_start(thread)
+
+    def leave() -> None:
+        target._life.has_program_failed |= is_exiting_by_failure()
+        end(thread)
+
+    peer = ThreadedPeer(target, bridge, leave)
     atexit.register(peer.close)
     close_when_reloading(peer)
     return peer

@@ -16,6 +16,7 @@ from gossamer.peers.model import (
     Lookup,
     Unavailable,
     WrongLoop,
+    is_failure,
     spelled_out,
 )
 from gossamer.peers.model.api import PutAllFields, PutFields
@@ -182,7 +183,11 @@ async def open_peer(
             " use gossamer.open_peer"
         )
     async with hold(peer_thread(config, network)) as (peer, bridge):
-        yield AsyncioPeer(peer, bridge)
+        try:
+            yield AsyncioPeer(peer, bridge)
+        except BaseException as error:
+            peer._life.has_program_failed = is_failure(error)
+            raise
 
 
 @asynccontextmanager

@@ -79,6 +79,7 @@ _INSTANCE_BYTES, _TEXT_BYTES = 500, 64
 # The event of a larger instance is described at once, or the history would become much shorter.
 _MAX_HELD_BYTES = 1200
 _ENDS = {
+    "failed": "has failed, and was removed",
     "lease-over": "has expired: its service sent no heartbeat in time",
     "peer-died": "was removed with its peer {owner}, which was declared dead",
     "peer-left": "was removed with its peer {owner}, which left",
@@ -167,7 +168,13 @@ def _sentence(change: InstanceChange, shown: Instance) -> str:
         if why == "deregistered":
             return f"{'was' if is_one else 'were'} deregistered at {change.by}"
         line = _ENDS[str(why)].format(owner=shown.owner)
-        return line if is_one else line.replace("has", "have", 1).replace("its", "their")
+        return (
+            line
+            if is_one
+            else line.replace("has", "have", 1)
+            .replace("its", "their")
+            .replace(", and was", ", and were")
+        )
     if why == "overridden" and shown.override is not None:
         return f"was set to {shown.status} by {_decision(shown.override)}"
     if why == "reported":

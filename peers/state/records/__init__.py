@@ -27,6 +27,7 @@ from ._extensions import (
 from ._families import (
     ACCEPTANCES as ACCEPTANCES,
     BROADCASTS as BROADCASTS,
+    FAILURE as FAILURE,
     FORM as FORM,
     INSTANCES as INSTANCES,
     KEY_NOTICE as KEY_NOTICE,

@@ -1,9 +1,11 @@
 """Reports changes of lookups: to subscribers that a service changed, to the history also why.
 
-No record has the reason why an instance ended. It is derived from the parts and the members at the
-end of the turn in which lookups lose the instance:
-- A removal with a higher stamp has the peer that deregistered it, or says that its lease ended.
-- An owner that is not here has died, has left, or has restarted without the instance.
+The cause of an instance's end is read from the parts and the members at the end of the turn in
+which lookups lose the instance:
+- A removal with a higher stamp has the peer that deregistered it, or says that its lease expired
+  or that it failed.
+- An owner that is not here has died, has left, or has restarted without the instance. If it left
+  because its program failed, its part says so.
 - Otherwise the owner has withdrawn it. An instance with a lease is deregistered by a removal, so
   without one its lease ended; an instance without a lease was deregistered.
 """
@@ -17,7 +19,7 @@ from typing import NamedTuple
 from gossamer.gossip import STRICT, Quarantine, Status
 from gossamer.peers.inputs import REGISTERED_FIELDS
 from gossamer.peers.model import Instance, one_name
-from gossamer.peers.state.records import InstanceKey, Replication
+from gossamer.peers.state.records import FAILURE, InstanceKey, Replication
 from gossamer.peers.state.subscribers import (
     Changed,
     Subscribers,
@@ -29,6 +31,7 @@ from gossamer.peers.state.subscribers import (
 from ._lookup_index import LookupIndex
 from ._lost_services import LostServices
 from ._packed import FRESH, PackedInstance, Shown, unpacked
+from ._readiness import Readiness
 from ._reconcile import Contested, Notify, OwnChange
 from ._remote_op_format import RemoteOpKind
 from ._view import RegistryView
@@ -72,6 +75,11 @@ def _packed_values(instance: PackedInstance) -> tuple[object, ...]:
     )
 
 
+def _is_of_program(shown: Shown) -> bool:
+    """Whether the program that embeds its owner has registered it."""
+    return unpacked(shown).source == "process"
+
+
 class InstanceChange(NamedTuple):
     """A change of an instance in lookups; it is new without `before`, and ended without `after`."""
 
@@ -92,7 +100,10 @@ ChangesHandler = Callable[[Sequence[InstanceChange | Contested]], object]
 class ChangeNotifier:
     """Reports the changes of instances to one follower, after each turn."""
 
-    def __init__(self, mesh: Replication, view: RegistryView, lost: LostServices) -> None:
+    def __init__(
+        self, mesh: Replication, view: RegistryView, lost: LostServices, readiness: Readiness
+    ) -> None:
+        self._readiness = readiness
         self._lost = lost
         self._mesh = mesh
         self._view = view
@@ -130,12 +141,25 @@ class ChangeNotifier:
     def _track_losses(self, changes: Sequence[InstanceChange], now: float) -> None:
         for before, after, why, *_ in changes:
             if after is not None:
-                self._lost.listed(after, is_new=before is None)
-            elif before is not None and before.service not in self._view.services.snapshots:
-                # A peer may deregister and leave in one turn, or an operator has removed it.
-                key = self._view.spelled((before.service, before.id))
-                is_removed = why == "peer-left" and not self._view.is_registered(key, before.owner)
-                self._lost.emptied(before, "deregistered" if is_removed else str(why), now)
+                self._lost.listed(after, now, is_new=before is None)
+            elif before is not None:
+                is_prompt = before.owner == self._mesh.name or (
+                    before.verified and self._readiness.is_current(now)
+                )
+                cause = "deregistered" if self._has_left_it(before, why) else str(why)
+                self._lost.ended(before, cause, now, is_prompt=is_prompt)
+
+    def _has_left_it(self, before: Shown, why: str | None) -> bool:
+        """Whether an instance has ended on request, although it seems to end with its owner."""
+        if why == "lease-over":
+            member = self._mesh.members.get(before.owner)
+            has_left = member is not None and member.status is Status.LEFT
+            return has_left and _is_of_program(before)
+        if why != "peer-left":
+            return False
+        # A peer may deregister and leave in one turn, or an operator has removed it.
+        subject = self._view.spelled((before.service, before.id))
+        return _is_of_program(before) or not self._view.is_registered(subject, before.owner)
 
     def ended(self, now: float) -> list[tuple[float, Instance]]:
         """Return the instances that ended in the last 3 minutes, each with the time of its end."""
@@ -234,10 +258,14 @@ class ChangeNotifier:
 
     def _end(self, before: Shown) -> tuple[str, str | None]:
         """Return why an instance has ended, and the peer that caused it."""
-        subject, name = self._view.spelled((before.service, before.id)), before.owner
+        subject = self._view.spelled((before.service, before.id))
         if (removal := self._removal(subject, before)) is not None:
             return removal
-        member = self._mesh.members.get(name)
+        name = self._process_of(subject, before)
+        member, part = self._mesh.members.get(name), self._mesh.parts.get(name)
+        has_failed = part is not None and FAILURE in part.records
+        if has_failed and self._view.is_registered(subject, name) and _is_of_program(before):
+            return "failed", name
         is_here = name == self._mesh.name or (self._view.is_here(name) and name in self._mesh.parts)
         if name in self._view.new_lives:
             return "peer-restarted", name
@@ -251,6 +279,14 @@ class ChangeNotifier:
             return "peer-left", name
         return ("peer-died" if not member.status.living else "peer-restarted"), name
 
+    def _process_of(self, subject: InstanceKey, before: Shown) -> str:
+        """Return the owner of an instance; or for an edit, the absent peer that it ended with."""
+        entry = self._view.entry(subject) if self._view.is_here(before.owner) else None
+        for name, record in ({} if entry is None else entry.records).items():
+            if not (record.leased or record.lives_with or self._view.is_here(name)):
+                return name
+        return before.owner
+
     def _removal(self, subject: InstanceKey, shown: Shown) -> tuple[str, str | None] | None:
         """Return the reason and the peer of the latest removal of an instance, if there is one."""
         entry = self._view.entry(subject)
@@ -260,7 +296,7 @@ class ChangeNotifier:
         place = before.address, before.port
         registered = int(before.stamp.partition("-")[0] or "0", 16)
         found = [
-            (each.stamp, writer, each.lapsed_ms is not None)
+            (each.stamp, writer)
             for writer, each in entry.remote_ops.items()
             if each.kind is RemoteOpKind.REMOVE
             and each.stamp > registered
@@ -268,8 +304,11 @@ class ChangeNotifier:
         ]
         if not found:
             return None
-        _, writer, has_lapsed = max(found)
-        return ("lease-over", None) if has_lapsed else ("deregistered", writer)
+        _, writer = max(found)
+        removal = entry.remote_ops[writer]
+        if removal.is_expiry:
+            return "lease-over", None
+        return "failed" if removal.is_failure else "deregistered", writer
 
 
 class ServiceSubscribers:

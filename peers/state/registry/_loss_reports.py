@@ -1,98 +1,183 @@
-"""Tells a peer that has just started which services were lost before.
+"""Loss reports: how peers come to agree on the lost services, after restarts and partitions.
 
-Otherwise a rolling restart would end every alert. When a member arrives, the first few members by
-name publish `[FORM, timestamp, [[service, since, why, member], ...]]`, with times in milliseconds.
-A report is not kept up to date, so a peer ignores those from before its start.
+The first few members by name publish their losses, and the decisions that have recently refuted a
+loss. For a while after it has joined or was cut off, any peer also publishes those that no other
+peer has. A mesh without losses publishes nothing.
+
+A report has pages, so that one change rewrites little. A page is `[FORM, timestamp, losses,
+decisions]`, and a row is `[service, since, why, member, order]`, with times in milliseconds.
+Peers before 0.14.0 have neither `decisions` nor `order`. They do not update their reports, so
+those from before a reader's start do not count; and they ignore such old pages themselves.
 """
 
-from collections.abc import Callable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from itertools import islice
 from math import inf
+from zlib import crc32
 
-from gossamer.gossip import RecordTooLarge, encode
-from gossamer.peers.model import MOMENT_MOST, LostService
+from gossamer.gossip import Member, RecordTooLarge, decode, encode
+from gossamer.peers.model import MOMENT_MOST, is_older
 from gossamer.peers.state.records import (
     FORM,
     LOSS_REPORT,
+    MemberFromDisk,
     RecordRefused,
+    RecordUnknown,
     Replication,
+    family_of,
     read_items,
     read_list,
     read_whole,
 )
 
-from ._lost_services import LostServices
+from ._lost_services import Ending, LostServices
 
 _REPORTERS = 3
-_MAX_BYTES = 16 * 1024
-# In seconds. One report serves all members that arrive together.
-_MIN_INTERVAL = 1.0
+_PAGES = 64
+# Of the rows of a page: enough for a share of all endings with the longest names.
+_MAX_BYTES = 60 * 1024
+# In seconds. One report serves the changes that come together.
+_DELAY = 1.0
+# In seconds: how long a former reporter goes on, and how long a returning peer adds its own rows.
+_HANDOVER = 60.0
+# In seconds: how long a decision is published after it has refuted a loss.
+_CORRECT_FOR = 600.0
 _CLOCK_ERROR = 1.0
+_CURRENT_REPORTS_SINCE = (0, 14)
 
 
 class LossReports:
     """The family of these records."""
 
-    def __init__(
-        self, mesh: Replication, lost: LostServices, is_listed: Callable[[str], bool]
-    ) -> None:
+    def __init__(self, mesh: Replication, lost: LostServices) -> None:
         self._mesh = mesh
         self._lost = lost
-        self._is_listed = is_listed
+        self._pages: dict[str, list[Ending]] = {}
+        # The pages of other peers, by owner and key.
+        self._others: dict[tuple[str, str], list[Ending]] = {}
         self._first_contact = inf
-        self._published_at = -inf
+        self._reports_all_until = self._reports_own_until = -inf
+        self._has_rows = self._needs_timestamps = False
+        self._due = inf
 
-    def member_arrived(self, name: str, now: float) -> None:
-        """Publish the latest losses, if this peer is one of the reporters."""
+    @property
+    def deadline(self) -> float:
+        """The time at which `tick` must be called next."""
+        return min(self._due, self._lost.changed_at + _DELAY)
+
+    def member_arrived(self, member: Member, now: float) -> None:
+        """Note a member that has joined or returned."""
         self._first_contact = min(self._first_contact, now)
-        if now < self._published_at + _MIN_INTERVAL:
-            return
-        if self._lost and self._is_reporter(name) and (rows := self._rows(now)):
-            self._published_at = now
-            with suppress(RecordTooLarge):  # there are other reporters
-                report = encode([FORM, self._mesh.clock.time(now), rows])
-                self._mesh.publish(LOSS_REPORT, report, now)
-        elif self._published_at > -inf:
-            self._published_at = -inf
-            self._mesh.withdraw(LOSS_REPORT, now)
+        if self._pages and is_older(member.about.version, _CURRENT_REPORTS_SINCE):
+            self._needs_timestamps = True
 
-    def apply(self, owner: str, _key: str, value: bytes | None, now: float) -> None:
-        """As `Family.apply`."""
-        if value is None or owner == self._mesh.name:
-            return
-        (_, timestamp, rows), _ = read_items(value, 3, large=True)
-        arrived_at = self._mesh.clock.time(min(self._first_contact, now)) / 1000
-        if _read_time(timestamp) < arrived_at - _MIN_INTERVAL - _CLOCK_ERROR:
-            return
-        for loss in [_read_loss(row) for row in reversed(read_list(rows))]:
-            # Later losses this peer has judged itself.
-            if loss.since <= arrived_at + _CLOCK_ERROR:
-                self._lost.adopt(loss, is_listed=self._is_listed(loss.service))
+    def members_changed(self, now: float) -> None:
+        """Note that the reporters may be others now."""
+        if self._has_rows:
+            self._due = min(self._due, now + _DELAY)
 
-    def _is_reporter(self, newcomer: str) -> bool:
-        living = (name for name, member in self._mesh.members.items() if member.status.living)
-        earlier = (name for name in living if name < self._mesh.name and name != newcomer)
+    def reconnected(self, now: float) -> None:
+        """Note that this peer has joined or was cut off, so it may know what others do not."""
+        self._reports_own_until = now + _HANDOVER
+        self.members_changed(now)
+
+    def tick(self, now: float) -> None:
+        """Bring this peer's report up to date."""
+        if now < self.deadline:
+            return
+        known = self._lost.to_report(now, corrected_after=now - _CORRECT_FOR)
+        if known and self._is_reporter():
+            self._reports_all_until = inf
+        else:
+            self._reports_all_until = min(self._reports_all_until, now + _HANDOVER)
+        self._has_rows = bool(known)
+        if now >= self._reports_all_until:
+            known = self._unreported(known) if now < self._reports_own_until else []
+        self._publish(_paginate(known), now)
+        self._due = now + _HANDOVER if self._pages else inf
+
+    def _unreported(self, endings: Iterable[Ending]) -> list[Ending]:
+        """Return the endings that no live member publishes."""
+        pages = (page for (owner, _), page in self._others.items() if self._is_live(owner))
+        reported = {ending.verdict for page in pages for ending in page}
+        return [ending for ending in endings if ending.verdict not in reported]
+
+    def _is_live(self, name: str) -> bool:
+        member = self._mesh.members.get(name)
+        return member is not None and member.status.living and type(member) is not MemberFromDisk
+
+    def _is_reporter(self) -> bool:
+        me = self._mesh.name
+        earlier = (name for name in self._mesh.members if name < me and self._is_live(name))
         return len(list(islice(earlier, _REPORTERS))) < _REPORTERS
 
-    def _rows(self, now: float) -> list[object]:
-        rows: list[object] = []
-        size = 0
-        for loss in sorted(self._lost.current(now), key=lambda loss: -loss.since):
-            row = [loss.service, round(loss.since * 1000), loss.why, loss.member]
-            size += len(encode(row))
-            if size > _MAX_BYTES:
-                break
-            rows.append(row)
-        return rows
+    def _publish(self, pages: Mapping[str, list[Ending]], now: float) -> None:
+        for key in sorted(self._pages.keys() - pages.keys()):
+            del self._pages[key]
+            self._mesh.withdraw(key, now)
+        for key, rows in pages.items():
+            if self._needs_timestamps or rows != self._pages.get(key):
+                losses = [list(row) for row in rows if row.is_loss]
+                decisions = [list(row) for row in rows if not row.is_loss]
+                page = encode([FORM, self._mesh.clock.time(now), losses, decisions])
+                with suppress(RecordTooLarge):  # there are other reporters
+                    self._mesh.publish(key, page, now)
+                    self._pages[key] = rows
+        self._needs_timestamps = False
+
+    def resume(self, records: Mapping[str, bytes], now: float) -> None:
+        """Read the report of this peer's earlier life, in case all peers have restarted."""
+        for key, value in records.items():
+            if family_of(key) == LOSS_REPORT:
+                with suppress(RecordRefused, RecordUnknown):
+                    self._read(value, now)
+
+    def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
+        """As `Family.apply`."""
+        if owner == self._mesh.name:
+            return
+        self._others.pop((owner, key), None)
+        if now < self._reports_own_until:
+            self.members_changed(now)
+        if value is not None:
+            self._others[owner, key] = self._read(value, now)
+
+    def _read(self, page: bytes, now: float) -> list[Ending]:
+        """Adopt the endings of a page, and return them."""
+        (_, timestamp, losses), tail = read_items(page, 3, large=True)
+        endings = [_read_ending(row) for row in read_list(losses)]
+        if tail:
+            endings += [_read_ending(row) for row in read_list(read_list(decode(tail))[0])]
+        else:
+            arrived_at = self._mesh.clock.time(min(self._first_contact, now))
+            if _read_time(timestamp) < arrived_at - (_DELAY + _CLOCK_ERROR) * 1000:
+                return []
+            # Later losses this peer has judged itself.
+            endings = [loss for loss in endings if loss.since <= arrived_at + _CLOCK_ERROR * 1000]
+        for ending in endings:
+            self._lost.adopt(ending, now)
+        return endings
 
 
-def _read_loss(row: object) -> LostService:
+def _paginate(endings: Iterable[Ending]) -> dict[str, list[Ending]]:
+    pages: dict[str, list[Ending]] = {}
+    sizes: dict[str, int] = {}
+    for ending in sorted(endings, key=lambda ending: (-ending.since, ending.service)):
+        key = f"{LOSS_REPORT}\n{crc32(ending.service.encode()) % _PAGES}"
+        sizes[key] = sizes.get(key, 0) + len(encode(list(ending)))
+        if sizes[key] <= _MAX_BYTES:
+            pages.setdefault(key, []).append(ending)
+    return pages
+
+
+def _read_ending(row: object) -> Ending:
     match row:
-        case [str(service), since, str(why), str(member), *_]:
-            return LostService(service, _read_time(since), why, member)
+        case [str(service), since, str(why), str(member), *rest]:
+            order = _read_time(rest[0]) if rest else 0
+            return Ending(service, _read_time(since), why, member, order)
     raise RecordRefused("a lost service has other items")
 
 
-def _read_time(milliseconds: object) -> float:
-    return read_whole(milliseconds, MOMENT_MOST) / 1000
+def _read_time(milliseconds: object) -> int:
+    return read_whole(milliseconds, MOMENT_MOST)

@@ -78,6 +78,10 @@ class Readiness:
         """Note that a partition has ended."""
         self._apart_until = now + _AFTER_PARTITION
 
+    def is_current(self, now: float) -> bool:
+        """Whether the changes that arrive now are new, and not from before a partition or start."""
+        return self.joined and now >= self._apart_until
+
     def returned(self, member: Member, now: float) -> None:
         """Note that a member answers again; a restart is no partition."""
         owner = self._view.owner(member.name)

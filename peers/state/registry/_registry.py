@@ -10,7 +10,7 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Unpack
 
-from gossamer.gossip import STRICT, Event, Metric, PartChanged, Quarantine, Reason, by_key
+from gossamer.gossip import STRICT, Event, Metric, PartChanged, Quarantine, Reason, by_key, encode
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     CheckState,
@@ -32,6 +32,8 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.failing import Mark
 from gossamer.peers.state.records import (
+    FAILURE,
+    FORM,
     MAINTENANCE,
     Family,
     InstanceKey,
@@ -300,8 +302,9 @@ class Registry:
         *,
         owner: str | None = None,
         stamp: str | None = None,
+        failed: bool = False,
     ) -> Instance:
-        """End an instance of any owner, and return it.
+        """End an instance of any owner, and return it; `failed` means that nobody asked for that.
 
         With `owner`, end only the instance that this peer has registered, not another service with
         the same id. With `stamp` too, a registration elsewhere goes on that is later, and has not
@@ -317,9 +320,11 @@ class Registry:
         with raising_unavailable():
             for subject in spellings:
                 if not alone:
-                    self._actions.remove(subject, now)
+                    self._actions.remove(subject, now, failed=failed)
                 elif self._view.is_registered(subject, shown.owner):
-                    self._actions.remove_service(subject, shown.owner, now, seen=stamp is not None)
+                    self._actions.remove_service(
+                        subject, shown.owner, now, seen=stamp is not None, failed=failed
+                    )
         self._commit(now)
         return shown
 
@@ -503,6 +508,11 @@ class Registry:
         with raising_unavailable():
             self._view.graces.announce(grace, now)
 
+    def announce_failure(self, now: float) -> None:
+        """Tell other peers that the instances of this program end with a failure when it leaves."""
+        with raising_unavailable():
+            self._mesh.publish(FAILURE, encode([FORM]), now)
+
     def refresh(self, subjects: Iterable[InstanceKey], now: float) -> None:
         """Update these instances in lookups."""
         self._advance_leases(now)
@@ -546,6 +556,7 @@ class Registry:
             self._inside.preservation.deadline,
             self._inside.heartbeats.deadline,
             self.noops.deadline,
+            self._inside.loss_reports.deadline,
             self.permanents.deadline,
             self._inside.old_disk.deadline,
             self._inside.marks.deadline,

@@ -85,6 +85,14 @@ class RemoteOp:
         return self.lapsed_ms is not None
 
     @property
+    def is_failure(self) -> bool:
+        """Whether it is a removal because the service has failed; see `failure_tail`."""
+        match decode(self.tail) if self.kind is RemoteOpKind.REMOVE and self.tail else None:
+            case [_, _, _, _, "failed", *_]:
+                return True
+        return False
+
+    @property
     def place(self) -> Place | None:
         """In a removal: the place of the service that ends; None for all services with the id."""
         return _read_removal(self.tail)[1] if self.kind is RemoteOpKind.REMOVE else None
@@ -118,6 +126,11 @@ def expiry_tail(subject: InstanceKey, record: Record, lapsed_ms: int) -> bytes |
     """As `removal_tail`, with the record whose lease expired; None if that does not fit."""
     tail = encode([lapsed_ms, *record.place, encode_instance(subject, record)])
     return tail if len(tail) <= TAIL_BYTES else None
+
+
+def failure_tail(place: Place | None) -> bytes:
+    """Return the tail of a removal that a failure has caused; earlier versions ignore the cause."""
+    return encode([None, *(place or (None, None)), None, "failed"])
 
 
 def report_tail(status: str, output: str) -> bytes:

@@ -37,12 +37,14 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.state.records import (
     ACCEPTANCES,
+    FAILURE,
     LOSS_REPORT,
     LOST_SERVICES,
     NOOPS,
     REMOTE_OPS,
     REPORTS,
     Family,
+    Ignored,
     MemberFromDisk,
     NoopDecision,
     NoopKind,
@@ -105,8 +107,8 @@ class RegistryObjects:
             self.preservation.lived(member.name, member.since, member.zone, member.address)
         self.partition = SuspectedPartition(living)
         self.acceptances = AcceptedLosses(mesh, self.preservation, self.partition)
-        self.lost_services = LostServices(mesh)
-        self.loss_reports = LossReports(mesh, self.lost_services, self._is_listed)
+        self.lost_services = LostServices(mesh, self._is_listed)
+        self.loss_reports = LossReports(mesh, self.lost_services)
         self.maintenances = Maintenances(mesh)
         self.arrivals = PropagationDelays(mesh.clock, round(wall() * 1000))
         self.view = view = RegistryView(
@@ -122,6 +124,7 @@ class RegistryObjects:
             families={
                 **families,
                 ACCEPTANCES: self.acceptances,
+                FAILURE: Ignored(),
                 LOSS_REPORT: self.loss_reports,
                 LOST_SERVICES: self.lost_services,
                 NOOPS: tombstones.noops,
@@ -132,7 +135,7 @@ class RegistryObjects:
         view.may_be_ready = lambda: mesh.joined or self.readiness.from_disk
         for kind in (NoopKind.CLEAR, NoopKind.REPORT, NoopKind.REMOVE):
             tombstones.noops.arrived[kind] = partial(self._on_noop, kind)
-        self.changes = ChangeNotifier(mesh, view, self.lost_services)
+        self.changes = ChangeNotifier(mesh, view, self.lost_services, self.readiness)
         self.losses = PreservedInstances(view, self.preservation, mesh.clock)
         self.own = OwnRecords(mesh, view, config, self.readiness, zone)
         view.followed = self.own.provenance
@@ -204,6 +207,7 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
             records = inside.old_disk.take_remote_ops(event, now)
             inside.recovery.resume(records, age, now, kept=kept, is_from_disk=copies is not None)
             _resume_maintenance(inside, records, now)
+            inside.loss_reports.resume(records, now)
             if copies is None:  # from the mesh; keys from the disk are restored before the start
                 inside.readiness.await_store(now)
             if address is not None:
@@ -228,8 +232,10 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
             _accept_replacement(inside, now)
         case Refuted() | MeshesMerged():
             inside.readiness.reconnected(now)
+            inside.loss_reports.reconnected(now)
         case Joined(_, lost):
             _inherit_losses(inside, lost, now)
+            inside.loss_reports.reconnected(now)
         case _:
             if type(event) is MemberReturned:
                 inside.readiness.returned(event.member, now)
@@ -266,6 +272,7 @@ def run_due(inside: RegistryObjects, now: float) -> None:
         inside.view.expire,
         partial(_read_on, inside),
         inside.preservation.tick,
+        inside.loss_reports.tick,
         inside.tombstones.noops.tick,
         inside.actions.take_over_unanswered,
         inside.old_disk.tick,  # before any copy from that disk is taken over
@@ -305,8 +312,9 @@ def _update_losses(inside: RegistryObjects, event: Event, name: str, now: float)
     _update_preservation(event, inside.preservation, now)
     _update_partition(event, inside, now)
     inside.view.read_own(inside.acceptances.handle(event, name, now), now)
-    if type(event) in (MemberJoined, MemberReturned):
-        inside.loss_reports.member_arrived(name, now)
+    inside.loss_reports.members_changed(now)
+    if isinstance(event, MemberJoined | MemberReturned):
+        inside.loss_reports.member_arrived(event.member, now)
 
 
 def _inherit_losses(inside: RegistryObjects, lost: int, now: float) -> None:

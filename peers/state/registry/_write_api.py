@@ -48,7 +48,7 @@ from ._leases import ForwardedHeartbeats
 from ._own_records import OwnRecords
 from ._permanent_trial import on_trial
 from ._record_builder import check_size, whole_tail, with_portable_checks, with_report
-from ._remote_op_format import RemoteOpKind, removal_tail, report_tail
+from ._remote_op_format import RemoteOpKind, failure_tail, removal_tail, report_tail
 from ._remote_op_queue import RemoteOpQueue
 from ._tombstones import InstanceTombstones
 from ._view import RegistryView
@@ -244,10 +244,13 @@ class InstanceActions:
         self._own.repeat(subject, stamp, now)
         return True
 
-    def remove(self, subject: InstanceKey, now: float, *, seen: bool = False) -> None:
+    def remove(
+        self, subject: InstanceKey, now: float, *, seen: bool = False, failed: bool = False
+    ) -> None:
         """End an instance of any owner.
 
         With `seen`, a later registration that has not arrived here yet goes on.
+        With `failed`, a remote op tells all peers that nobody asked for the end.
         """
         entry = self._view.entry(subject)
         assert entry is not None
@@ -258,9 +261,11 @@ class InstanceActions:
         others = [name for name in entry.records if name != self._me]
         # Without a remote op, another owner's record would replace this one. And a heartbeat
         # that arrives before this change would make another peer take the instance over.
-        if others or entry.remote_ops or (mine is not None and (mine.leased or mine.permanent)):
+        may_return = mine is not None and (mine.leased or mine.permanent)
+        if others or entry.remote_ops or may_return or failed:
             owner = self._last_to_adopt(entry, others)
-            self._remote_ops.write(subject, RemoteOpKind.REMOVE, stamp, None, owner, now)
+            tail = failure_tail(None) if failed else b""
+            self._remote_ops.write(subject, RemoteOpKind.REMOVE, stamp, None, owner, now, tail)
         else:
             # No other peer receives this stamp, so it need not be above theirs. A stamp from the
             # future would end later registrations.
@@ -271,11 +276,17 @@ class InstanceActions:
         self._own.withdraw(subject, now)
 
     def remove_service(
-        self, subject: InstanceKey, owner: str, now: float, *, seen: bool = False
+        self,
+        subject: InstanceKey,
+        owner: str,
+        now: float,
+        *,
+        seen: bool = False,
+        failed: bool = False,
     ) -> None:
         """End only the service that an owner has registered, not another one with its id.
 
-        `seen` is as for `remove`.
+        `seen` and `failed` are as for `remove`.
         """
         entry = self._view.entry(subject)
         assert entry is not None
@@ -284,9 +295,9 @@ class InstanceActions:
         # Permanent records at other places are earlier registrations of the same service.
         is_one = all(each.permanent for each in entry.records.values())
         if is_one or len(same) == len(entry.records):
-            self.remove(subject, now, seen=seen)
+            self.remove(subject, now, seen=seen, failed=failed)
             return
-        if same != [self._me] or entry.records[owner].permanent:
+        if same != [self._me] or entry.records[owner].permanent or failed:
             others = [name for name in same if name != self._me]
             self._remote_ops.write(
                 subject,
@@ -295,7 +306,7 @@ class InstanceActions:
                 None,
                 self._last_to_adopt(entry, others),
                 now,
-                removal_tail(place),
+                failure_tail(place) if failed else removal_tail(place),
             )
         self._tombstones.note_removal(subject, stamp, place, now)
         if self._me in same:

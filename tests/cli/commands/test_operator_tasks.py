@@ -1,5 +1,7 @@
 """Commands accept the names and forms that other commands print or suggest."""
 
+from contextlib import suppress
+
 import pytest
 from real.command_line import gossamer
 from real.ports import free_address
@@ -57,11 +59,14 @@ def test_events_since_a_time_begin_after_the_last_older_one(monkeypatch):
 
 
 def test_commands_name_a_lost_service_until_it_is_accepted(peer, run):
-    with run_in_thread(PeerConfig(name="b", bind="127.0.0.1:0", join=peer.info().address)) as other:
+    config = PeerConfig(name="b", bind="127.0.0.1:0", join=peer.info().address)
+    with suppress(SystemExit), run_in_thread(config) as other:
         other.register("db", port=5432)
         peer.wait_for("db", timeout=30)
-    eventually(lambda: "b left the mesh" in run("services").err, 30)
-    assert ["gone", "db"] in [line.split() for line in run("info").out.splitlines()]
+        raise SystemExit(1)
+    eventually(lambda: "failed at b" in run("services").err, 30)
+    assert "failed at b" in run("lookup db").err
+    assert ["lost", "db"] in [line.split() for line in run("info").out.splitlines()]
     assert "lost_services" not in run("services --namespace red --json").json()
     assert run("accept-loss db").code == 0
     assert "db" not in run("services").err

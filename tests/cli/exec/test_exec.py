@@ -140,6 +140,9 @@ def test_a_command_is_an_instance_from_its_first_answer_to_its_last(
         (OWN, ["/no/such"], 127),
         (RUNNING, ["/no/such"], 127),
         (RUNNING, ["/"], 126),
+        (OWN, ["sleep", "1"], 0),
+        (RUNNING, ["true"], 0),
+        (RUNNING, ["false"], 1),
     ],
 )
 def test_the_exit_code_is_that_of_a_shell(
@@ -153,6 +156,9 @@ def test_the_exit_code_is_that_of_a_shell(
     process = start(home, "--port", "1", "--", *command)
     assert process.wait(LIMIT) == code
     assert seed.ask("GET", "/v1/services/orders?all=true")[0] == 404
+    if code < 126 or home == RUNNING:  # else its peer may have left before it joined
+        lost = {each["service"]: each["why"] for each in seed.info()["lost_services"]}
+        assert lost == ({"orders": "failed"} if code else {})
 
 
 def test_a_second_signal_hurries(

@@ -62,7 +62,9 @@ class EphemeralInstances:
         others[holder] = wanted
         self._note_renewed(place)
 
-    def end(self, holder: str, place: Place, catalog: Catalog) -> Instance | None:
+    def end(
+        self, holder: str, place: Place, catalog: Catalog, *, failed: bool = False
+    ) -> Instance | None:
         """End an instance and return it, unless another connection has it."""
         others, mark = self._forget(holder, place), self._marks.get(holder)
         with suppress(NotFound):
@@ -72,7 +74,7 @@ class EphemeralInstances:
             if others:
                 self._store(catalog, others[next(reversed(others))])
             else:
-                catalog.deregister(*place, owner=found.owner, stamp=found.stamp)
+                catalog.deregister(*place, owner=found.owner, stamp=found.stamp, failed=failed)
                 return found
         return None
 
@@ -80,7 +82,7 @@ class EphemeralInstances:
         """End the instances of a connection that has ended, one in each step."""
         for place in self._all_of(holder):
             with suppress(GossamerError):  # the lease ends soon
-                if (ended := self.end(holder, place, self._catalog)) is not None:
+                if (ended := self.end(holder, place, self._catalog, failed=True)) is not None:
                     self._lost(ended)
             yield
         self.abandon(holder)

@@ -1,6 +1,7 @@
 """A real Prometheus server with the settings of `deploy/`."""
 
 import json
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.error import URLError
@@ -8,6 +9,7 @@ from urllib.parse import urlencode
 from urllib.request import urlopen
 
 import yaml
+from real.lab import Host
 from real.ports import free_port
 from real.processes import RunningPeer
 
@@ -17,7 +19,9 @@ from vendors.eureka_programs import ROOT, Program
 class Prometheus(Program):
     """A server with the settings of `deploy/`, but with intervals of one second."""
 
-    def __init__(self, directory: Path, peers: list[RunningPeer]) -> None:
+    def __init__(self, directory: Path, peers: list[RunningPeer], host: Host | None = None) -> None:
+        """With `host`, it runs there, in a network lab."""
+        self._host = host
         first = f"http://{peers[0].http}"
         given = ROOT / "deploy" / "prometheus"
         config = yaml.safe_load((given / "prometheus.yml").read_text())
@@ -39,6 +43,7 @@ class Prometheus(Program):
             directory,
             "prometheus",
             [
+                *(host.prefix if host else ()),
                 "prometheus",
                 f"--config.file={directory / 'prometheus.yml'}",
                 f"--storage.tsdb.path={directory / 'data'}",
@@ -51,7 +56,8 @@ class Prometheus(Program):
         assert self.process.poll() is None, self.log.read_text()
         url = f"{self._url}/api/v1/{path}?{urlencode(parameters)}"
         try:
-            with urlopen(url, timeout=20) as answer:
+            fetch = partial(urlopen, url, timeout=20)
+            with self._host.call(fetch) if self._host else fetch() as answer:
                 return json.load(answer)["data"]
         except (URLError, ConnectionError):
             return {}

@@ -1,0 +1,13 @@
+"""After any history, a mesh lists what a fresh one lists, and reports what ended unasked."""
+
+import pytest
+from campaigns.operator_history import run_history
+from virtual.seeds import trial_seeds
+from virtual.whole_peers import schedule_by_seed
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", trial_seeds(200, quick=4))
+async def test_history_does_not_matter(autojump_clock, monkeypatch, tmp_path, seed):
+    schedule_by_seed(monkeypatch, seed)
+    await run_history(tmp_path, seed, steps=25)

@@ -59,6 +59,9 @@ class _View:
     def __init__(self, form: Any) -> None:
         self._form = form
 
+    def _for_balancers(self) -> Any:
+        return self._form
+
     @cached_property
     def kv(self) -> "_View":
         return _View(self._form.kv)

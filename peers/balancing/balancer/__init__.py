@@ -2,6 +2,13 @@
 
 from gossamer.gossip import set_module
 
-from ._balancer import Balancer as Balancer, Call as Call, Finder as Finder
+from ._balancer import Balancer as Balancer, Finder as Finder, read_peer as read_peer
+from ._call import (
+    Attempt as Attempt,
+    Call as Call,
+    Deadline as Deadline,
+    is_cancellation as is_cancellation,
+)
+from ._table import CallTable as CallTable
 
 set_module("gossamer.balance", Balancer, Call)

@@ -1,14 +1,12 @@
 """Balances the calls of one service over its instances, in threads, asyncio and trio."""
 
-import asyncio
 import os
-import sys
-import threading
 import time
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Iterator, Mapping
+from functools import partial
+from inspect import iscoroutinefunction
 from random import Random
-from types import TracebackType
-from typing import Generic, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar, cast
 from weakref import WeakSet
 
 from gossamer.gossip import show_value
@@ -17,7 +15,6 @@ from gossamer.peers.balancing.policies import (
     PolicyName,
     Pool,
     PoolRules,
-    Target,
     by_region,
     distances_of,
     home_of,
@@ -47,164 +44,11 @@ from gossamer.peers.model import (
     read_region,
 )
 
-# The instances that a call has tried, or their ids, which mean those of the own region.
-_Barred = Collection[Instance | str]
-
-
-class Call:
-    """One call to an instance: use it with `with` or `async with`, and call within the block.
-
-    At the end of the block the balancer records the duration and the result: an exception, such as
-    a timeout within the block, is a failure. A cancellation, and any other error that is not an
-    `Exception`, is neither a success nor a failure.
-    """
-
-    __slots__ = ("_balancer", "_barred", "_began", "_failed", "_key", "_target")
-
-    def __init__(self, balancer: "Balancer", key: str | None, barred: _Barred) -> None:
-        """Use `Balancer.call`."""
-        self._balancer = balancer
-        self._key = key
-        self._barred = barred
-        self._target: Target | None = None
-        self._began = 0.0
-        self._failed = False
-
-    def fail(self) -> None:
-        """Count the call as failed without an exception, as for a response with status 503."""
-        self._failed = True
-
-    def __enter__(self) -> Instance:
-        """Choose the instance; raises `NoInstanceError` if there is none."""
-        if self._target is not None:
-            raise RuntimeError("this call is in flight: start another one with balancer.call()")
-        self._failed = False
-        self._target, self._began = self._balancer.begin(self._key, self._barred)
-        return self._target.instance
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        """Record the end of the call; exceptions pass through."""
-        target, self._target = self._target, None
-        assert target is not None
-        succeeded: bool | None = not self._failed
-        if error is not None and succeeded:
-            succeeded = False if isinstance(error, Exception) else None
-        self._balancer.end(target, self._began, succeeded)
-
-    async def __aenter__(self) -> Instance:
-        """As `__enter__`; it never waits."""
-        return self.__enter__()
-
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        """As `__exit__`; it never waits."""
-        self.__exit__(kind, error, trace)
-
-
-# Hedged requests: if one instance is slow, a second one gets the same request.
-#
-# The first answer counts. A second request after the 95th percentile costs a twentieth more
-# requests, and cuts the longest times: Dean and Barroso, "The tail at scale", 2013.
-# It needs an event loop, which can cancel a request; a thread that waits cannot be stopped.
+from ._call import Attempt, Barred, Call, Deadline
+from ._hedge import Hedge, Slow
+from ._table import CallTable, Results
 
 T = TypeVar("T")
-
-
-class _Slow(tuple[Instance, ...]):
-    """Instances that are slow and have not failed: that is no reason to leave the region."""
-
-    __slots__ = ()
-
-
-class Hedge(Generic[T]):
-    """One request, sent to one instance or to two."""
-
-    def __init__(
-        self, balancer: "Balancer", request: Callable[[Instance], Awaitable[T]], key: str | None
-    ) -> None:
-        self._balancer = balancer
-        self._request = request
-        self._key = key
-        self._tried: list[Instance] = []
-        self._running = 0
-        self._answers: list[T] = []
-        self._errors: list[Exception] = []
-
-    async def run(self, delay: float | None) -> T:
-        """Return the first answer; raise the last error if there is none."""
-        if delay is None:
-            await self._attempt()
-        elif _is_trio():
-            await self._run_in_trio(delay)
-        else:
-            await self._run_in_asyncio(delay)
-        if self._answers:
-            return self._answers[0]
-        raise self._errors[-1]
-
-    async def _attempt(self) -> None:
-        self._running += 1
-        try:
-            async with Call(self._balancer, self._key, _Slow(self._tried)) as instance:
-                self._tried.append(instance)
-                self._answers.append(await self._request(instance))
-        except Exception as error:  # noqa: BLE001 - it is raised if the other one fails too
-            self._errors.append(error)
-        finally:
-            self._running -= 1
-
-    @property
-    def _is_over(self) -> bool:
-        return bool(self._answers) or not self._running
-
-    async def _run_in_trio(self, delay: float) -> None:
-        import trio
-
-        async with trio.open_nursery() as nursery:
-
-            async def attempt() -> None:
-                await self._attempt()
-                if self._is_over:
-                    nursery.cancel_scope.cancel()
-
-            nursery.start_soon(attempt)
-            await trio.sleep(delay)
-            if self._balancer.may_retry():
-                nursery.start_soon(attempt)
-
-    async def _run_in_asyncio(self, delay: float) -> None:
-        tasks = [asyncio.ensure_future(self._attempt())]
-        try:
-            done, _ = await asyncio.wait(tasks, timeout=delay)
-            if not done and self._balancer.may_retry():
-                tasks.append(asyncio.ensure_future(self._attempt()))
-            waiting = set(tasks)
-            while waiting and not self._answers:
-                done, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
-                for task in done:
-                    task.result()  # cancellation from outside
-        finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
-
-
-def _is_trio() -> bool:
-    if "trio" not in sys.modules:
-        return False
-    import trio
-
-    return trio.lowlevel.in_trio_task()
-
 
 # In seconds: a day.
 _SLOW_START_MOST = 86_400.0
@@ -216,6 +60,20 @@ class Finder(Protocol):
     def lookup(self, service: str) -> Lookup:
         """Return the instances of a service that are `UP`."""
         ...
+
+
+def read_peer(peer: Any) -> Finder:
+    """Return the form of a handle whose lookups need no `await`; raises `BadInput` without one."""
+    if hasattr(type(peer), "_for_balancers"):
+        peer = peer._for_balancers()
+    lookup = getattr(peer, "lookup", None)
+    if not callable(lookup) or iscoroutinefunction(lookup):
+        raise BadInput(
+            "peer",
+            f"peer must be an embedded or attached peer, not {type(peer).__name__}:"
+            " for a peer in another process, use gossamer.client.attach",
+        )
+    return cast(Finder, peer)
 
 
 _NO_RULES = Traffic()
@@ -245,7 +103,7 @@ class Balancer:
         subset: int | None = None,
         tag: str | Iterable[str] | None = None,
         metadata: Mapping[str, str] | None = None,
-        eject_after: int = 5,
+        eject_after: int | None = None,
         slow_start: float = 10.0,
         clock: Callable[[], float] = time.monotonic,
         rng: Random | None = None,
@@ -259,14 +117,14 @@ class Balancer:
         `subset` is the largest number of instances of a zone that this balancer calls.
         `tag` and `metadata` select instances, as in `peer.lookup`.
         `eject_after` is the number of consecutive failures after which an instance is ejected for a
-        while; 0 means never.
+        while; 0 means never. Without it, an instance is ejected if it fails more than the others.
         `slow_start` is the number of seconds in which the calls of a new instance grow to its full
         share; 0 gives it the full share from the start.
         """
-        self._peer = peer
+        self._service = _read_service(service, namespace)
+        self._peer = peer = read_peer(peer)
         # In tests of users, the peer may be an object with `lookup` alone, or one with any method.
         self._find_rules = getattr(peer, "traffic", lambda _: None)
-        self._service = _read_service(service, namespace)
         region = read_region(region)
         self._region = None if region == FAILOVER else region
         # The last lookup in which the filter matched a healthy instance.
@@ -285,12 +143,15 @@ class Balancer:
             slow_start=slow_start,
             home=self._home,
             distances=distances_of(peer) if policy == "nearest" else None,
-            # Else the last of the near instances could keep all calls, however many of them fail.
-            ejected_share=1.0 if policy == "nearest" else 0.5,
         )
         self._clock = clock
         self._rng = rng or Random()
-        self._reset()
+        self._deadline = Deadline()
+        # A user's policy may have no hash; its id is unique while this balancer keeps it alive.
+        same_policy = policy if isinstance(policy, str) else id(policy)
+        self._options = same_policy, self._region, self._rules.filter, subset, slow_start
+        # Only the program knows what it reports as a failure, so it shares no results.
+        self._use(CallTable.of(peer).private_results(self._service, eject_after, clock, self._rng))
         _balancers.add(self)
 
     def call(
@@ -369,9 +230,19 @@ class Balancer:
 
     # For calls
 
-    def begin(self, key: str | None, barred: _Barred) -> tuple[Target, float]:
-        """Choose an instance, and count the call; for `Call`."""
-        rules = self.traffic
+    def begin(
+        self,
+        key: str | None,
+        barred: Barred,
+        deadline: Deadline | None = None,
+        timeouts: tuple[float | None, ...] = (),
+    ) -> tuple[Attempt, float]:
+        """Choose an instance, and count the call; for `Call` and the HTTP clients."""
+        rules, deadline = self.traffic, deadline or self._deadline
+        patience = deadline.patience(timeouts)
+        failover = None
+        if rules.failover and self._region is None:
+            failover = partial(self._other_regions, rules.failover)
         names = self._bar(barred, rules) if barred else ()
         with self._lock:
             # Within the lock, so that an older lookup never replaces a newer one.
@@ -382,21 +253,28 @@ class Balancer:
                 found = self._find_in(region=self._region or FAILOVER)
                 if rules.failover and self._region is None and self._rules.filter.is_subset:
                     found = self._for_subset(found, rules.failover)
+            if found.reasons:
+                _refuse_forked(found)
+            pool = self._pool
             try:
-                return self._pool.begin_call(found, now, key, names, rules.canary), now
+                target = pool.begin_call(found, now, key, names, rules.canary, failover, patience)
             except NoInstanceError as error:
                 # The registry lists an instance that has died for some seconds more.
-                if names and rules.failover and not (self._region or isinstance(barred, _Slow)):
-                    others = self._for_retry(rules.failover)
-                    if target := self._pool.begin_elsewhere(others, now, key, names):
-                        return target, now
-                # In tests of users, the peer may be an object with `lookup` alone.
-                knows = getattr(self._peer, "knows", None)
-                if knows is None:
-                    raise
-                # An attached program would begin to follow each name that is tried.
-                knows = getattr(self._peer, "_knows_already", knows)
-                raise name_slip(error, found, self._rules.filter, knows) from None
+                regions = failover() if failover and names and not isinstance(barred, Slow) else ()
+                remote = pool.begin_elsewhere(regions, now, key, names, patience)
+                if remote is None:
+                    raise self._with_suggestion(error, found) from None
+                target = remote
+            return Attempt(pool, target, deadline, timeouts), now
+
+    def _with_suggestion(self, error: NoInstanceError, found: Lookup) -> NoInstanceError:
+        # In tests of users, the peer may be an object with `lookup` alone.
+        knows = getattr(self._peer, "knows", None)
+        if knows is None:
+            return error
+        # An attached program would begin to follow each name that is tried.
+        knows = getattr(self._peer, "_knows_already", knows)
+        return name_slip(error, found, self._rules.filter, knows)
 
     def _find_in(self, **region: str) -> Lookup:
         # `Finder` has no `region`, so that the objects in tests of users still are one.
@@ -420,7 +298,7 @@ class Balancer:
             return next((each.region for each in self._find_in()), None)
         return home
 
-    def _bar(self, tried: _Barred, rules: Traffic) -> frozenset[str]:
+    def _bar(self, tried: Barred, rules: Traffic) -> frozenset[str]:
         home = self._home()
         barred = frozenset([x if isinstance(x, str) else name_of(x, home) for x in tried])
         if rules.retries is not None and len(barred) > rules.retries:
@@ -431,33 +309,54 @@ class Balancer:
             )
         return barred
 
-    def _for_retry(self, failover: tuple[str, ...]) -> Iterator[Lookup]:
+    def _other_regions(self, failover: tuple[str, ...]) -> Iterator[Lookup]:
         yield self._find_in()  # the own region may be back, and held
         yield from by_region(self._find_in(region=ALL_REGIONS), failover)
 
-    def end(self, target: Target, began: float, succeeded: bool | None) -> None:
-        """Record the end of a call; for `Call`."""
+    def end(self, target: Attempt, began: float, succeeded: bool | None) -> None:
+        """Record the end of a call; for `Call` and the HTTP clients."""
         with self._lock:
             now = self._clock()
-            self._pool.give(target, now, now - began, succeeded)
+            target.finish(now, now - began, succeeded)
 
-    def _reset(self) -> None:
-        # Reentrant: garbage collection may end a generator with an open call at any allocation,
-        # also while the same thread has the lock.
-        self._lock = threading.RLock()
-        self._pool = Pool(self._rules, self._rng)
+    def _use(self, results: Results) -> None:
+        """Begin a pool that learns from these results, and adds to them."""
+        self._results, self._lock, self._clock = results, results.lock, results.clock
+        self._pool = Pool(self._rules, self._rng, results.health)
+
+    def _shared(self, rules: Hashable) -> "Balancer":
+        """Return the peer's balancer with these options, which is this one if it had none.
+
+        All with equal failure `rules` share their results.
+        """
+        results = CallTable.of(self._peer).shared_results(
+            self._service, self._rules.failures, rules
+        )
+        self._use(results)
+        return cast(Balancer, results.keep(self._options, self))
 
     @staticmethod
     def _after_fork() -> None:
-        # Another thread may have had the lock, and the calls under way belong to the parent.
+        # Another thread may have had a lock, and the calls in flight belong to the parent.
+        CallTable.reset_all()
         for balancer in list(_balancers):
             balancer._rng.seed()
-            balancer._reset()
+            balancer._use(balancer._results)
 
 
 _balancers: WeakSet[Balancer] = WeakSet()
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=Balancer._after_fork)
+
+
+def _refuse_forked(found: Lookup) -> None:
+    """Raise for a lookup that a fork has frozen: calls would go to old addresses for ever."""
+    for reason in found.reasons:
+        if reason.code == "forked":
+            raise NoInstanceError(
+                f"cannot call {found.service!r}: {reason.text}, or use gossamer.client.attach",
+                field="peer",
+            )
 
 
 def _read_service(service: object, namespace: str | None) -> str:

@@ -8,6 +8,7 @@ from ._chooser import (
     home_of as home_of,
     name_slip as name_slip,
 )
+from ._ejection import Ejection as Ejection, ServiceHealth as ServiceHealth
 from ._picker import Target as Target, name_of as name_of
 from ._policies import (
     PICKERS as PICKERS,
@@ -20,5 +21,12 @@ from ._policies import (
     read_policy as read_policy,
 )
 from ._pool import Pool as Pool, PoolRules as PoolRules, by_region as by_region, subset as subset
+from ._retries import (
+    DEFAULT_RETRIES as DEFAULT_RETRIES,
+    FAILURE_STATUSES as FAILURE_STATUSES,
+    FailureKind as FailureKind,
+    kind_of_break as kind_of_break,
+    should_retry as should_retry,
+)
 
 set_module("gossamer", RoundRobin, WeightedRandom)

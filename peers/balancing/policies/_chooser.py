@@ -5,7 +5,7 @@ from random import Random
 from string import ascii_lowercase
 from typing import TYPE_CHECKING, NamedTuple
 
-from gossamer.peers.inputs.ranking import keep_best, keep_serving, rank_of
+from gossamer.peers.inputs.ranking import keep_serving
 from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
@@ -72,15 +72,6 @@ def _weight(targets: Sequence[Target]) -> float:
     return sum(each.weight for each in targets)
 
 
-# Which targets a call may have at all, before a policy chooses among them.
-
-
-def prefer(targets: Sequence[Target], now: float) -> list[Target]:
-    """Return the targets of the best rank, without the ejected ones unless all are."""
-    best = keep_best(targets, lambda target: rank_of(target.instance))
-    return [each for each in best if each.ejected_until <= now] or best
-
-
 # An instance is about as near as the nearest up to this factor of its round trip, and these seconds
 # more. Smaller differences are noise, and would send all calls in a LAN to one instance.
 _NEAR_FACTOR, _NEAR_SECONDS = 1.5, 0.005
@@ -111,7 +102,9 @@ def nothing(found: Lookup, wished: Filter) -> NoInstanceError:
     """Return the error for an answer in which no instance fits a filter."""
     wanted = f" {wished}" if any(wished) else ""
     remedy = "check the name, or wait for one to be UP"
-    if found and not any(each.routed for each in found):
+    if forked := [reason for reason in found.reasons if reason.code == "forked"]:
+        remedy = forked[0].text
+    elif found and not any(each.routed for each in found):
         remedy = "none is routed; give them a region address, or their bridges --routed"
     elif unjoined := with_effect(found.reasons, Effect.NOT_JOINED | Effect.ALONE):
         remedy = unjoined[0].text

@@ -6,8 +6,12 @@ from collections.abc import Collection, Sequence
 from itertools import accumulate
 from math import exp
 from random import Random
+from typing import TYPE_CHECKING
 
 from gossamer.peers.model import Instance
+
+if TYPE_CHECKING:
+    from ._ejection import Judge, Record
 
 # One instance, with the results of this process's calls to it.
 
@@ -28,14 +32,12 @@ class Target:
     """An instance with the state of the calls to it."""
 
     __slots__ = (
-        "ejected_until",
-        "ejections",
-        "failures",
         "instance",
         "latency",
         "measured_at",
         "name",
         "outstanding",
+        "records",
         "since",
         "warmth",
         "weight",
@@ -48,14 +50,15 @@ class Target:
         self.outstanding = 0
         self.latency = 0.0
         self.measured_at = since
-        self.failures = 0
-        self.ejections = 0
-        self.ejected_until = since
+        self.records: dict[Judge, Record] = {}
         self.warmth = 1.0
+        self.instance = instance
         self.meet(instance)
 
     def meet(self, instance: Instance) -> None:
-        """Take over the present registration of the instance."""
+        """Take over the present registration of the instance; a new one has no failures."""
+        if instance.registered_at != self.instance.registered_at:
+            self.records.clear()
         self.instance = instance
         # Instances without a weight get calls only if none has one, and then equal shares.
         self.weight = self.warmth * (instance.weight or 1)
@@ -71,9 +74,15 @@ class Target:
         known = self.instance
         return known.port == instance.port and known.address == instance.address
 
+    def is_ejected(self, now: float) -> bool:
+        """Whether it is ejected for any calls."""
+        return any(record.is_ejected(now) for record in self.records.values())
+
     def warm_up(self, now: float, lasts: float) -> bool:
         """Set how warm it is; return whether it is still warming up."""
         passed = now - self.since
+        for record in self.records.values():
+            passed = min(passed, now - record.warms_from)
         is_warm = not lasts or passed >= lasts
         self.warmth = 1.0 if is_warm else max(_COLD, passed / lasts)
         self.weight = self.warmth * (self.instance.weight or 1)

@@ -2,26 +2,25 @@
 
 A call gets its instance in these steps:
 
-1. Only instances that are routed, and that the filter selects, are there.
-2. Verified ones come before others, and those that failed again and again rest.
+1. Only instances that are routed, and that the filter selects, are candidates.
+2. Ejected ones are left out (`_ejection.py`), and of the others the best rank stays. If ejections
+   have emptied the best rank, the regions of the failover rule compete with the next one.
+   If all are ejected, they all count as if none were.
 3. A canary gets its share of the calls, and in each version the caller's own zone comes first.
 4. With the policy `nearest`, only the nearest stay. Of many, a caller always uses the same few.
 5. The policy chooses.
 
 All but the last is prepared when the registry changes, or an instance is ejected, returns or warms
 up. Lookups and the time come in: a pool reads no clock, and belongs to one thread at a time.
-
-Step 2 follows Envoy's outlier ejection, with exponential backoff. Step 4 is known as subsetting.
-Unlike a proxy, a pool sees only the calls of its own process. `RetryBudget` follows Finagle.
 """
 
-from collections.abc import Callable, Collection, Iterable, Sequence
-from contextlib import suppress
-from math import exp, frexp, inf, ldexp
+from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
+from math import inf
 from random import Random
 from typing import TYPE_CHECKING
 
 from gossamer.gossip import frozen
+from gossamer.peers.inputs.ranking import ABSENT, keep_best, rank_of
 from gossamer.peers.model import (
     UNFILTERED,
     Canary,
@@ -33,9 +32,12 @@ from gossamer.peers.model import (
     regions_of_rule,
 )
 
-from ._chooser import ZoneGroup, nearest, nothing, prefer, spread
+from ._chooser import ZoneGroup, nearest, nothing, spread
+from ._ejection import Judge, ServiceHealth
+from ._latencies import LatencyHistogram
 from ._picker import Picker, Target, WeightedDraw, name_of
 from ._policies import BITS, PickerMaker, hash_of
+from ._retries import RetryBudget
 
 if TYPE_CHECKING:
     from gossamer.peers.model.distances import Distances
@@ -55,144 +57,19 @@ def subset(targets: Sequence[Target], size: int | None, caller: str) -> list[Tar
     return sorted(targets, key=lambda each: hash_of(f"{caller}\n{each.name}"))[:size]
 
 
-# Limits retries, so that they do not multiply the load of a busy service.
-# Retries and hedged calls may be a fifth of the calls, and ten more in ten seconds for callers with
-# few calls: the `RetryBudget` of Finagle. Both counts decay as time passes.
-
-
-_SHARE = 0.2
-_ALWAYS = 10.0
-_LASTS = 10.0
-# The decay goes in steps, since every call would compute it.
-_STEP = 0.1
-
-
-class RetryBudget:
-    """Counts calls, and the retries that they allow."""
-
-    def __init__(self) -> None:
-        self._calls = 0.0
-        self._retries = 0.0
-        self._counted_at = 0.0
-        self.refused = 0
-
-    def call(self, now: float) -> None:
-        """Count a call that is no retry."""
-        self._forget(now)
-        self._calls += 1.0
-
-    def retry(self, now: float) -> bool:
-        """Take a retry; return False if there is none left."""
-        self._forget(now)
-        if self._retries + 1.0 > _SHARE * self._calls + _ALWAYS:
-            self.refused += 1
-            return False
-        self._retries += 1.0
-        return True
-
-    def _forget(self, now: float) -> None:
-        passed = now - self._counted_at
-        if passed < _STEP:
-            return
-        kept = exp(-passed / _LASTS)
-        self._calls *= kept
-        self._retries *= kept
-        self._counted_at = now
-
-
-# The latencies of recent calls, as a histogram.
-
-
-# Bins for each doubling, all of the same width: a quantile is at most an eighth too high.
-_BINS = 8
-# At this number all counts are halved, so that old answers count less.
-_MOST = 2000
-# Fewer answers give no useful quantile.
-_ENOUGH = 20
-
-
-class LatencyHistogram:
-    """The latencies of the last one or two thousand answers."""
-
-    def __init__(self) -> None:
-        self._counts: dict[int, int] = {}
-        self._total = 0
-
-    def add(self, seconds: float) -> None:
-        """Record the latency of one answer."""
-        # From 1/2 to 1, and the power of two that makes it the seconds.
-        part, power = frexp(seconds)
-        place = power * _BINS + int(part * 2 * _BINS) - _BINS
-        self._counts[place] = self._counts.get(place, 0) + 1
-        self._total += 1
-        if self._total >= _MOST:
-            self._counts = {place: count // 2 for place, count in self._counts.items() if count > 1}
-            self._total = sum(self._counts.values())
-
-    def quantile(self, share: float) -> float | None:
-        """Return the seconds in which this share was answered; None after too few answers."""
-        if self._total < _ENOUGH:
-            return None
-        wanted = share * self._total
-        places = iter(sorted(self._counts))
-        place = next(places)
-        wanted -= self._counts[place]
-        while wanted > 0:
-            place = next(places)
-            wanted -= self._counts[place]
-        power, step = divmod(place, _BINS)
-        return ldexp((_BINS + step + 1) / (2 * _BINS), power)
-
-
-# Instances that fail repeatedly get no calls for a while.
-# After five failures in a row an instance is ejected. After its time it gets calls again, few at
-# first; one more failure ejects it for twice as long, and one success clears it. At most half of
-# the instances are ejected: if most calls fail, the fault is probably elsewhere, and the remaining
-# instances would break under the load.
-
-
-# Five failures, 5 s to 300 s, half of it by chance: the failure accrual of Finagle.
-_FIRST = 5.0
-_LONGEST = 300.0
-
-
-class Ejection:
-    """Decides when an instance is ejected; `after` is the number of failures, 0 for never."""
-
-    def __init__(self, after: int, share: float, rng: Random) -> None:
-        self._after = after
-        self._share = share
-        self._rng = rng
-        self.total = 0
-
-    def succeed(self, target: Target) -> None:
-        """Record a success."""
-        target.failures = 0
-        target.ejections = 0
-
-    def fail(self, target: Target, now: float, all: Collection[Target]) -> bool:
-        """Record a failure; return whether it ejects the target."""
-        if target.ejected_until > now:
-            return False  # the call began before the ejection
-        target.failures += 1
-        if not self._after or target.failures < self._after:
-            return False
-        ejected = sum(each.ejected_until > now for each in all)
-        # One of two or three may always be ejected.
-        if ejected + 1 > max(1.0, self._share * len(all)) or len(all) == 1:
-            return False
-        lasts = min(_LONGEST, _FIRST * 2**target.ejections)
-        target.ejections = min(target.ejections + 1, 16)
-        target.ejected_until = target.since = now + lasts * (0.5 + self._rng.random() / 2)
-        target.failures = self._after - 1
-        self.total += 1
-        return True
-
-
 # The number of steps in which an instance warms up.
 _STEPS = 20
 # In seconds: how often the policy `nearest` looks at the distances.
 _DISTANCES_LAST = 1.0
+# In seconds: how often a pool that calls another region looks up its instances.
+_REGIONS_LAST = 0.1
+# A pool of more instances waits so many seconds for each before it follows further ejections:
+# ten times what that takes.
+_LARGE, _PAUSE = 100, 0.000_02
+# A cancelled call has failed if it took this many times the usual latency, and these seconds.
+_LATE_FACTOR, _LATE_AT_LEAST = 2.0, 0.05
+# The usual latency in seconds, until a call has succeeded.
+_ASSUMED_LATENCY = 0.1
 
 
 @frozen
@@ -207,10 +84,8 @@ class PoolRules:
     """The number of instances of a zone that the caller uses; None for all."""
     caller: str = ""
     """The caller's name, which determines its subset."""
-    failures: int = 5
-    """Failures in a row that eject an instance; 0 for never."""
-    ejected_share: float = 0.5
-    """The share of the instances that may be ejected at the same time."""
+    failures: int | None = None
+    """Consecutive failures that eject an instance; 0 for never, None to compare instances."""
     slow_start: float = 10.0
     """Seconds in which the calls of a new instance grow to its share; 0 for at once."""
     home: Callable[[], str | None] | None = None
@@ -228,20 +103,46 @@ def by_region(found: Lookup, failover: tuple[str, ...]) -> list[Lookup]:
     return sorted(answers, key=best_rank)
 
 
-class Pool:
-    """Chooses instances for calls, and learns from their results."""
+def _rank(target: Target) -> int:
+    return rank_of(target.instance)
 
-    def __init__(self, rules: PoolRules, rng: Random) -> None:
+
+def _best_rank(targets: Iterable[Target]) -> int:
+    return min(map(_rank, targets), default=ABSENT)
+
+
+class _Prepared:
+    """The result of steps 1 to 4, for the calls that the same judges apply to."""
+
+    __slots__ = ("lot", "pickers", "rests_until", "stale_at", "version")
+
+    def __init__(self) -> None:
+        self.pickers: list[Picker] = []
+        self.lot: WeightedDraw | None = None
+        self.stale_at = self.rests_until = -inf
+        self.version = 0
+
+
+class Pool:
+    """Chooses instances for calls, and learns from their results.
+
+    A call's `patience` stands for its timeouts: calls with another one ignore its timeout.
+    """
+
+    def __init__(self, rules: PoolRules, rng: Random, health: ServiceHealth | None = None) -> None:
+        """Pools with the same `health` share their ejections; it then replaces `rules.failures`."""
         self._rules = rules
         self._rng = rng
         self._found: Lookup | None = None
         self._canary: Canary | None = None
         self._began_at = 0.0
         self._targets: dict[str, Target] = {}
-        self._pickers: list[Picker] = []
-        self._lot: WeightedDraw | None = None
-        self._stale_at = self._rests_until = -inf
-        self._ejection = Ejection(rules.failures, rules.ejected_share, rng)
+        # Those of other regions, since a retry or a failover last needed them.
+        self._remote: dict[str, Target] = {}
+        # By the judge of the calls' timeouts, if one has expired.
+        self._prepared: dict[Judge | None, _Prepared] = {}
+        self._usual_latency: float | None = None
+        self.health = health or ServiceHealth(rules.failures, rng)
         self.latencies = LatencyHistogram()
         self.budget = RetryBudget()
         self.calls = 0
@@ -254,116 +155,213 @@ class Pool:
         key: str | None = None,
         barred: Collection[str] = (),
         canary: Canary | None = None,
+        failover: Callable[[], Iterable[Lookup]] | None = None,
+        patience: Hashable = None,
     ) -> Target:
         """Return the target of a call that begins now; `found` is the present lookup.
 
         `canary` is a version that gets a share of the calls.
+        `failover` returns the lookups of the regions that calls may go to, the preferred first.
         Raises `NoInstanceError` if there is none besides the `barred` ones, by `name_of`.
         """
-        if found is not self._found or now >= self._stale_at or canary != self._canary:
-            self._canary = canary
-            self._arrange(found, now)
-        if not self._pickers:
+        health = self.health
+        if found is not self._found or canary != self._canary:
+            self._update(found, canary, now)
+        timeouts = health.timeouts_of(patience) if health.timeouts else None
+        prepared = self._prepared.get(timeouts) or self._prepared.setdefault(timeouts, _Prepared())
+        if now >= (
+            prepared.stale_at if prepared.version == health.version else prepared.rests_until
+        ):
+            self._prepare(prepared, now, failover, timeouts)
+        if not prepared.pickers:
             raise nothing(found, self._rules.filter)
-        picker = self._pickers[0] if self._lot is None else self._pickers[self._zone(key)]
+        picker = prepared.pickers[0 if prepared.lot is None else _draw_group(prepared.lot, key)]
         if barred:
-            target = self._pick_other(picker, now, key, barred)
+            target = self._pick_other(picker, now, key, barred, timeouts)
         else:
             target = picker.pick(now, key)
             self.budget.call(now)
-        target.outstanding += 1
-        self.calls += 1
-        return target
+        return self._begin(target, now, timeouts)
 
     def begin_elsewhere(
-        self, answers: Iterable[Lookup], now: float, key: str | None, barred: Collection[str]
+        self,
+        answers: Iterable[Lookup],
+        now: float,
+        key: str | None,
+        barred: Collection[str],
+        patience: Hashable = None,
     ) -> Target | None:
-        """Return a target of the first answer that has one, for a retry that finds none here.
+        """Return a target in another region, for a retry that finds none in this one."""
+        timeouts = self.health.timeouts_of(patience)
+        regions = [
+            untried
+            for targets in self._meet_regions(answers)
+            if (untried := [target for target in targets if target.name not in barred])
+        ]
+        if not regions:
+            return None
+        available = (self._available(targets, now, timeouts) for targets in regions)
+        target = self._pick_once(next(filter(None, available), regions[0]), now, key)
+        return self._begin(target, now, timeouts)
 
-        Its results are not kept: the registry will soon fail over too.
+    def give(
+        self,
+        target: Target,
+        now: float,
+        seconds: float,
+        succeeded: bool | None,
+        error: str = "",
+        timed_out: bool = False,
+        patience: Hashable = None,
+    ) -> None:
+        """Record the end of a call with its duration; `succeeded` is None if that is unknown.
+
+        `error` describes a failure for operators, as in `status 503`.
         """
-        for found in answers:
-            with suppress(NoInstanceError):
-                other = Pool(self._rules, self._rng)
-                target = other.begin_call(found, now, key, barred, self._canary)
-                self.calls += 1
-                return target
-        return None
-
-    def give(self, target: Target, now: float, seconds: float, succeeded: bool | None) -> None:
-        """Record the end of a call with its duration; `succeeded` is None after a cancellation."""
         target.outstanding -= 1
+        health = self.health
+        timeouts = health.timeouts_of(patience, timed_out) if timed_out or health.timeouts else None
         if succeeded:
-            self._ejection.succeed(target)
+            health.general.succeed(target, now, seconds)
+            if timeouts is not None:
+                timeouts.succeed(target, now, seconds)
             target.measure(seconds, now)
             self.latencies.add(seconds)
+            usual = self._usual_latency
+            self._usual_latency = seconds if usual is None else usual + (seconds - usual) / 16
             return
         # A fast failure must not look like a fast answer; a late failure counts as a slow one.
         if seconds > target.latency:
             target.measure(seconds, now)
-        if succeeded is False:
-            self.failures += 1
-            if self._ejection.fail(target, now, self._targets.values()):
-                self._stale_at = min(self._stale_at, self._rests_until)
+        responsible = timeouts if timed_out else health.general
+        for judge in self._judges(timeouts):
+            if succeeded is False and judge is responsible:
+                self.failures += 1
+                judge.fail(target, now, seconds, error, self._targets.values())
+            else:
+                judge.abandon(target, now)
+
+    def is_late(self, seconds: float) -> bool:
+        """Return whether a call that is cancelled after this time counts as timed out."""
+        usual = _ASSUMED_LATENCY if self._usual_latency is None else self._usual_latency
+        return seconds >= max(_LATE_FACTOR * usual, _LATE_AT_LEAST)
 
     def statistics(self, now: float) -> dict[str, int]:
         """Return counts of instances, of calls and of their results."""
         targets = self._targets.values()
         return {
             "instances": len(targets),
-            "ejected": sum(each.ejected_until > now for each in targets),
-            "outstanding": sum(each.outstanding for each in targets),
+            "ejected": sum(target.is_ejected(now) for target in targets),
+            "outstanding": sum(target.outstanding for target in targets),
             "calls": self.calls,
             "failures": self.failures,
-            "ejections": self._ejection.total,
+            "ejections": self.health.ejections,
             "retries_refused": self.budget.refused,
         }
 
+    def _begin(self, target: Target, now: float, timeouts: Judge | None) -> Target:
+        general = self.health.general
+        if general.blocked:
+            general.begin(target, now)
+        if timeouts is not None:
+            timeouts.begin(target, now)
+        target.outstanding += 1
+        self.calls += 1
+        return target
+
+    def _judges(self, timeouts: Judge | None) -> list[Judge]:
+        return [self.health.general] if timeouts is None else [self.health.general, timeouts]
+
+    def _available(
+        self, targets: Iterable[Target], now: float, timeouts: Judge | None
+    ) -> list[Target]:
+        """Return the targets that are not blocked."""
+        available = list(targets)
+        for judge in self._judges(timeouts):
+            if judge.blocked:
+                available = [x for x in available if judge.record_of(x).blocked_until <= now]
+        return available
+
     def _pick_other(
-        self, picker: Picker, now: float, key: str | None, barred: Collection[str]
+        self,
+        picker: Picker,
+        now: float,
+        key: str | None,
+        barred: Collection[str],
+        timeouts: Judge | None,
     ) -> Target:
         if any(each.name not in barred for each in picker.targets):
             return picker.pick_other(now, key, barred)
-        rest = [each for name, each in self._targets.items() if name not in barred]
-        if not rest:
+        untried = [target for name, target in self._targets.items() if name not in barred]
+        if not untried:
             assert self._found is not None
             raise NoInstanceError(
                 f"service {self._found.service!r} has no instance besides the {len(barred)} that"
                 " are excluded: give up, or wait for one",
                 field="exclude",
             )
-        return self._rules.make(self._near(prefer(rest, now)), self._rng).pick(now, key)
+        return self._pick_once(self._available(untried, now, timeouts) or untried, now, key)
 
-    def _near(self, targets: list[Target]) -> list[Target]:
-        find = self._rules.distances
-        return targets if find is None else nearest(targets, find())
+    def _pick_once(self, targets: list[Target], now: float, key: str | None) -> Target:
+        """Run steps 2 to 5 for one retry."""
+        groups = self._group(keep_best(targets, _rank))
+        lot = WeightedDraw([group.share for group in groups], self._rng)
+        chosen = self._narrow(groups[_draw_group(lot, key)].targets)
+        return self._rules.make(chosen, self._rng).pick(now, key)
 
-    def _zone(self, key: str | None) -> int:
-        """Return the group of a call; a key always has the same one."""
-        assert self._lot is not None
-        return self._lot.draw() if key is None else self._lot.at(hash_of(f"zone/{key}") / 2**BITS)
-
-    def _arrange(self, found: Lookup, now: float) -> None:
-        if found is not self._found:
-            self._meet(self._rules.filter.select(tuple(found)), now)
-            self._found = found
-        targets = self._targets.values()
-        warming = [each.warm_up(now, self._rules.slow_start) for each in targets]
+    def _narrow(self, targets: list[Target]) -> list[Target]:
+        """Run step 4."""
         rules = self._rules
-        groups = self._group(prefer(list(targets), now)) if targets else []
-        some = [subset(self._near(each.targets), rules.subset, rules.caller) for each in groups]
-        self._pickers = [self._picker(each) for each in some]
-        self._lot = (
-            WeightedDraw([each.share for each in groups], self._rng) if len(groups) > 1 else None
-        )
-        returns = [each.ejected_until for each in targets if each.ejected_until > now]
-        if any(warming):
-            returns.append(now + self._rules.slow_start / _STEPS)
-        if rules.distances is not None:
-            returns.append(now + _DISTANCES_LAST)
-        pause = max((each.pause * len(each.targets) for each in self._pickers), default=0.0)
-        self._rests_until = now + pause
-        self._stale_at = max(min(returns, default=inf), self._rests_until)
+        near = targets if rules.distances is None else nearest(targets, rules.distances())
+        return subset(near, rules.subset, rules.caller)
+
+    def _update(self, found: Lookup, canary: Canary | None, now: float) -> None:
+        self._canary = canary
+        if found is not self._found:
+            # Instances that come soon after the pool itself do not start slowly: else the first
+            # one would get all the calls.
+            if self._found is None:
+                self._began_at = now
+            is_new = now - self._began_at <= self._rules.slow_start
+            self._targets = self._meet(found, -inf if is_new else now)
+            self._found = found
+        for prepared in self._prepared.values():
+            prepared.stale_at = prepared.rests_until = -inf
+
+    def _prepare(
+        self,
+        prepared: _Prepared,
+        now: float,
+        failover: Callable[[], Iterable[Lookup]] | None,
+        timeouts: Judge | None,
+    ) -> None:
+        rules, judges = self._rules, self._judges(timeouts)
+        changes = [now + _DISTANCES_LAST] if rules.distances is not None else []
+        local = list(self._targets.values())
+        regions = [local]
+        available = self._available(local, now, timeouts)
+        if failover is not None and _best_rank(available) > _best_rank(local):
+            regions += self._meet_regions(failover())
+            available = min((self._available(x, now, timeouts) for x in regions), key=_best_rank)
+            changes.append(now + _REGIONS_LAST)
+        if not available:
+            for judge in judges:
+                judge.retry_soon([target for targets in regions for target in targets], now)
+        best = keep_best(available or local, _rank)
+        if [target for target in best if target.warm_up(now, rules.slow_start)]:
+            changes.append(now + rules.slow_start / _STEPS)
+        changes += [judge.next_return(now) for judge in judges]
+
+        groups = self._group(best) if best else []
+        prepared.pickers = [self._picker(self._narrow(group.targets)) for group in groups]
+        shares = [group.share for group in groups]
+        prepared.lot = WeightedDraw(shares, self._rng) if len(shares) > 1 else None
+        most_targets = len(local) if rules.subset is None else rules.subset
+        pauses = [picker.pause * most_targets for picker in prepared.pickers]
+        pauses.append(_PAUSE * len(local) if len(local) > _LARGE else 0.0)
+        prepared.rests_until = now + max(pauses)
+        prepared.stale_at = max(min(changes), prepared.rests_until)
+        prepared.version = self.health.version
 
     def _group(self, targets: Sequence[Target]) -> list[ZoneGroup]:
         """Return the groups of the zones, or if there is a canary, of both versions."""
@@ -383,29 +381,38 @@ class Pool:
             for each in spread(version, near)
         ]
 
-    def _meet(self, instances: Sequence[Instance], now: float) -> None:
-        """Keep the results of instances that are still there."""
-        # Instances that come soon after the pool itself do not start slowly: else the first one
-        # would get all the calls.
-        if self._found is None:
-            self._began_at = now
-        since = -inf if now - self._began_at <= self._rules.slow_start else now
-        known, self._targets = self._targets, {}
+    def _meet(self, found: Lookup, since: float) -> dict[str, Target]:
+        """Return the targets of a lookup; known ones keep their state."""
+        instances = self._rules.filter.select(tuple(found))
         find_home = self._rules.home
         home = find_home() if find_home and any(each.region for each in instances) else None
+        targets = {}
         for instance in instances:
             if not instance.routed:
                 continue
-            target = known.get(name_of(instance, home))
+            name = name_of(instance, home)
+            target = self._targets.get(name) or self._remote.get(name)
             if target is None or not target.is_at(instance):
                 target = Target(instance, since, home)
             else:
                 target.meet(instance)
-            self._targets[target.name] = target
+            targets[name] = target
+        return targets
+
+    def _meet_regions(self, answers: Iterable[Lookup]) -> list[list[Target]]:
+        regions = [self._meet(found, -inf) for found in answers]
+        self._remote = {name: target for targets in regions for name, target in targets.items()}
+        return [list(targets.values()) for targets in regions]
 
     def _picker(self, targets: list[Target]) -> Picker:
-        """Return a picker for these targets, if possible the present one with its state."""
-        for each in self._pickers:
-            if each.fits(targets):
-                return each
+        """Return a picker for these targets, if possible a present one with its state."""
+        for prepared in self._prepared.values():
+            for picker in prepared.pickers:
+                if picker.fits(targets):
+                    return picker
         return self._rules.make(targets, self._rng)
+
+
+def _draw_group(lot: WeightedDraw, key: str | None) -> int:
+    """Return the group of a call; a key always has the same one."""
+    return lot.draw() if key is None else lot.at(hash_of(f"zone/{key}") / 2**BITS)

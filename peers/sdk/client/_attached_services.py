@@ -223,6 +223,10 @@ class AttachedServices:
         """Return whether a service has an instance, of any status; it is followed from then on."""
         return bool(self.lookup(service, all=True, namespace=namespace, region=region))
 
+    def _table_owner(self) -> Attachment:
+        """For balancers: the object that keeps the results of calls."""
+        return self._attachment
+
     # For balancers, which try hundreds of similar names for an unknown one.
     def _knows_already(self, service: str) -> bool:
         return bool(self._every.get(service))

@@ -3,22 +3,34 @@
 aiohttp asks its connector for a connection to a host, and this one chooses an instance.
 If the connection cannot be made, the connector tries another instance. If it breaks later, aiohttp
 itself sends the request once more, unless its method may change something twice. For that it asks
-for another connection in the same task: so the connector knows which instance to avoid.
+for another connection in the same task: so the connector knows which instance to avoid,
+and refuses the connection if no retry is allowed.
 
 A connector is not told how a request ends, so `_Exchange` observes its response and its timeout.
 """
 
 import asyncio
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
+from contextvars import ContextVar
+from copy import copy
 from functools import partial
-from typing import Any, Unpack
+from typing import Any, NamedTuple, Unpack
 from urllib.request import getproxies
 
-from gossamer.peers.balancing.balancer import Finder
+from gossamer.peers.balancing.balancer import is_cancellation
+from gossamer.peers.balancing.policies import DEFAULT_RETRIES, FailureKind
 from gossamer.peers.model import GossamerError, Instance
 
-from .service_calls import Attempts, Balancing, FailureKind, ServiceCalls, needs_extra
+from .service_calls import (
+    KEY_HEADER,
+    AnyPeer,
+    Attempts,
+    Balancing,
+    Request,
+    ServiceCalls,
+    needs_extra,
+)
 
 with needs_extra("gossamer.contrib.aiohttp", "aiohttp"):
     import aiohttp
@@ -28,28 +40,67 @@ with needs_extra("gossamer.contrib.aiohttp", "aiohttp"):
     from aiohttp.tracing import Trace
     from yarl import URL
 
+# After these, aiohttp sends an idempotent request again.
+_REPEATED_ERRORS = aiohttp.ClientOSError, aiohttp.ServerDisconnectedError
+
 
 def connector(
-    peer: Finder,
+    peer: AnyPeer,
     *,
     suffix: str | None = None,
-    retries: int = 3,
+    retries: int = DEFAULT_RETRIES,
+    is_failure: Callable[[int], bool] | None = None,
     options: dict[str, Any] | None = None,
     **balancing: Unpack[Balancing],
-) -> aiohttp.TCPConnector:
+) -> "_Connector":
     """Return a connector that finds `http://orders/` through a peer; call it under asyncio.
 
         async with aiohttp.ClientSession(connector=connector(peer)) as session:
             async with session.get("http://orders/42") as response:
                 ...
 
-    `suffix` and `retries` are as in `gossamer.contrib.httpx.transport`, and so are the hosts that
-    count as services. Without an instance, a request raises `aiohttp.ClientConnectionError`.
+    `suffix`, `retries` and `is_failure` are as in `gossamer.contrib.httpx.transport`, and so are
+    the hosts that count as services.
+    Without an instance, a request raises `aiohttp.ClientConnectionError`.
     `aiohttp.TCPConnector` gets `options`, and `gossamer.balance.Balancer` further arguments.
     Raises `BadInput` that names the argument.
     """
-    services = ServiceCalls(peer, suffix=suffix, retries=retries, **balancing)
+    services = ServiceCalls(
+        peer, suffix=suffix, retries=retries, is_failure=is_failure, **balancing
+    )
     return _Connector(services, **(options or {}))
+
+
+class _Failure(NamedTuple):
+    """How the latest request of a task has failed."""
+
+    instance: Instance
+    request: "weakref.ref[aiohttp.ClientRequest]"
+    timer: BaseTimerContext
+    final_error: BaseException | None
+    """The error of a broken connection, if the request must not be sent again."""
+
+    def is_repeated_by(self, request: aiohttp.ClientRequest) -> bool:
+        """Whether this is aiohttp's own retry, a new request with the same timer."""
+        return request is not self.request() and _timer_of(request) is self.timer
+
+
+class _Queueing:
+    """Whether an attempt waits, or has waited, for the connector's limit of connections."""
+
+    def __init__(self, attempts: Attempts) -> None:
+        self.attempts = attempts
+        self.is_queued = self.was_queued = False
+
+    def end_by_deadline(self) -> None:
+        """End the attempt, whose request has run out of time."""
+        # After a wait, the instance had only the rest of the time, which may be too little.
+        kind = FailureKind.CALLER if self.was_queued else FailureKind.FINAL
+        self.attempts.end(kind, timed_out=not self.is_queued)
+
+
+# That of the attempt for which this task connects.
+_queueing = ContextVar[_Queueing | None]("queueing", default=None)
 
 
 class _Connector(aiohttp.TCPConnector):
@@ -58,8 +109,11 @@ class _Connector(aiohttp.TCPConnector):
     def __init__(self, services: ServiceCalls, **options: Any) -> None:
         super().__init__(**options)
         self._services = services
-        # The instance that failed the latest request of a task.
-        self._failed = weakref.WeakKeyDictionary[asyncio.Task[Any], Instance]()
+        self._failed = weakref.WeakKeyDictionary[asyncio.Task[Any], _Failure]()
+
+    def statistics(self) -> dict[str, dict[str, int]]:
+        """Return the counters of `Balancer.statistics` for each service that was called."""
+        return self._services.statistics()
 
     async def connect(
         self,
@@ -68,35 +122,73 @@ class _Connector(aiohttp.TCPConnector):
         timeout: aiohttp.ClientTimeout,  # noqa: ASYNC109 - the base class has this name
     ) -> Connection:
         """Return a connection to the first instance that accepts one."""
-        attempts = None if _has_explicit_proxy(req) else self._choose_instance(req.url)
+        attempts = None if _has_explicit_proxy(req) else self._choose_instance(req, timeout)
         if attempts is None:
             return await super().connect(req, traces, timeout)
         req.update_proxy(None, None, None)
         # aiohttp limits each connection; its users expect a limit for all attempts together.
         async with asyncio.timeout(timeout.connect) as limit:
             while True:
+                queueing = _Queueing(attempts)
                 try:
-                    return await self._connect_to(attempts, req, traces, timeout)
-                except (aiohttp.ClientConnectorError, aiohttp.ClientSSLError, TimeoutError):
-                    if not attempts.retry(FailureKind.UNSENT):
+                    return await self._connect_to(queueing, req, traces, timeout)
+                except (
+                    aiohttp.ClientConnectorError,
+                    aiohttp.ClientSSLError,
+                    TimeoutError,
+                ) as error:
+                    kind = FailureKind.CALLER if queueing.is_queued else FailureKind.UNSENT
+                    timed_out = isinstance(error, TimeoutError) and not queueing.is_queued
+                    if not attempts.retry(kind, error, timed_out=timed_out):
                         raise
-                except BaseException:
-                    is_late = limit.expired() or _has_timed_out(_timer_of(req))
-                    attempts.end(FailureKind.FINAL if is_late else FailureKind.CALLER)
+                except BaseException as error:
+                    if limit.expired() or _has_timed_out(_timer_of(req)):
+                        queueing.end_by_deadline()
+                    else:
+                        timed_out = is_cancellation(error) and not queueing.is_queued
+                        attempts.end(FailureKind.CALLER, error, timed_out=timed_out)
                     raise
 
-    def _choose_instance(self, url: URL) -> Attempts | None:
-        task = asyncio.current_task()
-        avoid = None if task is None else self._failed.pop(task, None)
+    async def _wait_for_available_connection(self, *args: Any, **kwargs: Any) -> None:
+        queueing = _queueing.get()
+        if queueing is None:
+            return await super()._wait_for_available_connection(*args, **kwargs)
+        queueing.is_queued = queueing.was_queued = True
+        await super()._wait_for_available_connection(*args, **kwargs)
+        queueing.is_queued = False
+        return queueing.attempts.restart_clock()
+
+    def _choose_instance(
+        self, req: aiohttp.ClientRequest, limits: aiohttp.ClientTimeout
+    ) -> Attempts | None:
+        task, url = asyncio.current_task(), req.url
+        failure = None if task is None else self._failed.pop(task, None)
+        if failure is not None and failure.final_error is not None and failure.is_repeated_by(req):
+            raise failure.final_error
+        timeouts = (
+            _shortest(limits.total, limits.connect, limits.sock_connect),
+            _shortest(limits.total, limits.sock_read),
+        )
+        key = req.headers.get(KEY_HEADER)
+        described = Request(url.scheme, url.raw_path_qs, key, timeouts, self._tls_of(req))
         port = None if url.is_default_port() else url.port
+        avoid = None if failure is None else failure.instance
         try:
-            return self._services.choose_instance(url.host or "", port, avoid=avoid)
+            return self._services.choose_instance(url.host or "", port, described, avoid=avoid)
         except GossamerError as error:
             raise aiohttp.ClientConnectionError(str(error)) from error
 
+    def _tls_of(self, req: aiohttp.ClientRequest) -> Hashable:
+        settings = self._ssl if req.ssl is True else req.ssl
+        if settings is True and req.server_hostname is None:
+            return None
+        return settings if isinstance(settings, bool) else weakref.ref(
+            settings
+        ), req.server_hostname
+
     async def _connect_to(
         self,
-        attempts: Attempts,
+        queueing: _Queueing,
         req: aiohttp.ClientRequest,
         traces: list[Trace],
         limits: aiohttp.ClientTimeout,
@@ -104,21 +196,23 @@ class _Connector(aiohttp.TCPConnector):
         # aiohttp reads the address, and the key of its connection pool, from the request. Only for
         # this moment it has the instance's address: the headers name the service.
         named = req.url, req.server_hostname
-        instance = attempts.instance
+        instance = queueing.attempts.instance
         url = req.url.with_scheme("https") if instance.scheme == "https" else req.url
         req.url = url.with_host(instance.ip or instance.address).with_port(instance.port)
         if req.is_ssl():
             req.server_hostname = named[1] or named[0].host
+        token = _queueing.set(queueing)
         try:
             connection = await super().connect(req, traces, limits)
         finally:
             req.url, req.server_hostname = named
-        _Exchange(req, attempts, partial(self._avoid, asyncio.current_task())).observe(connection)
+            _queueing.reset(token)
+        _Exchange(req, queueing, partial(self._note, asyncio.current_task())).observe(connection)
         return connection
 
-    def _avoid(self, task: asyncio.Task[Any] | None, instance: Instance) -> None:
+    def _note(self, task: asyncio.Task[Any] | None, failure: _Failure) -> None:
         if task is not None:
-            self._failed[task] = instance
+            self._failed[task] = failure
 
 
 class _Exchange:
@@ -127,16 +221,18 @@ class _Exchange:
     def __init__(
         self,
         request: aiohttp.ClientRequest,
-        attempts: Attempts,
-        avoid: Callable[[Instance], None],
+        queueing: _Queueing,
+        note_failure: Callable[[_Failure], None],
     ) -> None:
         # Weak, or the callback would keep a dropped response and its connection alive.
         self._request = weakref.proxy(request)
+        self._request_ref = weakref.ref(request)
         self._timer = _timer_of(request)
         self._response_class = request.response_class
         self._protocol: ResponseHandler | None = None
-        self._attempts = attempts
-        self._avoid = avoid
+        self._queueing = queueing
+        self._attempts = queueing.attempts
+        self._note_failure = note_failure
         self._deadline: asyncio.TimerHandle | None = None
         self._awaits_head = self._is_released = False
         self._body: aiohttp.StreamReader | None = None
@@ -163,7 +259,9 @@ class _Exchange:
         try:
             await response.start(connection)
         except BaseException as error:
-            self._end(FailureKind.FINAL if isinstance(error, Exception) else FailureKind.CALLER)
+            self._end(
+                FailureKind.FINAL if isinstance(error, Exception) else FailureKind.CALLER, error
+            )
             raise
         self._awaits_head, self._body = False, response.content
         self._attempts.receive_status(response.status)
@@ -183,24 +281,39 @@ class _Exchange:
             return
         if self._body is not None and self._body.is_eof():
             self._end(None)
-        elif self._is_broken() or _has_timed_out(self._timer):
-            self._end(FailureKind.FINAL)
+        elif (error := self._error()) is not None:
+            self._end(FailureKind.FINAL, error)
+        elif _has_timed_out(self._timer):
+            self._end(FailureKind.FINAL, TimeoutError())
         else:
             self._end(FailureKind.CALLER if self._body is None else None)
 
-    def _is_broken(self) -> bool:
-        if self._body is not None and isinstance(
-            self._body.exception(), aiohttp.ClientPayloadError
-        ):
-            return True
-        return self._protocol is not None and self._protocol.exception() is not None
+    def _error(self) -> BaseException | None:
+        """Return the error that broke the body or the connection, if any."""
+        in_body = None if self._body is None else self._body.exception()
+        if isinstance(in_body, aiohttp.ClientPayloadError):
+            return in_body
+        return None if self._protocol is None else self._protocol.exception()
 
-    def _end(self, failure: FailureKind | None) -> None:
+    def _end(self, failure: FailureKind | None, error: BaseException | None = None) -> None:
         if self._deadline is not None:
             self._deadline.cancel()
-        self._attempts.end(failure)
-        if self._attempts.failed is self._attempts.instance:
-            self._avoid(self._attempts.instance)
+        attempts = self._attempts
+        if isinstance(error, TimeoutError):
+            self._queueing.end_by_deadline()
+        else:
+            attempts.end(failure, error, timed_out=error is not None and is_cancellation(error))
+        if attempts.failed is attempts.instance:
+            is_final = not attempts.retries and isinstance(error, _REPEATED_ERRORS)
+            # A copy: the traceback refers to the task, which would then never leave the table.
+            final_error = copy(error) if is_final else None
+            self._note_failure(
+                _Failure(attempts.instance, self._request_ref, self._timer, final_error)
+            )
+
+
+def _shortest(*timeouts: float | None) -> float | None:
+    return min(filter(None, timeouts), default=None)
 
 
 def _timer_of(request: aiohttp.ClientRequest) -> BaseTimerContext:

@@ -1,10 +1,11 @@
 """Transports for httpx that call services by name: `http://orders/`."""
 
+from collections.abc import Callable
 from typing import Unpack
 
-from gossamer.peers.balancing.balancer import Finder
+from gossamer.peers.balancing.policies import DEFAULT_RETRIES
 
-from .service_calls import Balancing, ServiceCalls, needs_extra
+from .service_calls import AnyPeer, Balancing, needs_extra
 from .transports import AsyncTransport, SyncTransport
 
 with needs_extra("gossamer.contrib.httpx", "httpx"):
@@ -26,13 +27,15 @@ class _AsyncTransport(AsyncTransport, httpx.AsyncBaseTransport):
 
 
 def transport(
-    peer: Finder,
+    peer: AnyPeer,
     *,
     suffix: str | None = None,
-    retries: int = 3,
+    retries: int = DEFAULT_RETRIES,
+    is_failure: Callable[[int], bool] | None = None,
     inner: httpx.BaseTransport | None = None,
+    trust_env: bool = True,
     **balancing: Unpack[Balancing],
-) -> httpx.BaseTransport:
+) -> _SyncTransport:
     """Return a transport for `httpx.Client` that finds `http://orders/` through a peer.
 
         with httpx.Client(transport=transport(peer)) as client:
@@ -42,30 +45,36 @@ def transport(
     With `suffix="mesh"`, only hosts such as `http://orders.mesh/` are services.
     If a connection fails, or breaks during a request that changes nothing, the transport tries up
     to `retries` other instances. Without an instance, a request raises `httpx.ConnectError`.
+    `is_failure(status)` says which responses count against an instance; by default 5xx and 429.
 
     `inner` sends the requests, with your own certificates and limits; closing this transport closes
-    it too. Further arguments are passed to `gossamer.balance.Balancer`.
+    it too. Without `inner`, other hosts follow the environment's proxies, unless `trust_env` is
+    false. Further arguments are passed to `gossamer.balance.Balancer`.
     Raises `BadInput` that names the argument.
     """
-    services = ServiceCalls(peer, suffix=suffix, retries=retries, **balancing)
-    return _SyncTransport(services, inner or httpx.HTTPTransport())
+    return _SyncTransport(
+        peer, inner, trust_env, suffix=suffix, retries=retries, is_failure=is_failure, **balancing
+    )
 
 
 def async_transport(
-    peer: Finder,
+    peer: AnyPeer,
     *,
     suffix: str | None = None,
-    retries: int = 3,
+    retries: int = DEFAULT_RETRIES,
+    is_failure: Callable[[int], bool] | None = None,
     inner: httpx.AsyncBaseTransport | None = None,
+    trust_env: bool = True,
     **balancing: Unpack[Balancing],
-) -> httpx.AsyncBaseTransport:
+) -> _AsyncTransport:
     """Return a transport for `httpx.AsyncClient` that finds `http://orders/` through a peer.
 
         async with httpx.AsyncClient(transport=async_transport(peer)) as client:
             await client.get("http://orders/42")
 
-    It works under asyncio and trio, with every kind of peer. The arguments are those of
-    `transport`.
+    It works under asyncio and trio, with every embedded or attached peer. The arguments are those
+    of `transport`.
     """
-    services = ServiceCalls(peer, suffix=suffix, retries=retries, **balancing)
-    return _AsyncTransport(services, inner or httpx.AsyncHTTPTransport())
+    return _AsyncTransport(
+        peer, inner, trust_env, suffix=suffix, retries=retries, is_failure=is_failure, **balancing
+    )

@@ -1,10 +1,11 @@
 """Transports for httpx2 that call services by name: `http://orders/`."""
 
+from collections.abc import Callable
 from typing import Unpack
 
-from gossamer.peers.balancing.balancer import Finder
+from gossamer.peers.balancing.policies import DEFAULT_RETRIES
 
-from .service_calls import Balancing, ServiceCalls, needs_extra
+from .service_calls import AnyPeer, Balancing, needs_extra
 from .transports import AsyncTransport, SyncTransport
 
 with needs_extra("gossamer.contrib.httpx2", "httpx2"):
@@ -26,13 +27,15 @@ class _AsyncTransport(AsyncTransport, httpx2.AsyncBaseTransport):
 
 
 def transport(
-    peer: Finder,
+    peer: AnyPeer,
     *,
     suffix: str | None = None,
-    retries: int = 3,
+    retries: int = DEFAULT_RETRIES,
+    is_failure: Callable[[int], bool] | None = None,
     inner: httpx2.BaseTransport | None = None,
+    trust_env: bool = True,
     **balancing: Unpack[Balancing],
-) -> httpx2.BaseTransport:
+) -> _SyncTransport:
     """Return a transport for `httpx2.Client` that finds `http://orders/` through a peer.
 
         with httpx2.Client(transport=transport(peer)) as client:
@@ -41,18 +44,21 @@ def transport(
     The arguments and rules are those of `gossamer.contrib.httpx.transport`.
     Without an instance, a request raises `httpx2.ConnectError`.
     """
-    services = ServiceCalls(peer, suffix=suffix, retries=retries, **balancing)
-    return _SyncTransport(services, inner or httpx2.HTTPTransport())
+    return _SyncTransport(
+        peer, inner, trust_env, suffix=suffix, retries=retries, is_failure=is_failure, **balancing
+    )
 
 
 def async_transport(
-    peer: Finder,
+    peer: AnyPeer,
     *,
     suffix: str | None = None,
-    retries: int = 3,
+    retries: int = DEFAULT_RETRIES,
+    is_failure: Callable[[int], bool] | None = None,
     inner: httpx2.AsyncBaseTransport | None = None,
+    trust_env: bool = True,
     **balancing: Unpack[Balancing],
-) -> httpx2.AsyncBaseTransport:
+) -> _AsyncTransport:
     """Return a transport for `httpx2.AsyncClient` that finds `http://orders/` through a peer.
 
         async with httpx2.AsyncClient(transport=async_transport(peer)) as client:
@@ -61,5 +67,6 @@ def async_transport(
     It works under asyncio and trio, with every kind of peer. The arguments are those of
     `transport`.
     """
-    services = ServiceCalls(peer, suffix=suffix, retries=retries, **balancing)
-    return _AsyncTransport(services, inner or httpx2.AsyncHTTPTransport())
+    return _AsyncTransport(
+        peer, inner, trust_env, suffix=suffix, retries=retries, is_failure=is_failure, **balancing
+    )

@@ -10,7 +10,7 @@
 import sys
 import weakref
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from contextlib import suppress
 from contextvars import ContextVar
 from copy import copy
@@ -18,15 +18,17 @@ from time import monotonic
 from typing import TYPE_CHECKING, Any, NoReturn, ParamSpec, Unpack
 from urllib.parse import urlsplit
 
-from gossamer.peers.balancing.balancer import Finder
+from gossamer.peers.balancing.balancer import is_cancellation
+from gossamer.peers.balancing.policies import DEFAULT_RETRIES, FailureKind, kind_of_break
 from gossamer.peers.model import GossamerError, Instance
 
 from .service_calls import (
+    KEY_HEADER,
+    AnyPeer,
     Attempts,
     Balancing,
-    FailureKind,
+    Request,
     ServiceCalls,
-    kind_of_break,
     needs_extra,
 )
 
@@ -64,6 +66,9 @@ if TYPE_CHECKING:
         raise NotImplementedError
 
     class _Session(requests.Session):
+        statistics: Callable[[], dict[str, dict[str, int]]]
+        """Returns the counters of `Balancer.statistics` for each service that was called."""
+
         @_with_instance(requests.Session.request)
         def request(self) -> None: ...
         @_with_instance(requests.Session.get)
@@ -86,10 +91,11 @@ else:
 
 
 def session(
-    peer: Finder,
+    peer: AnyPeer,
     *,
     suffix: str | None = None,
-    retries: int = 3,
+    retries: int = DEFAULT_RETRIES,
+    is_failure: Callable[[int], bool] | None = None,
     options: dict[str, Any] | None = None,
     **balancing: Unpack[Balancing],
 ) -> _Session:
@@ -98,31 +104,38 @@ def session(
         with session(peer) as client:
             client.get("http://orders/42")
 
-    `suffix` and `retries` are as in `gossamer.contrib.httpx.transport`, and so are the hosts that
-    count as services. Without an instance, a request raises `requests.ConnectionError`.
+    `suffix`, `retries` and `is_failure` are as in `gossamer.contrib.httpx.transport`, and so are
+    the hosts that count as services.
+    Without an instance, a request raises `requests.ConnectionError`.
     `HTTPAdapter` gets `options`, and `gossamer.balance.Balancer` further arguments.
     Raises `BadInput` that names the argument.
     """
-    by_name = adapter(peer, suffix=suffix, retries=retries, options=options, **balancing)
+    by_name = adapter(
+        peer, suffix=suffix, retries=retries, is_failure=is_failure, options=options, **balancing
+    )
     made = _Session()
+    made.statistics = by_name.statistics
     for scheme in _DEFAULT_PORTS:
         made.mount(f"{scheme}://", by_name)
     return made
 
 
 def adapter(
-    peer: Finder,
+    peer: AnyPeer,
     *,
     suffix: str | None = None,
-    retries: int = 3,
+    retries: int = DEFAULT_RETRIES,
+    is_failure: Callable[[int], bool] | None = None,
     options: dict[str, Any] | None = None,
     **balancing: Unpack[Balancing],
-) -> HTTPAdapter:
+) -> "_Adapter":
     """Return the adapter of `session`, for a session of your own; the arguments are the same.
 
     Mount it for `http://` and `https://`, or for one service, as in `http://orders/`.
     """
-    services = ServiceCalls(peer, suffix=suffix, retries=retries, **balancing)
+    services = ServiceCalls(
+        peer, suffix=suffix, retries=retries, is_failure=is_failure, **balancing
+    )
     return _Adapter(services, **{"pool_connections": _POOLS_LIMIT, **(options or {})})
 
 
@@ -194,6 +207,10 @@ class _Adapter(HTTPAdapter):
     def max_retries(self, retry: urllib3.Retry) -> None:
         self._max_retries = retry
 
+    def statistics(self) -> dict[str, dict[str, int]]:
+        """Return the counters of `Balancer.statistics` for each service that was called."""
+        return self._services.statistics()
+
     def __getstate__(self) -> NoReturn:
         raise TypeError("a session with a peer cannot be pickled: make one in each process")
 
@@ -208,7 +225,7 @@ class _Adapter(HTTPAdapter):
     ) -> Response:
         """Return the response of the first instance that gives one."""
         self._tidy()
-        attempts = self._choose_instance(request)
+        attempts = self._choose_instance(request, timeout, _tls_of(verify, cert))
         if attempts is None:
             return super().send(request, stream, timeout, verify, cert, proxies)
         retry = urllib3.Retry.from_int(self._max_retries)
@@ -223,7 +240,8 @@ class _Adapter(HTTPAdapter):
                 retry = wanted.rest
                 _prepare_retry(request, attempts, wanted)
             except BaseException as error:
-                if not attempts.retry(_kind(request, error)):
+                timed_out = _is_timeout(error) or is_cancellation(error)
+                if not attempts.retry(_kind(request, error), error, timed_out=timed_out):
                     if isinstance(error, requests.RequestException):
                         error.request = request
                     raise
@@ -260,15 +278,22 @@ class _Adapter(HTTPAdapter):
         """Return a response to the request that the caller made."""
         return super().build_response(req.named if isinstance(req, _Addressed) else req, resp)
 
-    def _choose_instance(self, request: PreparedRequest) -> Attempts | None:
+    def _choose_instance(
+        self, request: PreparedRequest, timeout: Any, tls: Hashable
+    ) -> Attempts | None:
         """Choose an instance; return None if the URL names no service."""
         try:
             url = urlsplit(request.url or "")
             port = None if url.port == _DEFAULT_PORTS.get(url.scheme) else url.port
         except ValueError:
             return None  # requests has its own errors for such a URL
+        if not url.hostname:
+            return None
+        key = request.headers.get(KEY_HEADER)
+        key = key.decode(errors="replace") if isinstance(key, bytes) else key
+        described = Request(url.scheme, request.path_url, key, _seconds_of(timeout), tls)
         try:
-            return self._services.choose_instance(url.hostname, port) if url.hostname else None
+            return self._services.choose_instance(url.hostname, port, described)
         except GossamerError as error:
             raise requests.ConnectionError(str(error), request=request) from error
 
@@ -286,7 +311,8 @@ class _Adapter(HTTPAdapter):
                 dropped()
             elif dropped.detach():
                 has_failed = isinstance(error, urllib3.exceptions.HTTPError)
-                attempts.end(FailureKind.FINAL if has_failed else None)
+                timed_out = isinstance(error, urllib3.exceptions.ReadTimeoutError)
+                attempts.end(FailureKind.FINAL if has_failed else None, error, timed_out=timed_out)
 
         body.release_conn = release  # type: ignore[method-assign]
 
@@ -310,7 +336,8 @@ class _Adapter(HTTPAdapter):
 def _prepare_retry(request: PreparedRequest, attempts: Attempts, wanted: _RetryWanted) -> None:
     """End the failed attempt, back off, and choose the next instance."""
     if wanted.response is None:
-        attempts.end(FailureKind.FINAL)
+        error = wanted.rest.history[-1].error
+        attempts.end(FailureKind.FINAL, error, timed_out=_is_timeout(error))
     else:
         attempts.receive_status(wanted.response.status)
         attempts.end()
@@ -340,6 +367,30 @@ def _limit(timeout: Any, attempts: Attempts) -> Any:
     left = max(left, _SHORTEST_TIMEOUT)
     limit.total = min(limit.total, left) if isinstance(limit.total, int | float) else left
     return limit
+
+
+def _seconds_of(timeout: Any) -> tuple[float | None, ...]:
+    """Return the timeouts for the connection and for the response."""
+    if isinstance(timeout, urllib3.Timeout):
+        unstarted = timeout.clone()
+        timeout = unstarted.connect_timeout, unstarted.total or unstarted.read_timeout
+    given = timeout if isinstance(timeout, tuple) else (timeout, timeout)
+    return tuple(seconds if isinstance(seconds, int | float) else None for seconds in given)
+
+
+def _tls_of(verify: Any, cert: Any) -> Hashable:
+    return None if verify is True and cert is None else (str(verify), str(cert))
+
+
+def _is_timeout(error: BaseException | None) -> bool:
+    """Return whether an error of requests or urllib3 is a timeout, or wraps one."""
+    # urllib3 derives the error of a refused connection from that of a timeout.
+    if error is None or isinstance(error, urllib3.exceptions.NewConnectionError):
+        return False
+    if isinstance(error, requests.Timeout | urllib3.exceptions.TimeoutError | TimeoutError):
+        return True
+    wrapped = (getattr(error, "reason", None), *error.args)
+    return any(_is_timeout(cause) for cause in wrapped if isinstance(cause, BaseException))
 
 
 def _kind(request: PreparedRequest, error: BaseException) -> FailureKind:

@@ -4,40 +4,47 @@
 decides, not the registry. So `http://ordrs/` fails and never reaches a host of that name, and no
 member of the mesh can take over requests to `api.example.com` by registering it.
 
-**When a request is retried:**
+**Retries** follow `policies/_retries.py`. When all instances here were tried, the regions of the
+traffic rule `failover` are next. A retry that the client library or its user decides on avoids the
+instance that has failed.
 
-1. If there was no connection, nothing was sent: any request may go to another instance.
-2. If the connection broke later, the instance may have processed the request. Only a request that
-   changes nothing is sent again, and only while the service's retry budget lasts.
-3. Each instance is tried once, and at most `retries` instances after the first.
-4. When all instances here were tried, the regions of the traffic rule `failover` are next.
-5. A retry that the client library or its user decides on avoids the instance that has failed.
+**Balancers belong to the peer**, so a client that lives for one request knows as much as any other.
+Clients share results if they agree on what a failure is, and reach instances in the same way.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from enum import Enum, auto
+from inspect import iscoroutinefunction
+from operator import add
 from threading import Lock
 from time import monotonic
-from typing import TypedDict, Unpack
+from typing import NamedTuple, TypeAlias, TypedDict, Unpack
 
-from gossamer.peers.balancing.balancer import Balancer, Call, Finder
-from gossamer.peers.balancing.policies import Policy, PolicyName
+from gossamer.peers.balancing.balancer import Attempt, Balancer, Deadline, Finder, read_peer
+from gossamer.peers.balancing.policies import (
+    FAILURE_STATUSES,
+    FailureKind,
+    Policy,
+    PolicyName,
+    should_retry,
+)
 from gossamer.peers.model import (
     ALL_REGIONS,
     BadInput,
     Instance,
+    Lookup,
     NoInstanceError,
     full_name,
     split_name,
 )
+from gossamer.peers.sdk.protocols import AsyncView
 
-# Programs call fewer services than this. Beyond it, the oldest balancer and its latencies go.
-_BALANCERS_LIMIT = 1000
-# Sent by proxies, and by services that start or stop. A 500 may be the request's own fault.
-_UNAVAILABLE = frozenset({502, 503, 504})
-# These methods change nothing (RFC 9110, 9.2.1).
-_SAFE = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
+KEY_HEADER = "Gossamer-Key"
+# Programs call fewer services than this. Beyond it, a client forgets the oldest.
+_SERVICES_LIMIT = 1000
+_TLS_SETTINGS_LIMIT = 16
+
+AnyPeer: TypeAlias = Finder | AsyncView
 
 
 @contextmanager
@@ -51,38 +58,43 @@ def needs_extra(module: str, extra: str) -> Iterator[None]:
         ) from error
 
 
-class FailureKind(Enum):
-    """Why an attempt failed: decides about a retry, and whether the instance is to blame."""
+class Request(NamedTuple):
+    """What balancing needs to know of a request, from any library."""
 
-    UNSENT = auto()
-    """There was no connection, so another instance may get the request."""
-    BROKEN = auto()
-    """The connection broke, and the request may be repeated."""
-    FINAL = auto()
-    """The instance failed, and the request must not be repeated."""
-    CALLER = auto()
-    """The caller cancelled the request or made a mistake; the instance is not to blame."""
+    scheme: str = "http"
+    path: str = "/"
+    """With the query."""
+    key: str | None = None
+    """The value of `KEY_HEADER`."""
+    timeouts: tuple[float | None, ...] = ()
+    """In seconds: for the connection, and for the response."""
+    tls: Hashable = None
+    """Equal for equal TLS settings; None for the library's defaults."""
 
 
-def kind_of_break(method: str | None, *, has_stream: bool) -> FailureKind:
-    """Classify a connection that broke; a body from a file or generator can be sent only once."""
-    return FailureKind.BROKEN if method in _SAFE and not has_stream else FailureKind.FINAL
+_PLAIN_REQUEST = Request()
 
 
 class Attempts:
     """The attempts of one request; `instance` is the one to send it to."""
 
-    def __init__(self, balancer: Balancer, retries: int, *, avoid: Instance | None = None) -> None:
+    def __init__(
+        self, client: "ServiceCalls", balancer: Balancer, request: Request, avoid: Instance | None
+    ) -> None:
         """Choose the first instance, `avoid` only if there is no other.
 
         Raises `NoInstanceError` if there is none.
         """
         rules = balancer.traffic
+        self._client = client
         self._balancer = balancer
-        self._retries = retries if rules.retries is None else rules.retries
+        self._key = request.path if request.key is None and client.needs_key else request.key
+        self._timeouts = request.timeouts
         self._ends = None if rules.timeout is None else monotonic() + rules.timeout
         self._tried: list[Instance] = []
-        self._call: Call | None = None
+        self._attempt: Attempt | None = None
+        self._began = 0.0
+        self.retries = client.retries if rules.retries is None else rules.retries
         self.failed: Instance | None = None
         """The instance that failed last, which a retry of this request should avoid."""
         self.instance = self._choose() if avoid is None else self._choose_other(avoid)
@@ -99,14 +111,22 @@ class Attempts:
         scheme = "https" if instance.scheme == "https" else scheme
         return scheme, instance.ip or instance.address, instance.port
 
-    def retry(self, failure: FailureKind) -> bool:
-        """End the failed attempt; return whether `instance` is another one to try."""
-        self.end(failure)
-        if self.seconds_left == 0:
-            return False
-        if len(self._tried) > self._retries or failure in {FailureKind.FINAL, FailureKind.CALLER}:
-            return False
-        if failure is FailureKind.BROKEN and not self._balancer.may_retry():
+    def restart_clock(self) -> None:
+        """Time the attempt from now on: so far it has waited for a connection of the client."""
+        self._began = self._balancer._clock()
+
+    def retry(
+        self, failure: FailureKind, error: BaseException | None = None, *, timed_out: bool = False
+    ) -> bool:
+        """End the failed attempt, as `end` does; return whether to try the new `instance`."""
+        self.end(failure, error, timed_out=timed_out)
+        if not should_retry(
+            failure,
+            attempts=len(self._tried),
+            retries=self.retries,
+            seconds_left=self.seconds_left,
+            take_from_budget=self._balancer.may_retry,
+        ):
             return False
         try:
             self.instance = self._choose()
@@ -127,23 +147,33 @@ class Attempts:
 
     def receive_status(self, status: int) -> None:
         """Judge the instance by the status of its response; the body is still to come."""
-        if self._call is not None and status in _UNAVAILABLE:
-            self._call.fail()
+        if self._attempt is not None and status in self._client.failure_statuses:
+            self._attempt.error = f"status {status}"
             self.failed = self.instance
 
-    def end(self, failure: FailureKind | None = None) -> None:
-        """End the request after its response was read, or has failed. Later calls do nothing."""
-        call, self._call = self._call, None
-        if call is None:
+    def end(
+        self,
+        failure: FailureKind | None = None,
+        error: BaseException | None = None,
+        *,
+        timed_out: bool = False,
+    ) -> None:
+        """End the request after its response was read, or has failed. Later calls do nothing.
+
+        `timed_out` with `CALLER` is a cancellation, which counts if the instance had enough time.
+        """
+        attempt, self._attempt = self._attempt, None
+        if attempt is None:
             return
-        if failure is FailureKind.CALLER:
-            # Balancers do not blame the instance for errors that are no `Exception`.
-            call.__exit__(GeneratorExit, GeneratorExit(), None)
-            return
-        if failure is not None:
-            call.fail()
-            self.failed = self.instance
-        call.__exit__(None, None, None)
+        succeeded: bool | None = failure is None and not attempt.error
+        if failure is not None and not attempt.error:
+            attempt.error = "timeout" if timed_out else type(error).__name__ if error else ""
+            attempt.timed_out = timed_out
+            if failure is FailureKind.CALLER:
+                succeeded = None
+            else:
+                self.failed = self.instance
+        self._balancer.end(attempt, self._began, succeeded)
 
     def _choose_other(self, avoid: Instance) -> Instance:
         try:
@@ -152,11 +182,11 @@ class Attempts:
             return self._choose()
 
     def _choose(self, *avoid: Instance) -> Instance:
-        call = self._balancer.call(exclude=(*self._tried, *avoid))
-        instance = call.__enter__()
-        self._call = call
-        self._tried.append(instance)
-        return instance
+        self._attempt, self._began = self._balancer.begin(
+            self._key, (*self._tried, *avoid), self._client.deadline, self._timeouts
+        )
+        self._tried.append(self._attempt.instance)
+        return self._attempt.instance
 
 
 class Balancing(TypedDict, total=False):
@@ -169,29 +199,70 @@ class Balancing(TypedDict, total=False):
     subset: int | None
     tag: str | Iterable[str] | None
     metadata: Mapping[str, str] | None
-    eject_after: int
+    eject_after: int | None
     slow_start: float
 
 
+class _Service:
+    """A service that a client calls, with its balancers by the TLS settings of requests."""
+
+    def __init__(self, peer: Finder, name: str) -> None:
+        self.name = name
+        self.balancers: dict[Hashable, Balancer] = {}
+        self._peer = peer
+        self._found: Lookup | None = None
+        self._has_tls = False
+
+    def has_tls(self) -> bool:
+        """Return whether any of its instances asks for TLS."""
+        found = self._peer.lookup(self.name)
+        if found is not self._found:
+            self._has_tls = any(instance.scheme == "https" for instance in found)
+            self._found = found
+        return self._has_tls
+
+
 class ServiceCalls:
-    """Finds the services that URLs name, with a balancer for each; threads may share it."""
+    """Finds the services that the URLs of one client name; threads may share it."""
 
     def __init__(
-        self, peer: Finder, *, suffix: str | None, retries: int, **balancing: Unpack[Balancing]
+        self,
+        peer: AnyPeer,
+        *,
+        suffix: str | None,
+        retries: int,
+        is_failure: Callable[[int], bool] | None = None,
+        route: Hashable = None,
+        **balancing: Unpack[Balancing],
     ) -> None:
-        """Raises `BadInput` that names the argument."""
+        """Raises `BadInput` that names the argument.
+
+        `route` is equal for clients that reach instances in the same way; None for directly.
+        """
         if type(retries) is not int or retries < 0:
             raise BadInput("retries", f"retries must be a non-negative integer, not {retries!r}")
-        self._retries = retries
+        self.retries = retries
+        self.failure_statuses = _read_failure_rule(is_failure)
+        self.deadline = Deadline()
+        self.needs_key = balancing.get("policy") in ("ring", "maglev")
+        self._route = route
         self._suffix = _read_suffix(suffix)
-        self._peer = peer
+        self._peer = read_peer(peer)
+        tag = balancing.get("tag")
+        if isinstance(tag, Iterator):  # each balancer reads it
+            balancing["tag"] = list(tag)
         self._balancing = balancing
-        self._balancers: dict[str, Balancer] = {}
+        self._services: dict[str, _Service] = {}
         self._lock = Lock()
-        Balancer(peer, "any", **balancing)  # refuses wrong arguments now, not at the first request
+        Balancer(self._peer, "any", **balancing)  # refuses wrong arguments before any request
 
     def choose_instance(
-        self, host: str, port: int | None, *, avoid: Instance | None = None
+        self,
+        host: str,
+        port: int | None,
+        request: Request = _PLAIN_REQUEST,
+        *,
+        avoid: Instance | None = None,
     ) -> Attempts | None:
         """Choose an instance, `avoid` only if there is no other; return None for other hosts.
 
@@ -201,8 +272,26 @@ class ServiceCalls:
         name = None if port is not None else self._name(host)
         if name is None:
             return None
-        balancer = self._balancers.get(name) or self._balancer(name)
-        return Attempts(balancer, self._retries, avoid=avoid)
+        service = self._services.get(name) or self._find(name)
+        if service is None:
+            # It is not kept: it only raises the error that there is no instance.
+            asked = full_name(name, self._balancing.get("namespace"))
+            return Attempts(self, Balancer(self._peer, asked, **self._balancing), request, avoid)
+        # The host is the name that certificates must have.
+        tls = (request.tls, host) if request.scheme == "https" or service.has_tls() else None
+        balancer = service.balancers.get(tls) or self._balancer(service, tls)
+        return Attempts(self, balancer, request, avoid)
+
+    def statistics(self) -> dict[str, dict[str, int]]:
+        """Return the counters of `Balancer.statistics` for each service that was called."""
+        totals: dict[str, dict[str, int]] = {}
+        for service in list(self._services.values()):
+            total = totals.setdefault(service.name, {})
+            for balancer in list(service.balancers.values()):
+                for name, count in balancer.statistics().items():
+                    combine = max if name in {"instances", "ejected"} else add
+                    total[name] = combine(total.get(name, 0), count)
+        return totals
 
     def _name(self, host: str) -> str | None:
         if self._suffix is not None:
@@ -210,7 +299,7 @@ class ServiceCalls:
             return name if name and name != host else None
         return None if "." in host or ":" in host or host == "localhost" else host
 
-    def _balancer(self, name: str) -> Balancer:
+    def _find(self, name: str) -> _Service | None:
         asked = full_name(name, self._balancing.get("namespace"))
         found = self._peer.lookup(asked)
         if not found and not found.meant and isinstance(getattr(self._peer, "region", None), str):
@@ -221,13 +310,29 @@ class ServiceCalls:
         namespace, spelled = split_name(meant)
         if (namespace, spelled.lower()) != split_name(asked):
             meant = asked
-        balancer = Balancer(self._peer, meant, **self._balancing)
-        if found or meant != asked:
-            with self._lock:
-                if len(self._balancers) >= _BALANCERS_LIMIT:
-                    del self._balancers[next(iter(self._balancers))]
-                return self._balancers.setdefault(name, balancer)
-        return balancer  # not kept: it only raises the error that there is no instance
+        if not found and meant == asked:
+            return None
+        with self._lock:
+            if len(self._services) >= _SERVICES_LIMIT:
+                del self._services[next(iter(self._services))]
+            return self._services.setdefault(name, _Service(self._peer, meant))
+
+    def _balancer(self, service: _Service, tls: Hashable) -> Balancer:
+        own = Balancer(self._peer, service.name, **self._balancing)
+        shared = own._shared((self.failure_statuses, self._route, tls))
+        with self._lock:
+            if len(service.balancers) >= _TLS_SETTINGS_LIMIT:
+                del service.balancers[next(iter(service.balancers))]
+            return service.balancers.setdefault(tls, shared)
+
+
+def _read_failure_rule(is_failure: object) -> frozenset[int]:
+    """Return the statuses that a rule counts as failures, by which rules can be compared."""
+    if is_failure is None:
+        return FAILURE_STATUSES
+    if not callable(is_failure) or iscoroutinefunction(is_failure):
+        raise BadInput("is_failure", "is_failure must be a function that takes a status code")
+    return frozenset(filter(is_failure, range(100, 1000)))
 
 
 def _read_suffix(suffix: object) -> str | None:

@@ -4,14 +4,17 @@ This file imports neither, so a program needs only its own. The module for each 
 library's base classes to the classes here, and names it in `library`.
 """
 
-from collections.abc import AsyncIterator, Iterator, Mapping
-from functools import cache
+from collections.abc import AsyncIterator, Hashable, Iterator, Mapping
+from functools import cache, cached_property
 from typing import Any
-from weakref import WeakKeyDictionary
+from urllib.request import getproxies
+from weakref import WeakKeyDictionary, ref
 
-from gossamer.peers.model import GossamerError
+from gossamer.peers.balancing.balancer import is_cancellation
+from gossamer.peers.balancing.policies import FailureKind, kind_of_break
+from gossamer.peers.model import BadInput, GossamerError
 
-from .service_calls import Attempts, FailureKind, ServiceCalls, kind_of_break
+from .service_calls import KEY_HEADER, AnyPeer, Attempts, Request, ServiceCalls
 
 
 class _Transport:
@@ -19,20 +22,54 @@ class _Transport:
 
     library: Any
 
-    def __init__(self, services: ServiceCalls, inner: Any) -> None:
-        self._services = services
-        self._inner = inner
+    # The names of the library's client and transport, and of the method that sends a request.
+    _client: str
+    _plain: str
+    _sends: str
+
+    def __init__(self, peer: AnyPeer, inner: Any, trust_env: bool, **options: Any) -> None:
+        plain = getattr(self.library, self._plain)
+        if inner is not None and not hasattr(inner, self._sends):
+            raise BadInput(
+                "inner",
+                f"inner must be a transport for {self._client}, such as {self._plain}, not"
+                f" {type(inner).__name__}",
+            )
+        self._is_plain = inner is None or type(inner) is plain
+        self._services = ServiceCalls(peer, route=_route_of(inner, self._is_plain), **options)
+        self._inner = plain(trust_env=trust_env) if inner is None else inner
+        self._tls = None if inner is None and trust_env else _tls_of(self._inner)
+        # The library ignores the environment's proxies if it is given a transport.
+        self._has_proxies = inner is None and trust_env and bool(getproxies())
         # A transport around this one retries by sending the same request again.
         self._attempts = WeakKeyDictionary[Any, Attempts]()
-        plain = self.library.HTTPTransport, self.library.AsyncHTTPTransport
-        self._connects_to_raw_host = type(inner) in plain
+
+    def statistics(self) -> dict[str, dict[str, int]]:
+        """Return the counters of `Balancer.statistics` for each service that was called."""
+        return self._services.statistics()
+
+    @cached_property
+    def _plain_client(self) -> Any:
+        return getattr(self.library, self._client)()
+
+    def _transport_for_host(self, url: Any) -> Any:
+        """Return the transport for a URL that names no service."""
+        return self._plain_client._transport_for_url(url) if self._has_proxies else self._inner
 
     def _choose_instance(self, request: Any) -> Attempts | None:
         """Choose an instance; return None if the URL names no service."""
         url, earlier = request.url, self._attempts.get(request)
         avoid = None if earlier is None else earlier.failed
+        timeouts = request.extensions.get("timeout", {})
+        described = Request(
+            url.scheme,
+            url.raw_path.decode(),
+            request.headers.get(KEY_HEADER),
+            (timeouts.get("connect"), timeouts.get("read")),
+            (self._tls, name) if (name := request.extensions.get("sni_hostname")) else self._tls,
+        )
         try:
-            attempts = self._services.choose_instance(url.host, url.port, avoid=avoid)
+            attempts = self._services.choose_instance(url.host, url.port, described, avoid=avoid)
         except GossamerError as error:
             raise self.library.ConnectError(str(error), request=request) from error
         if attempts is not None:
@@ -59,10 +96,17 @@ class _Transport:
             raw_host = _CertifiedHost(raw_host)
             raw_host.name = extensions["sni_hostname"]
         # Tracing, such as OpenTelemetry's, reads the URL in the library's own transport.
-        shown_host = url.host if self._connects_to_raw_host else host
+        shown_host = url.host if self._is_plain else host
         addressed.url = _url_class(self.library.URL)(addressed.url, host=shown_host)
         addressed.url.raw_host = raw_host
         return addressed
+
+    def _retry(
+        self, request: Any, attempts: Attempts, error: BaseException, *, is_queued: bool = False
+    ) -> bool:
+        """End an attempt that got no response; return whether there is another one."""
+        timed_out = _is_timeout(self.library, error) or (is_cancellation(error) and not is_queued)
+        return attempts.retry(self._kind(request, error), error, timed_out=timed_out)
 
     def _kind(self, request: Any, error: BaseException) -> FailureKind:
         """Classify an error that came before the response."""
@@ -85,10 +129,19 @@ class _Body:
         self._attempts = attempts
         attempts.receive_status(response.status_code)
         response.extensions["instance"] = attempts.instance
+        if response.is_closed:  # the inner transport has read it, so nobody closes this stream
+            attempts.end()
+
+    def _fail(self, error: BaseException) -> None:
+        # A cancellation does not count here: that is how streams end.
+        kind, timed_out = _kind_in_body(self._library, error), _is_timeout(self._library, error)
+        self._attempts.end(kind, error, timed_out=timed_out)
 
 
 class SyncTransport(_Transport):
     """The transport for `Client`."""
+
+    _client, _plain, _sends = "Client", "HTTPTransport", "handle_request"
 
     class Body(_Body):
         """The stream of its responses."""
@@ -98,7 +151,7 @@ class SyncTransport(_Transport):
             try:
                 yield from self._stream
             except BaseException as error:
-                self._attempts.end(_kind_in_body(self._library, error))
+                self._fail(error)
                 raise
 
         def close(self) -> None:
@@ -112,12 +165,12 @@ class SyncTransport(_Transport):
         """Return the response of the first instance that gives one."""
         attempts = self._choose_instance(request)
         if attempts is None:
-            return self._inner.handle_request(request)
+            return self._transport_for_host(request.url).handle_request(request)
         while True:
             try:
                 response = self._inner.handle_request(self._address(request, attempts))
             except BaseException as error:
-                if not attempts.retry(self._kind(request, error)):
+                if not self._retry(request, attempts, error):
                     raise
             else:
                 response.stream = self.Body(self.library, response, attempts)
@@ -126,10 +179,16 @@ class SyncTransport(_Transport):
     def close(self) -> None:
         """Close all connections."""
         self._inner.close()
+        if "_plain_client" in vars(self):
+            self._plain_client.close()
 
 
 class AsyncTransport(_Transport):
     """The transport for `AsyncClient`."""
+
+    _client, _plain, _sends = "AsyncClient", "AsyncHTTPTransport", "handle_async_request"
+    # Whether the inner transport has been seen to report its progress.
+    _traces = False
 
     class Body(_Body):
         """The stream of its responses."""
@@ -140,7 +199,7 @@ class AsyncTransport(_Transport):
                 async for part in self._stream:
                     yield part
             except BaseException as error:
-                self._attempts.end(_kind_in_body(self._library, error))
+                self._fail(error)
                 raise
 
         async def aclose(self) -> None:
@@ -154,12 +213,16 @@ class AsyncTransport(_Transport):
         """Return the response of the first instance that gives one."""
         attempts = self._choose_instance(request)
         if attempts is None:
-            return await self._inner.handle_async_request(request)
+            return await self._transport_for_host(request.url).handle_async_request(request)
         while True:
+            progress = _Progress(self, attempts, request.extensions.get("trace"))
             try:
-                response = await self._inner.handle_async_request(self._address(request, attempts))
+                addressed = self._address(request, attempts)
+                addressed.extensions["trace"] = progress.trace
+                response = await self._inner.handle_async_request(addressed)
             except BaseException as error:
-                if not attempts.retry(self._kind(request, error)):
+                is_queued = self._traces and not progress.has_connection
+                if not self._retry(request, attempts, error, is_queued=is_queued):
                     raise
             else:
                 response.stream = self.Body(self.library, response, attempts)
@@ -168,6 +231,25 @@ class AsyncTransport(_Transport):
     async def aclose(self) -> None:
         """Close all connections."""
         await self._inner.aclose()
+        if "_plain_client" in vars(self):
+            await self._plain_client.aclose()
+
+
+class _Progress:
+    """Notes when an attempt leaves the queue of the connection pool, which traces nothing."""
+
+    def __init__(self, transport: AsyncTransport, attempts: Attempts, users_trace: Any) -> None:
+        self._transport = transport
+        self._attempts = attempts
+        self._users_trace = users_trace
+        self.has_connection = False
+
+    async def trace(self, event: str, info: Any) -> None:
+        if not self.has_connection:
+            self.has_connection = self._transport._traces = True
+            self._attempts.restart_clock()
+        if self._users_trace is not None:
+            await self._users_trace(event, info)
 
 
 class _CertifiedHost(bytes):
@@ -203,6 +285,25 @@ def _limit(request: Any, attempts: Attempts) -> Mapping[str, Any]:
             name: left if each is None else min(each, left) for name, each in phases.items()
         }
     }
+
+
+def _route_of(inner: Any, is_plain: bool) -> Hashable:
+    """Return None for a transport that connects to instances directly, or else its kind."""
+    if not is_plain:
+        return type(inner).__module__, type(inner).__qualname__
+    pool = getattr(inner, "_pool", None)
+    proxy = getattr(pool, "_proxy_url", None)
+    return getattr(pool, "_uds", None) if proxy is None else bytes(proxy)
+
+
+def _tls_of(inner: Any) -> Hashable:
+    """Return a value that is equal only for transports with the same `SSLContext`."""
+    context = getattr(getattr(inner, "_pool", None), "_ssl_context", None)
+    return object() if context is None else ref(context)
+
+
+def _is_timeout(library: Any, error: BaseException) -> bool:
+    return isinstance(error, library.ConnectTimeout | library.ReadTimeout | library.WriteTimeout)
 
 
 def _kind_in_body(library: Any, error: BaseException) -> FailureKind:

@@ -186,6 +186,10 @@ class PeerMethods(ThreadProxy[Peer], Finder):
 
     register.__doc__ = Peer.register.__doc__
 
+    def _table_owner(self) -> Peer:
+        """For balancers: the object that keeps the results of calls."""
+        return self._target
+
     def answer(self, name: str, function: "Callable[[Query], object]") -> Callable[[], None]:
         return self._bridge.call(self._target._answering(name, function))
 

@@ -56,13 +56,13 @@ def test_five_failures_in_a_row_eject_until_the_time_is_over() -> None:
     assert balanced.statistics(15.0)["ejected"] == 0
 
 
-def test_at_most_half_are_ejected() -> None:
+def test_a_count_of_failures_ejects_at_most_half_while_nothing_succeeds() -> None:
     """If all calls fail, the cause is elsewhere, and some instances must remain."""
-    balanced, found = pool(), lookup(*map(instance, (1, 2, 3, 4)))
+    balanced, found = pool(failures=5), lookup(*map(instance, (1, 2, 3, 4)))
     for _ in range(200):
         balanced.give(balanced.begin_call(found, 0.0), 0.0, 0.01, False)
     assert balanced.statistics(0.0)["ejected"] == 2
-    alone = pool()
+    alone = pool(failures=5)
     for _ in range(20):
         alone.give(alone.begin_call(lookup(instance(1)), 0.0), 0.0, 0.01, False)
     assert alone.statistics(0.0)["ejected"] == 0

@@ -40,7 +40,9 @@ class Httpx:
             "verify": ssl.create_default_context(cafile=trusts) if trusts else _TRUSTS_NONE,
             "limits": library.Limits(keepalive_expiry=options.pop("idle", 5)),
         }
-        self._open(stack, partial(dict, peer=peer, **options), sending)
+        if not options.pop("own_transport", True):
+            options["inner"] = None
+        self._open(stack, lambda inner: {"peer": peer, "inner": inner, **options}, sending)
 
     def _open(self, stack: ExitStack, options: Any, sending: dict[str, Any]) -> None:
         make = import_module(f"gossamer.contrib.{self.library.__name__}").transport
@@ -99,6 +101,7 @@ class Requests:
         self.unreachable = self.broken = library.ConnectionError
         self.late, self.cut = library.ReadTimeout, library.exceptions.ChunkedEncodingError
         self._verify = str(options.pop("trusts", "")) or True
+        options.pop("own_transport", None)
         patch = stack.enter_context(pytest.MonkeyPatch.context())
         patch.setattr("gossamer.peers.sdk.contrib.requests._IDLE", options.pop("idle", 5))
         make = import_module("gossamer.contrib.requests").session
@@ -332,16 +335,19 @@ def test_redirects_and_cookies_follow_the_name(open_client: Open, register: Regi
 def test_a_service_is_not_called_through_a_proxy_of_the_environment(
     open_client: Open, register: Register, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Nor does it get the proxy's password. Only requests uses the proxy for other hosts."""
+    """Nor does it get the proxy's password."""
     with http_services("o1", "other", "proxy") as (ours, other, proxy):
         monkeypatch.setenv("http_proxy", f"http://me:secret@127.0.0.1:{proxy.port}")
-        client = open_client()
+        client = open_client(own_transport=False)
         register("orders", ours)
         said = client.ask("GET", "http://orders/go?/new").json()
         assert (said["by"], said["path"], proxy.asked) == ("o1", "/new", [])
         assert "proxy-authorization" not in said
         said = client.ask("GET", f"http://127.0.0.1:{other.port}/").json()
-        assert said["by"] == ("proxy" if isinstance(client, Requests) else "other")
+        assert said["by"] == "proxy"
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        said = open_client(own_transport=False).ask("GET", f"http://127.0.0.1:{other.port}/").json()
+        assert said["by"] == "other"
 
 
 def test_a_certificate_is_of_the_service(

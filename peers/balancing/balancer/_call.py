@@ -1,0 +1,163 @@
+"""One call of a balancer: how it ends, and who learns from its timeout."""
+
+from collections.abc import Collection, Hashable
+from functools import lru_cache
+from math import inf, log2
+from types import TracebackType
+from typing import Protocol
+
+from gossamer.peers.balancing.policies import Pool, Target
+from gossamer.peers.model import Instance
+
+# The instances that a call has tried, or their ids, which mean those of the own region.
+Barred = Collection[Instance | str]
+
+
+# Exceptions that say nothing about the time that a call has taken.
+_INTERRUPTS = (GeneratorExit, KeyboardInterrupt, SystemExit)
+# Deadlines count as equal within this factor.
+_SAME_DEADLINE = 1.5
+# In seconds. A shorter deadline says more about the caller than about the instance.
+_TELLING_DEADLINE = 0.25
+
+
+@lru_cache(256)
+def _round_timeouts(timeouts: tuple[float | None, ...]) -> tuple[int | None, ...]:
+    """Return a value that is equal for timeouts within a factor of about 1.4."""
+    return tuple(round(2 * log2(x)) if x and 0 < x < inf else None for x in timeouts)
+
+
+class Deadline:
+    """The deadline that a client puts around its calls, as far as cancellations have shown it."""
+
+    __slots__ = ("seconds",)
+
+    def __init__(self) -> None:
+        self.seconds: float | None = None
+
+    def patience(self, timeouts: tuple[float | None, ...]) -> Hashable:
+        """Return the patience of a call that the client has given these timeouts."""
+        if self.seconds is not None:
+            return _round_timeouts((*timeouts, self.seconds))
+        return _round_timeouts(timeouts) if timeouts else None
+
+    def expire(self, seconds: float, timeouts: tuple[float | None, ...]) -> Hashable:
+        """Note a late cancellation; return the patience of the calls that should learn from it.
+
+        Clients without a known deadline learn from the first one of each client. So clients that
+        live for one request learn too, and an impatient one costs the others a single failure.
+        """
+        known, usual = self.seconds, self.patience(timeouts)
+        if known is None or not known / _SAME_DEADLINE < seconds < known * _SAME_DEADLINE:
+            self.seconds = seconds
+        return usual if known is None and seconds >= _TELLING_DEADLINE else self.patience(timeouts)
+
+    def outlast(self, seconds: float) -> None:
+        """Note that a call has lasted this long without a cancellation."""
+        if self.seconds is not None and seconds > self.seconds * _SAME_DEADLINE:
+            self.seconds = None
+
+
+class Attempt:
+    """A call in flight, and what is known about its end."""
+
+    __slots__ = ("deadline", "error", "instance", "pool", "target", "timed_out", "timeouts")
+
+    def __init__(
+        self, pool: Pool, target: Target, deadline: Deadline, timeouts: tuple[float | None, ...]
+    ) -> None:
+        self.pool = pool
+        self.target = target
+        self.instance = target.instance
+        self.deadline = deadline
+        self.timeouts = timeouts
+        self.error = ""
+        # With an unknown result, it means that the call was cancelled and may be late.
+        self.timed_out = False
+
+    def finish(self, now: float, seconds: float, succeeded: bool | None) -> None:
+        """Give the result to the pool; the caller has the pool's lock."""
+        pool, deadline = self.pool, self.deadline
+        if self.timed_out and succeeded is None and pool.is_late(seconds):
+            succeeded, patience = False, deadline.expire(seconds, self.timeouts)
+        else:
+            patience = deadline.patience(self.timeouts)
+            deadline.outlast(seconds)
+        timed_out = self.timed_out and succeeded is False
+        pool.give(self.target, now, seconds, succeeded, self.error, timed_out, patience)
+
+
+class Recorder(Protocol):
+    """The part of a balancer that calls use."""
+
+    def begin(self, key: str | None, barred: Barred) -> tuple[Attempt, float]: ...
+    def end(self, target: Attempt, began: float, succeeded: bool | None) -> None: ...
+    def may_retry(self) -> bool: ...
+
+
+class Call:
+    """One call to an instance: use it with `with` or `async with`, and call within the block.
+
+    At the end of the block the balancer records the duration and the result: an exception, such as
+    a timeout within the block, is a failure. A cancellation is one only if the call has taken more
+    than twice the usual time.
+    """
+
+    __slots__ = ("_attempt", "_balancer", "_barred", "_began", "_failed", "_is_superseded", "_key")
+
+    def __init__(self, balancer: Recorder, key: str | None, barred: Barred) -> None:
+        """Use `Balancer.call`."""
+        self._balancer = balancer
+        self._key = key
+        self._barred = barred
+        self._attempt: Attempt | None = None
+        self._began = 0.0
+        self._failed = False
+        # Whether a hedged request was faster, which is no deadline.
+        self._is_superseded = False
+
+    def fail(self) -> None:
+        """Count the call as failed without an exception, as for a response with status 503."""
+        self._failed = True
+
+    def __enter__(self) -> Instance:
+        """Choose the instance; raises `NoInstanceError` if there is none."""
+        if self._attempt is not None:
+            raise RuntimeError("this call is in flight: start another one with balancer.call()")
+        self._failed = False
+        self._attempt, self._began = self._balancer.begin(self._key, self._barred)
+        return self._attempt.instance
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        """Record the end of the call; exceptions pass through."""
+        attempt, self._attempt = self._attempt, None
+        assert attempt is not None
+        succeeded: bool | None = not self._failed
+        if error is not None and succeeded:
+            attempt.error = type(error).__name__
+            attempt.timed_out = is_cancellation(error) and not self._is_superseded
+            succeeded = False if isinstance(error, Exception) else None
+        self._balancer.end(attempt, self._began, succeeded)
+
+    async def __aenter__(self) -> Instance:
+        """As `__enter__`; it never waits."""
+        return self.__enter__()
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        """As `__exit__`; it never waits."""
+        self.__exit__(kind, error, trace)
+
+
+def is_cancellation(error: BaseException) -> bool:
+    """Return whether an exception cancels a call, as those of asyncio, trio and gevent do."""
+    return not isinstance(error, (Exception, *_INTERRUPTS))

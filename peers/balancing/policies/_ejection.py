@@ -1,0 +1,474 @@
+"""Keeps calls from instances that fail more than the others of their service.
+
+A *blocked* instance gets no calls while any other is available. It is *ejected* once other
+instances have shown that the fault is its own; only that is counted and reported.
+
+1. Five consecutive failures block an instance. If working instances fail often too, as under bad
+   requests or overload, it takes a streak that their failure rate cannot explain.
+2. It is ejected if others succeed meanwhile. If they fail too, and then recover, the requests were
+   at fault, and these failures are forgotten.
+3. An instance that fails only some calls is ejected if its share of failures is significantly
+   higher than that of the best instance. If that one then begins to fail, it needs the help:
+   the ejection is undone, and this rule pauses.
+4. A block ends with one trial call. A success restores the instance; a failure ejects it for twice
+   as long. If all instances are blocked, each gets its trial within a second.
+
+With `eject_after`, that many consecutive failures replace rules 1 and 3. They eject at once,
+without a comparison, as long as at most half of the instances are ejected.
+
+The backoff follows Finagle's failure accrual, and the trial is a circuit breaker's half-open state.
+"""
+
+from collections.abc import Callable, Collection, Hashable, Iterable
+from math import exp, inf, log
+from random import Random
+from typing import NamedTuple
+from weakref import WeakValueDictionary
+
+from gossamer.peers.model import Instance
+
+from ._picker import Target
+
+# Rule 1. A streak blocks if it is less likely than the first number, until it is more likely than
+# the second.
+_STREAK = 5
+_UNLIKELY, _PLAUSIBLE = 1e-5, 1e-3
+# The failure rate of working instances covers about this many calls, and has this upper limit.
+_BASELINE_CALLS, _BASELINE_MOST = 20, 0.8
+# After this many consecutive failures of the whole service, one failure blocks an instance, so that
+# calls soon get through a large broken rank.
+_OUTAGE = 20
+# Rule 2: the successes of other instances that turn a block into an ejection, from half as many
+# as its failures.
+_WITNESSES, _WITNESSES_MOST = 3, 10
+
+# Rule 3. Counts decay with this time constant, in steps of a second.
+_MEMORY = 30.0
+# Equal instances exceed this G-statistic in 1 of 20,000 comparisons.
+_SIGNIFICANT = 15.0
+# Smaller differences are not worth an instance's capacity, however significant they are.
+_ODDS_RATIO, _LEAST_EXCESS, _LEAST_FAILURES = 3.0, 0.02, 3.5
+# The best instance needs help from this recent failure rate on, or half that of the ejected one.
+_OVERLOADED = 0.15
+
+# Rule 4, in seconds. Jitter shortens an ejection by up to half. With few calls, ejections grow
+# beyond `_LONG`, until trials are one in `_CALLS_PER_TRIAL` calls.
+_SOON, _FIRST, _LONG, _LONGEST = 1.0, 5.0, 30.0, 300.0
+_CALLS_PER_TRIAL = 50
+
+# Further kinds of timeouts share one judge.
+_PATIENCES_LIMIT = 32
+
+
+class Ejection(NamedTuple):
+    """An instance that is ejected, and why."""
+
+    instance: Instance
+    cause: str
+
+
+class _Counts:
+    """Recent calls, and the failures among them."""
+
+    __slots__ = ("_decayed_at", "calls", "failures")
+
+    def __init__(self) -> None:
+        self.calls = self.failures = 0.0
+        self._decayed_at = -inf
+
+    def add(self, now: float, calls: int, failures: int) -> None:
+        if now - self._decayed_at >= 1.0:
+            kept = exp((self._decayed_at - now) / _MEMORY)
+            self.calls *= kept
+            self.failures *= kept
+            self._decayed_at = now
+        self.calls += calls
+        self.failures += failures
+
+    def forget_failures(self, count: int) -> None:
+        forgotten = min(count, self.failures)
+        self.calls -= forgotten
+        self.failures -= forgotten
+
+    @property
+    def share(self) -> float:
+        return self.failures / self.calls if self.calls > 0 else 0.0
+
+
+def _is_worse(own: _Counts, best: _Counts, candidates: int) -> bool:
+    """Compare failure shares by a G-test; `best` was picked from so many `candidates`."""
+    if own.share < best.share + _LEAST_EXCESS:
+        return False
+    if own.share * (1 - best.share) < _ODDS_RATIO * best.share * (1 - own.share):
+        return False
+    pooled = _log_likelihood(own.failures + best.failures, own.calls + best.calls)
+    apart = _log_likelihood(own.failures, own.calls) + _log_likelihood(best.failures, best.calls)
+    return 2 * (apart - pooled) > _SIGNIFICANT + 2 * log(candidates)
+
+
+def _log_likelihood(failures: float, calls: float) -> float:
+    return sum(count * log(count / calls) for count in (failures, calls - failures) if count > 0)
+
+
+class _Comparison(NamedTuple):
+    """The evidence of an ejection by rule 3."""
+
+    share: float
+    best: "Record"
+
+
+class Record:
+    """What one judge knows of one registration."""
+
+    def __init__(self, instance: Instance) -> None:
+        self.instance = instance
+        self.counts = _Counts()
+        self.streak = 0
+        self.recent_failure_rate = 0.0
+        self.last_error = ""
+        # The judge's count of witnesses when the streak or the last ejection began.
+        self.witnesses_before = 0
+        self.blocked_at = self.blocked_until = self.restored_at = self.warms_from = -inf
+        self.is_on_trial = False
+        # Whether its block lasts until any instance succeeds.
+        self.awaits_success = False
+        # It is None unless the instance is ejected, or waits for its trial after an ejection.
+        self.cause: str | None = None
+        self.comparison: _Comparison | None = None
+        # Whether its ejection was cut short; it then returns without a slow start.
+        self.is_needed = False
+        self.backoff = 0.0
+
+    def is_ejected(self, now: float) -> bool:
+        """Whether it is blocked for its own fault."""
+        return self.cause is not None and self.blocked_until > now
+
+
+class Judge:
+    """Applies the rules to one kind of failure."""
+
+    def __init__(self, health: "ServiceHealth") -> None:
+        self._health = health
+        self._records = WeakValueDictionary[Hashable, Record]()
+        self.blocked: dict[Record, None] = {}
+        """Those that are blocked, or wait for their trial."""
+        # Successes that followed a success of the same instance.
+        self._witnesses = 0
+        # The failure rate of working instances: over their last calls, and over `_MEMORY`.
+        self._baseline = 0.0
+        self._totals = _Counts()
+        # The failures since the last success of any instance.
+        self._outage: dict[Record, int] = {}
+        self._outage_failures = 0
+        # It is blocked, failed alone, and lacks only witnesses to be ejected.
+        self._suspect: Record | None = None
+        self._compares_from = -inf
+
+    def record_of(self, target: Target) -> Record:
+        """Return the record of a target; all pools get the same one for a registration."""
+        record = target.records.get(self)
+        if record is None:
+            it = target.instance
+            key = it.region, it.id, it.address, it.port, it.registered_at
+            record = target.records[self] = self._records.setdefault(key, Record(it))
+        return record
+
+    def begin(self, target: Target, now: float) -> None:
+        """Note that a call begins: it may be a trial, which other calls then wait for."""
+        record = self.record_of(target)
+        if record in self.blocked and record.blocked_until <= now:
+            self._block(record, now, _FIRST)
+            record.is_on_trial = True
+
+    def abandon(self, target: Target, now: float) -> None:
+        """Note that a call ended without a result for this judge."""
+        record = self.record_of(target)
+        if record.is_on_trial:
+            record.is_on_trial = False
+            self._shorten(record, now)
+
+    def succeed(self, target: Target, now: float, seconds: float) -> None:
+        """Record the success of a call that took `seconds`."""
+        record = target.records.get(self) or self.record_of(target)
+        if self.blocked and record in self.blocked and not self._may_recover(record, now - seconds):
+            return
+        # The failures of an instance that was never at fault show how often calls fail anyway.
+        innocent_failures = record.streak if record.cause is None else 0
+        if self._outage:
+            self._end_outage(record, now)
+        if self.blocked and record in self.blocked:
+            self._restore(record, now)
+        record.counts.add(now, 1, 0)
+        self._totals.add(now, 1, 0)
+        record.recent_failure_rate *= 1 - 1 / _BASELINE_CALLS
+        record.streak = 0
+        if innocent_failures:
+            self._raise_baseline(innocent_failures, now)
+        else:
+            self._witnesses += 1
+        self._baseline *= 1 - 1 / _BASELINE_CALLS
+        suspect = self._suspect
+        if suspect is not None and self._has_witnesses(suspect) and self._is_unexplained(suspect):
+            self._eject(suspect, now)
+
+    def fail(
+        self, target: Target, now: float, seconds: float, error: str, targets: Collection[Target]
+    ) -> None:
+        """Record the failure of a call; `targets` are all that the caller could use."""
+        if self._health.eject_after == 0:
+            return
+        record = self.record_of(target)
+        is_blocked = record in self.blocked and not record.is_on_trial
+        if is_blocked and now - seconds < record.blocked_at:
+            return  # the call began before the block
+        if not record.streak and record.cause is None:
+            record.witnesses_before = self._witnesses
+        record.streak += 1
+        record.last_error = error
+        record.counts.add(now, 1, 1)
+        record.recent_failure_rate += (1 - record.recent_failure_rate) / _BASELINE_CALLS
+        self._outage[record] = self._outage.get(record, 0) + 1
+        self._outage_failures += 1
+        if is_blocked:
+            return
+        record.is_on_trial = False
+        if record.cause is not None:
+            self._judge_failed_trial(record, now)
+        elif self._health.eject_after is None:
+            self._undo_overload(record, now)
+            self._judge_by_comparison(record, now, targets)
+        elif self._is_unexplained(record):
+            self._judge_by_count(record, now, len(targets))
+
+    def retry_soon(self, targets: Iterable[Target], now: float) -> None:
+        """Bring the trials of these targets forward, since all of them are blocked."""
+        for target in targets:
+            record = self.record_of(target)
+            record.is_needed = True
+            self._shorten(record, now + _SOON)
+
+    def next_return(self, now: float) -> float:
+        """Return when the next block ends."""
+        ends = (record.blocked_until for record in self.blocked)
+        return min((end for end in ends if end > now), default=inf)
+
+    # Failures
+
+    def _judge_by_comparison(self, record: Record, now: float, targets: Collection[Target]) -> None:
+        is_unexplained = self._is_unexplained(record)
+        if is_unexplained and self._has_witnesses(record):
+            self._eject(record, now)
+        elif is_unexplained or self._outage_failures > _OUTAGE:
+            self._block_until_success(record, now)
+        elif comparison := self._compare(record, now, targets):
+            record.comparison = comparison
+            self._eject(record, now)
+        elif record in self.blocked:
+            self._unblock(record)
+
+    def _judge_by_count(self, record: Record, now: float, instances: int) -> None:
+        ejected = sum(other.is_ejected(now) for other in self.blocked)
+        if self._has_witnesses(record) or 2 * (ejected + 1) <= instances:
+            self._eject(record, now)
+        else:
+            self._block_until_success(record, now)
+
+    def _judge_failed_trial(self, record: Record, now: float) -> None:
+        is_by_streak = self._health.eject_after is None and record.comparison is None
+        if is_by_streak and self._chance_of(record) > _PLAUSIBLE:
+            self._shorten(record, now)
+        elif self._witnesses > record.witnesses_before:
+            self._eject(record, now)
+        else:
+            self._block_until_success(record, now)
+
+    def _is_unexplained(self, record: Record) -> bool:
+        if (limit := self._health.eject_after) is not None:
+            return record.streak >= limit
+        return record.streak >= _STREAK and self._chance_of(record) < _UNLIKELY
+
+    def _chance_of(self, record: Record) -> float:
+        """Return the probability that a working instance has this streak."""
+        return min(max(self._baseline, self._totals.share), _BASELINE_MOST) ** record.streak
+
+    def _has_witnesses(self, record: Record) -> bool:
+        needed = min(max(_WITNESSES, record.streak / 2), _WITNESSES_MOST)
+        return self._witnesses - record.witnesses_before >= needed
+
+    def _compare(
+        self, record: Record, now: float, targets: Collection[Target]
+    ) -> _Comparison | None:
+        """Return the evidence that an instance fails a higher share than the best one, if any."""
+        # Several failures since the last success may be a burst of bad requests.
+        if self._outage_failures > 1 or record.counts.failures < _LEAST_FAILURES:
+            return None
+        if now < self._compares_from:
+            return None
+        records = map(self.record_of, targets)
+        others = [other for other in records if other is not record and other not in self.blocked]
+        if not others:
+            return None
+        for other in others:
+            other.counts.add(now, 0, 0)
+        # Laplace's estimate: an instance with few calls is not the best one.
+        best = min(others, key=lambda x: (x.counts.failures + 1) / (x.counts.calls + 2))
+        if best.streak or not _is_worse(record.counts, best.counts, len(others)):
+            return None
+        return _Comparison(record.counts.share, best)
+
+    def _undo_overload(self, failed: Record, now: float) -> None:
+        """Restore the instances that were ejected in favour of one that fails now."""
+        if failed.recent_failure_rate < _OVERLOADED:
+            return
+        for record in list(self.blocked):
+            share, best = record.comparison or (0.0, None)
+            if best is failed and failed.recent_failure_rate >= share / 2:
+                record.is_needed = True
+                self._restore(record, now)
+                self._compares_from = now + _MEMORY
+
+    # Successes
+
+    def _may_recover(self, record: Record, began: float) -> bool:
+        """Return whether the success of a call shows that a blocked instance works."""
+        return record.is_on_trial or (record.comparison is None and began >= record.blocked_at)
+
+    def _end_outage(self, succeeded: Record, now: float) -> None:
+        """Judge the failures since the last success."""
+        outage, self._outage = self._outage, {}
+        were_bad_requests = (
+            self._outage_failures >= _STREAK and succeeded in outage and succeeded.cause is None
+        )
+        self._outage_failures = 0
+        for record, failures in outage.items():
+            if were_bad_requests:
+                record.streak = max(0, record.streak - failures)
+                record.counts.forget_failures(failures)
+            if record not in self.blocked:
+                continue
+            if were_bad_requests and record.cause is None:
+                self._unblock(record)
+            elif record.awaits_success:
+                self._shorten(record, now + _SOON)
+                if len(outage) == 1 and record.cause is None:
+                    self._suspect = record
+
+    def _raise_baseline(self, failures: int, now: float) -> None:
+        """Count the failures of an instance that works, which may explain the streaks of others."""
+        # A long outage says little about the calls after it.
+        failures = min(failures, _BASELINE_CALLS // 2)
+        self._baseline = 1 - (1 - self._baseline) * (1 - 1 / _BASELINE_CALLS) ** failures
+        self._totals.add(now, failures, failures)
+        if self._health.eject_after is not None:
+            return
+        for other in self.blocked:
+            if other.comparison is None and self._chance_of(other) > _PLAUSIBLE:
+                other.is_needed = True
+                self._shorten(other, now)
+
+    # Changes of state
+
+    def _block(self, record: Record, now: float, seconds: float) -> None:
+        record.blocked_at, record.blocked_until = now, now + seconds
+        record.is_on_trial = record.awaits_success = False
+        if record not in self.blocked:
+            # Instances that were deregistered never get their trial.
+            for gone in [x for x in self.blocked if x.blocked_until < now - _LONGEST]:
+                gone.cause = gone.comparison = None
+                self._unblock(gone)
+            self.blocked[record] = None
+        self._health.version += 1
+
+    def _block_until_success(self, record: Record, now: float) -> None:
+        """Block an instance without a verdict: only the results of the others can give one."""
+        self._block(record, now, _LONGEST)
+        record.awaits_success = True
+
+    def _shorten(self, record: Record, until: float) -> None:
+        if record.blocked_until > until:
+            record.blocked_until = until
+            self._health.version += 1
+
+    def _unblock(self, record: Record) -> None:
+        del self.blocked[record]
+        record.blocked_until = min(record.blocked_until, record.blocked_at)
+        record.is_on_trial = False
+        if self._suspect is record:
+            self._suspect = None
+        self._health.version += 1
+
+    def _eject(self, record: Record, now: float) -> None:
+        is_new = record.cause is None
+        if is_new and now - record.restored_at > _LONG:
+            record.backoff = 0.0
+        between_calls = _MEMORY / max(self._totals.calls, 1.0)
+        longest = min(max(_LONG, _CALLS_PER_TRIAL * between_calls), _LONGEST)
+        record.backoff = min(2 * record.backoff or _FIRST, longest)
+        self._block(record, now, record.backoff * (0.5 + self._health.rng.random() / 2))
+        record.witnesses_before, record.is_needed = self._witnesses, False
+        if self._suspect is record:
+            self._suspect = None
+        self._health.ejections += 1
+        if is_new:
+            record.cause = _describe(record)
+            self._health.report(record.instance, record.cause)
+
+    def _restore(self, record: Record, now: float) -> None:
+        self._unblock(record)
+        record.streak, record.counts = 0, _Counts()
+        if record.cause is None:
+            return
+        record.cause = record.comparison = None
+        record.restored_at = now
+        if not record.is_needed:
+            record.warms_from = now
+        self._health.report(record.instance, None)
+
+
+def _describe(record: Record) -> str:
+    if record.comparison is None:
+        evidence = f"{record.streak} consecutive call{'s' * (record.streak > 1)} failed"
+    else:
+        share, best = record.comparison
+        evidence = f"{share:.0%} of calls failed, against {best.counts.share:.0%} elsewhere"
+    return f"{evidence} ({record.last_error})" if record.last_error else evidence
+
+
+class ServiceHealth:
+    """What calls have shown about the instances of one service, for any number of pools.
+
+    Whether a call times out depends on its caller, so each patience has its own judge for timeouts.
+    """
+
+    def __init__(
+        self,
+        eject_after: int | None,
+        rng: Random,
+        report: Callable[[Instance, str | None], None] = lambda instance, cause: None,
+    ) -> None:
+        """`report` gets each ejected instance with the cause, and with None once it is restored."""
+        self.eject_after = eject_after
+        self.rng = rng
+        self.report = report
+        self.general = Judge(self)
+        self.timeouts: dict[Hashable, Judge] = {}
+        self.ejections = 0
+        self.version = 0
+        """Grows whenever a block begins, ends early or changes."""
+
+    def timeouts_of(self, patience: Hashable, create: bool = False) -> Judge | None:
+        """Return the judge of timeouts for a patience; None if no such call has timed out."""
+        if len(self.timeouts) >= _PATIENCES_LIMIT and patience not in self.timeouts:
+            patience = None
+        if create and patience not in self.timeouts:
+            self.timeouts[patience] = Judge(self)
+        return self.timeouts.get(patience)
+
+    def ejected(self, now: float) -> list[Ejection]:
+        """Return the instances that are ejected for any calls; any thread may ask."""
+        return [
+            Ejection(record.instance, cause)
+            for judge in [self.general, *self.timeouts.values()]
+            for record in list(judge.blocked)
+            if (cause := record.cause) is not None and record.is_ejected(now)
+        ]

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from dataclasses import fields
 from itertools import islice
 from math import isfinite
-from typing import TYPE_CHECKING, Self
+from typing import Protocol, Self
 
 import trio
 
@@ -14,9 +14,6 @@ from gossamer.gossip import late_dataclass
 from gossamer.peers.system.process import RAISE, descriptor_limit, spare_descriptors, warn
 
 from ._messages import HttpError
-
-if TYPE_CHECKING:
-    from ._connection import Connection
 
 _FEWEST = 4
 
@@ -200,6 +197,21 @@ _IDLE_AFTER = 1.0
 _EXAMINED = 16
 
 
+class Sheddable(Protocol):
+    """A connection that can be closed to make room for another."""
+
+    since: float
+    """When its present phase began."""
+
+    def has_input(self) -> bool:
+        """Whether bytes have arrived that were not read yet."""
+        ...
+
+    def shed(self) -> None:
+        """Close it immediately."""
+        ...
+
+
 class OpenConnections:
     """The open connections of one server."""
 
@@ -207,8 +219,8 @@ class OpenConnections:
         self._limits = limits
         self._counters = counters
         # Each in the order in which it became idle, or busy with reading or writing.
-        self._idle: OrderedDict[Connection, None] = OrderedDict()
-        self._busy: OrderedDict[Connection, None] = OrderedDict()
+        self._idle: OrderedDict[Sheddable, None] = OrderedDict()
+        self._busy: OrderedDict[Sheddable, None] = OrderedDict()
         self._answering = 0
         self._large_bodies = 0
         self.turns = FairScheduler()
@@ -216,7 +228,7 @@ class OpenConnections:
         self.changes = FairScheduler(CHANGES)
         """The turns of the requests that change something."""
 
-    def admit(self, connection: "Connection") -> bool:
+    def admit(self, connection: Sheddable) -> bool:
         """Accept a connection, and if necessary close another; False if all others are in use."""
         if self._is_full:
             if not self.shed():
@@ -225,12 +237,12 @@ class OpenConnections:
         self._idle[connection] = None
         return True
 
-    def remove(self, connection: "Connection") -> None:
+    def remove(self, connection: Sheddable) -> None:
         """Remove a connection, unless it was shed before."""
         self._idle.pop(connection, None)
         self._busy.pop(connection, None)
 
-    def renew(self, connection: "Connection", *, idle: bool) -> None:
+    def renew(self, connection: Sheddable, *, idle: bool) -> None:
         """Note that a connection begins a phase, in which it is idle or not."""
         before, after = (self._busy, self._idle) if idle else (self._idle, self._busy)
         if connection in before:
@@ -278,7 +290,7 @@ class OpenConnections:
             self._large_bodies -= 1
 
     @contextmanager
-    def answering(self, connection: "Connection", *, waits: bool) -> Iterator[None]:
+    def answering(self, connection: Sheddable, *, waits: bool) -> Iterator[None]:
         """Keep a connection open while the server works on its answer.
 
         `waits` is true of long polls and event streams.
@@ -309,7 +321,7 @@ class OpenConnections:
             f" clients: {remedy}"
         )
 
-    def _choose(self) -> "Connection | None":
+    def _choose(self) -> Sheddable | None:
         oldest = islice(self._idle, _EXAMINED)
         idle = next((each for each in oldest if not each.has_input()), None)
         busy = next(iter(self._busy), None)

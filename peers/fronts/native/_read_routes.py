@@ -56,7 +56,14 @@ from gossamer.peers.system.http import (
 )
 
 from ._distance_routes import nearest_first
-from ._lookup_json import AnswerCache, ChangeThrottle, EncodedLookup, send_events, wait_for_change
+from ._lookup_json import (
+    AnswerCache,
+    ChangeThrottle,
+    EncodedLookup,
+    LookupQuery,
+    send_events,
+    wait_for_change,
+)
 from ._shared import NAMESPACE, OF_LISTS, NativeLimits, read_wait, wait_parameter
 
 _WHOLE = re.compile(r"[0-9]{1,19}", re.ASCII)
@@ -308,7 +315,17 @@ class ReadRoutes:
             return Pending(poll, abandoned=True)
         self._check_known(found, region)
         answer = self._answers.at_once(key, found)
-        return Pending(encode, abandoned=False) if answer is None else reply(answer)
+        if answer is None:
+            return Pending(encode, abandoned=False)
+        response = reply(answer)
+        if found and reply is respond:
+            response.again = partial(self._look_up_again, key, look_up)
+        return response
+
+    def _look_up_again(self, key: LookupQuery, look_up: Callable[[], Lookup]) -> Response | None:
+        found = look_up()
+        answer = self._answers.at_once(key, found) if found else None
+        return None if answer is None else respond(answer)
 
     # The order changes without the index, so no cache may keep it.
     def _respond_nearest(self, found: Lookup, answer: EncodedLookup) -> Response:

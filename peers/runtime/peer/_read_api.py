@@ -399,6 +399,8 @@ class Lookups(Reading):
         return 0 if readiness.is_loading else sum(each.owner == self._me for each in found)
 
     def index(self, service: str | None, *, region: str | None = None) -> int:
+        if service and region is None and (snapshot := self._snapshots.get(service)) is not None:
+            return snapshot.index  # the usual case, in a tenth of the time
         with self._follow(service, region) as watch:
             return watch.index
 

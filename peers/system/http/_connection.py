@@ -36,6 +36,7 @@ from ._fast_path import PlainRequest, read_plain
 from ._limits import HttpLimits, OpenConnections
 from ._messages import Answer, Handler, HttpError, Pending, Request, Response, Streamed
 from ._mounts import Site
+from ._prepared import Prepared, PreparedRequests
 from ._request_checks import RequestAdmission, unpack
 from ._response_writer import RefusalWords, ResponseWriter
 from ._sockets import receive, send_at_once
@@ -66,6 +67,7 @@ class Connection:
         access: AccessControl | None,
         *,
         group_commit: GroupCommit | None,
+        prepared: PreparedRequests,
     ) -> None:
         self._group_commit = group_commit
         self._stream = stream
@@ -80,7 +82,9 @@ class Connection:
         self._buffered = 0  # bytes given to h11 since the head began; at least what it holds
         self._answering = ResponseWriter(self._h11, counts)
         self._refusals = RefusalWords(site, limits)
-        self._admission = RequestAdmission(self._refusals, self._answering, limits, client, access)
+        self._admission = RequestAdmission(
+            self._refusals, self._answering, limits, client, access, prepared
+        )
         self.since = trio.current_time()
         """When its present phase began."""
 
@@ -123,8 +127,11 @@ class Connection:
         try:
             while (head := await self._receive_head()) is not None:
                 self._counts["requests"] += 1
-                self._answering.prepare_for_request(head)
-                if not await self._exchange(head):
+                if isinstance(head, Prepared):
+                    may_go_on = await self._exchange_prepared(head)
+                else:
+                    may_go_on = await self._exchange(head)
+                if not may_go_on:
                     return
                 self._begin_next()
                 self._expect("idle", self._limits.idle_time, slack=1.0)
@@ -133,8 +140,24 @@ class Connection:
         except HttpError as error:
             await self._refuse(error)
 
+    async def _exchange_prepared(self, prepared: Prepared) -> bool:
+        """As `_exchange`, for a request that this server has seen before."""
+        self._answering.prepare_for_request(prepared.head)
+        began = trio.current_time()
+        try:
+            response = self._admission.repeat(prepared)
+        except Exception:  # noqa: BLE001 - an error in one route must not end the peer
+            response = self._failed("GET")
+        if response is None:
+            self._refusals.note(prepared.head.received)
+            return await self._exchange(prepared.head)
+        self._answering.since = began
+        await self._respond(response)
+        return True
+
     async def _exchange(self, head: h11.Request | PlainRequest) -> bool:
         """Answer one request; return whether another may follow."""
+        self._answering.prepare_for_request(head)
         if not isinstance(head, PlainRequest):
             self._admission.check_framing(head)
         answer: Answer | None = None
@@ -149,6 +172,8 @@ class Connection:
             request.body = await self._receive_body(head)
             self._answering.since = trio.current_time()
             answer = await self._handle(handler, request)
+            if isinstance(head, PlainRequest) and isinstance(answer, Response):
+                self._admission.prepare(head, answer)
         if isinstance(answer, Pending):
             if answer.abandoned:
                 self._answering.since = None
@@ -202,7 +227,7 @@ class Connection:
 
     # Receiving
 
-    async def _receive_head(self) -> h11.Request | PlainRequest | None:
+    async def _receive_head(self) -> h11.Request | PlainRequest | Prepared | None:
         has_begun = False
         while True:
             if self._buffered:
@@ -222,6 +247,9 @@ class Connection:
             if not self._buffered:
                 if not data:
                     return None
+                if (prepared := self._admission.find_prepared(data)) is not None:
+                    await self._others.turns.admit_request()
+                    return prepared
                 data = data.lstrip(_LINE_BREAKS)
                 if not data:
                     continue

@@ -10,12 +10,15 @@ from weakref import WeakValueDictionary
 import h11
 import trio
 
+from gossamer.peers.model import GossamerError
+
 from ._access_control import EVERYTHING, AccessControl, Caller, RemoteEnd, Scopes, begin_request
 from ._fast_path import PlainRequest
 from ._limits import HttpLimits
 from ._messages import Handler, HttpError, Request, Response, find_header
 from ._namespaces import READS
 from ._parsing import parse_target
+from ._prepared import Prepared, PreparedRequests
 from ._response_writer import RefusalWords, ResponseWriter
 from ._router import Scope, reading
 
@@ -37,7 +40,9 @@ class RequestAdmission:
         limits: HttpLimits,
         client: RemoteEnd,
         access: AccessControl | None,
+        prepared: PreparedRequests,
     ) -> None:
+        self._prepared = prepared
         self._refusals = refusals
         self._answering = answering
         self._limits = limits
@@ -47,6 +52,8 @@ class RequestAdmission:
         self._scope: Callable[[Request], Scope] = reading
         self._scopes = EVERYTHING  # of the caller, at its last check
         self._used: set[Scope] = set()
+        # Whether the last request was a prepared one that needed no token or certificate.
+        self._has_all_rights = False
         # A mount may ask for the caller even if the request is refused before it is identified.
         begin_request(_ANONYMOUS)
 
@@ -67,6 +74,7 @@ class RequestAdmission:
 
     def admit(self, head: h11.Request | PlainRequest) -> tuple[Handler, Request]:
         """Return the handler for a request, and the request without its body."""
+        self._has_all_rights = False
         method = head.method.decode("ascii")
         headers = head.headers
         for_all = method == "OPTIONS" and head.target == b"*"
@@ -100,6 +108,33 @@ class RequestAdmission:
         if not found.by_body:
             self.check_caller()
         return found.handler, request
+
+    def prepare(self, head: PlainRequest, response: Response) -> None:
+        """Remember the request that was just admitted, if its response can be repeated."""
+        if response.again is not None and self._guarded is not None and head.method == b"GET":
+            mount, route = self._answering.mount, self._answering.route
+            prepared = Prepared(head, mount, route, self._guarded, self._scope, response.again)
+            self._prepared.add(prepared, self._client)
+
+    def find_prepared(self, received: bytes) -> Prepared | None:
+        """Return the prepared request with exactly these bytes, if there is one."""
+        return self._prepared.find(received, self._client)
+
+    def repeat(self, prepared: Prepared) -> Response | None:
+        """Return the response to a prepared request; None if the request must be admitted."""
+        self._answering.mount, self._answering.route = prepared.mount, prepared.route
+        try:
+            if not self._has_all_rights:
+                self._guarded, self._scope = prepared.request, prepared.scope
+                self._scopes, self._used = EVERYTHING, set()
+                self.check_caller()
+                self._has_all_rights = not (self.can_lose_rights or self._client.encrypted)
+            response = prepared.respond()
+        except (HttpError, GossamerError):
+            response = None  # the mount words the refusal
+        if response is None:
+            self._prepared.discard(prepared, self._client)
+        return response
 
     def check_caller(self) -> None:
         """Raise 401 or 403 if the caller has no right to the request, or has lost it."""

@@ -59,18 +59,11 @@ class ResponseWriter:
         self._counts.answered(self.mount, self.route, response.status)
         if self.since is not None:
             self._counts.times[self.mount].observe(trio.current_time() - self.since)
-        headers = response.headers
-        has_content = response.status not in _WITHOUT_CONTENT
-        if has_content:
-            headers = (
-                (b"Content-Type", response.content_type),
-                (b"Content-Length", b"%d" % len(response.body)),
-                *headers,
-            )
+        status, content = response.status, (response.content_type, len(response.body))
         if self.is_plain and not close:
-            headers = ((b"Date", _date(int(time.time()))), *headers)
-            head = write_head(response.status, _REASONS.get(response.status, b""), headers)
-            return [head, response.body if has_content else b""]
+            head = _plain_head(status, content, response.headers, int(time.time()))
+            return [head, b"" if status in _WITHOUT_CONTENT else response.body]
+        headers = _with_content(status, content, response.headers)
         if close:
             headers = ((b"Connection", b"close"), *headers)
         data = [self.protocol.send(_head(response.status, headers, int(time.time())))]
@@ -92,6 +85,20 @@ class ResponseWriter:
     def end(self) -> bytes:
         """Return the bytes that end an answer."""
         return self.protocol.send(h11.EndOfMessage()) or b""
+
+
+def _with_content(status: int, content: tuple[bytes, int], headers: Headers) -> Headers:
+    """Return the headers of a response whose body has this type and length."""
+    if status in _WITHOUT_CONTENT:
+        return headers
+    content_type, length = content
+    return ((b"Content-Type", content_type), (b"Content-Length", b"%d" % length), *headers)
+
+
+@lru_cache(maxsize=256)
+def _plain_head(status: int, content: tuple[bytes, int], headers: Headers, second: int) -> bytes:
+    headers = ((b"Date", _date(second)), *_with_content(status, content, headers))
+    return write_head(status, _REASONS.get(status, b""), headers)
 
 
 # Cached, since h11 checks headers slowly, and most answers within a second have the same ones.

@@ -24,6 +24,7 @@ from ._connection import Connection
 from ._limits import HttpLimits, OpenConnections
 from ._messages import HttpError
 from ._mounts import Describer, Mount, MountedRoutes, Renaming, Site
+from ._prepared import PreparedRequests
 from ._statistics import SERVER, ServerCounters, server_metrics
 from ._tls import TlsStream
 
@@ -56,6 +57,7 @@ class HttpServer:
         self._counts = ServerCounters() if counts is None else counts
         self._access = access
         self._open = OpenConnections(limits, self._counts)
+        self._prepared = PreparedRequests()
         self._refusing = 0
         self._supervisor = supervisor or Supervisor()
         self._following = trio.Lock()
@@ -138,6 +140,7 @@ class HttpServer:
             client,
             self._access,
             group_commit=self._group_commit,
+            prepared=self._prepared,
         )
         if self._open.admit(connection):
             await self._accept(connection)

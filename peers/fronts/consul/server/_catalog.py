@@ -46,10 +46,21 @@ class CatalogHandlers:
             of_proxies=kind.endswith("/connect"),
         )
         given, wait = read_wait(query)
+        response = self._at_once(question, given)
+        if response is None:
+            return Pending(partial(self._wait, question, given, wait), abandoned=True)
+        if given is None and "dc" not in query:  # the region that a name means may change
+            response.again = partial(self._again, question)
+        return response
+
+    def _again(self, question: ListQuery) -> Response | None:
+        return self._at_once(question, None) if _has_joined(self._catalog) else None
+
+    def _at_once(self, question: ListQuery, given: int | None) -> Response | None:
         found = self._lists.at_once(question)
         if found is not None and (index := self._lists.indexes.at_once(found.version, given)):
             return _respond(question, found, index)
-        return Pending(partial(self._wait, question, given, wait), abandoned=True)
+        return None
 
     async def _wait(self, question: ListQuery, given: int | None, wait: float) -> Response:
         read, changed = partial(self._lists.wait, question), partial(self._lists.changed, question)
@@ -73,8 +84,13 @@ def show_index(index: int) -> Headers:
 
 def check_joined(catalog: Reading) -> None:
     """Raise 500 if this peer does not know the registry yet, so that clients ask another one."""
-    if not catalog.condition().answers:
+    if not _has_joined(catalog):
         raise HttpError(500, "No cluster leader: this peer has not joined its mesh yet")
+
+
+def _has_joined(catalog: Reading) -> bool:
+    # A peer that has not joined always has a reason, and `condition` takes ten times as long.
+    return not catalog.reasons_of(None) or catalog.condition().answers
 
 
 def _read_meta(query: Query) -> tuple[tuple[str, str], ...]:

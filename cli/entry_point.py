@@ -2,7 +2,7 @@
 
 Each command's module is imported only when the command runs: shell scripts call `gossamer lookup`
 often, and it needs neither trio nor rich. So the table below lists the commands by name, and
-only `--help` and shell completion import all of them.
+only `--help-all` and shell completion import all of them.
 
 Exit codes: 0 success, 1 negative answer, 2 wrong usage or bad input, 3 no peer reached,
 130 interrupted. A bug in gossamer has no code of its own, and exits with 1.
@@ -79,15 +79,15 @@ SECTIONS: dict[str, dict[str, str]] = {
         "query": "gossamer.cli.commands.queries:query",
     },
     "Mesh": {
-        "ready": "gossamer.cli.commands.mesh:ready",
         "reachability": "gossamer.cli.commands.queries:reachability",
         "join": "gossamer.cli.commands.mesh:join",
         "leave": "gossamer.cli.commands.mesh:leave",
         "part": "gossamer.cli.commands.mesh:part",
         "forget": "gossamer.cli.commands.mesh:forget",
-        "maintenance": "gossamer.cli.commands.maintenance:maintenance",
     },
     "Operate": {
+        "ready": "gossamer.cli.commands.mesh:ready",
+        "maintenance": "gossamer.cli.commands.maintenance:maintenance",
         "validate": "gossamer.cli.commands.settings:validate",
         "reload": "gossamer.cli.commands.settings:reload",
         "snapshot": "gossamer.cli.commands.snapshot:snapshot",
@@ -106,6 +106,12 @@ SECTIONS: dict[str, dict[str, str]] = {
     },
 }
 COMMANDS = {name: place for section in SECTIONS.values() for name, place in section.items()}
+# `--help` lists only these, so that it fits on a screen of 24 lines.
+EVERYDAY = (
+    "run", "register", "lookup", "deregister", "exec", "services", "members", "info", "top", "kv",
+    "simulate", "demo",
+)  # fmt: skip
+_ALL_COMMANDS = "gossamer.help_all"
 
 
 # Names that other tools have for these commands, and names that users try.
@@ -169,8 +175,9 @@ class Commands(CommandGroup):
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        width = max(map(len, COMMANDS))
-        for section, names in SECTIONS.items():
+        sections = SECTIONS if ctx.meta.get(_ALL_COMMANDS) else {"Commands": EVERYDAY}
+        width = max(len(name) for names in sections.values() for name in names)
+        for section, names in sections.items():
             rows = []
             for name in names:
                 command = self.get_command(ctx, name)
@@ -337,6 +344,13 @@ def _version(ctx: click.Context, _param: click.Parameter | None, wanted: bool) -
         ctx.exit()
 
 
+def _help_all(ctx: click.Context, _param: click.Parameter, wanted: bool) -> None:
+    if wanted and not ctx.resilient_parsing:
+        ctx.meta[_ALL_COMMANDS] = True
+        click.echo(ctx.get_help())
+        ctx.exit()
+
+
 @click.group(
     "gossamer",
     cls=Commands,
@@ -351,16 +365,19 @@ def _version(ctx: click.Context, _param: click.Parameter | None, wanted: bool) -
     callback=_version,
     help="Show the version and exit.",
 )
+@click.option(
+    "--help-all",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=_help_all,
+    help="List all commands and exit.",
+)
 @click.option("--http", metavar="HOST:PORT", callback=server, hidden=True)
 @click.pass_context
 def main(ctx: click.Context, http: str | None) -> None:
-    """A service registry with no server to run.
-
-    Peers form a mesh. Each serves the whole registry from memory. Start a peer with 'gossamer run',
-    or watch a small mesh with 'gossamer demo'.
-
-    Most other commands call a running peer: at 127.0.0.1:8761, unless you set --http HOST:PORT or
-    GOSSAMER_HTTP.
+    """A service registry with no server to run. Start a peer with 'run'; most other commands call
+    it at 127.0.0.1:8761, or at --http HOST:PORT (GOSSAMER_HTTP).
     """
     ctx.color = _colour()
     if http is not None:

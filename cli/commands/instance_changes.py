@@ -272,7 +272,9 @@ def undrain(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
         note_remaining_drains(PeerClient(peer), instance)
 
 
-@click.command("accept-loss", cls=Command, short_help="Remove the instances of lost peers.")
+@click.command(
+    "accept-loss", cls=Command, short_help="Stop reporting a lost service, peer or region."
+)
 @click.argument("service", required=False, callback=not_empty, shell_complete=suggest_services)
 @region_option("Drop this lost region, with its instances and keys.")
 @peer_options

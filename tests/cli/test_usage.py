@@ -27,11 +27,18 @@ WITHOUT_JSON = {
 }
 
 
-def test_help_names_every_command() -> None:
-    """`--help`, `-h` and no argument all show the same list of commands."""
+def test_help_fits_on_one_screen() -> None:
+    """`--help`, `-h` and no argument all show the everyday commands."""
     shown = gossamer("--help")
     assert shown.code == 0
     assert shown == gossamer("-h") == gossamer()
+    assert len(shown.out.splitlines()) < 24
+    assert "--help-all" in shown.out
+
+
+def test_help_all_names_every_command() -> None:
+    shown = gossamer("--help-all")
+    assert shown.code == 0
     for name in COMMANDS:
         assert f"\n  {name} " in shown.out
 

@@ -178,7 +178,7 @@ def _flag(option: _Option) -> str:
 
 def _commands() -> Iterator[str]:
     yield "# Commands"
-    yield "`gossamer --help` lists the commands, and `--help` after one prints its section."
+    yield "`gossamer --help-all` lists the commands, and `--help` after one prints its section."
     lookup = _HelpSections(next(_contexts(["lookup"]))).sections
     connection = lookup[_CONNECTION]
     by_flag = {_flag(row): row for rows in lookup.values() for row in rows}

@@ -1,5 +1,7 @@
 """The address at which other regions call an instance, on each of its ways through a mesh."""
 
+from itertools import product
+
 import pytest
 import trio
 from virtual.whole_peers import open_town, until
@@ -136,8 +138,8 @@ async def test_a_bridge_logs_each_service_whose_export_differs_from_0_12(autojum
     async with open_regions() as world:
         bridge = await world.start("eu", is_bridge=True, export=["*-api", "shop-*", "test/*"])
         for port in (80, 81):
-            for service in ("prod/pay-api", "prod/db", "test/pay-api", "pay-api"):
-                bridge.register(service, port=port)
+            for namespace, service in product(("prod", "test", ""), ("pay-api", "db")):
+                bridge.register(service, namespace=namespace, port=port)
             bridge.register("shop-a", port=port, region_address=OUTSIDE)
             bridge.register("shop-b", port=port, metadata={"region_address": OUTSIDE})
             await trio.sleep(2)

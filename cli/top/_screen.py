@@ -110,7 +110,7 @@ _DIGEST_STYLES = (
     "black on cyan", "black on white", "black on yellow", "black on green", "bold white on blue",
     "bold white on red",
 )  # fmt: skip
-_WARNING, _ERROR, _PLANNED = "black on yellow", "bold white on red", "black on magenta"
+_WARNING, _ERROR, _PLANNED = "black on yellow", "bold white on red", "bright_white on magenta"
 _STYLES = {
     "OUT_OF_SERVICE": _PLANNED,
     "DOWN": _ERROR,

@@ -142,7 +142,8 @@ function MemberFigure({ info }) {
 
 function ServiceFigure({ info, services }) {
   const empty = services.filter(({ up }) => !up).length;
-  const partly = services.filter(({ up, instances }) => up && up < instances).length;
+  const lacking = services.filter(({ up, instances }) => up && up < instances);
+  const drained = lacking.filter(({ up, instances, statuses }) => up + statuses.OUT_OF_SERVICE === instances).length;
   const available = services.filter(({ up, unverified }) => up > unverified).length;
   const lost = info.lost_services.length;
   const unreachable = info.unreachable_services.length;
@@ -151,7 +152,7 @@ function ServiceFigure({ info, services }) {
     href=${link("services")}
     value=${available}
     of=${`of ${figure(services.length + lost)} available`}
-    notes=${[[lost, "lost", "bad"], [empty, "with nothing UP", "bad"], [unreachable, "unreachable", "bad"], [partly, "partly UP", "warn"]]}
+    notes=${[[lost, "lost", "bad"], [empty, "with nothing UP", "bad"], [unreachable, "unreachable", "bad"], [lacking.length - drained, "partly UP", "warn"], [drained, "partly drained", "off"]]}
     calm=${services.length ? "all fully UP" : "none is registered yet"}
   />`;
 }

@@ -19,7 +19,7 @@ import trio
 from gossamer.cli.common.client import PeerClient, says_starting
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.peers.inputs import Json, routes
-from gossamer.peers.model import KeyValue
+from gossamer.peers.model import DRAIN_KEYS, KeyValue
 
 from ._copy_loop import ImportEvent, What
 from ._eureka import RegistryUnavailable
@@ -127,6 +127,9 @@ class KeyCopies:
 
     async def _write(self, key: str, read: ReadKey, present: KeyValue | None) -> bool:
         """Copy a key; return False if another attempt may succeed, as when the store is full."""
+        if key.startswith(DRAIN_KEYS):
+            self._leave_out(key, "refused", "it would drain; use 'gossamer maintenance on'")
+            return True
         if present is not None and _MARK not in present.content_type:
             self._leave_out(key, "moved")
             return True

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from typing import cast
 
 import click
 
@@ -201,9 +202,9 @@ def off(peer: PeerAt, as_json: bool, **options: tuple[str, ...]) -> None:
 
 def note_remaining_drains(client: PeerClient, instance: Json) -> None:
     """Name what keeps an undrained instance out of service, and the command that ends it."""
-    from gossamer.peers.model import Instance, selectors_of
+    from gossamer.peers.model import Instance, InstanceJson, selectors_of
 
-    selectors = selectors_of(Instance.from_json(instance))
+    selectors = selectors_of(Instance.from_json(cast(InstanceJson, instance)))
     with suppress(click.ClickException):  # the token may not read; the status has the reason too
         for drain in client.ask(routes.INFO).get("drains", ()):
             if (drain["kind"], drain["name"]) in selectors:

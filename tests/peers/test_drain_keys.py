@@ -7,6 +7,7 @@ import json
 from base64 import b64decode
 from contextlib import suppress
 from random import Random
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
@@ -16,6 +17,7 @@ from virtual.http_wire import serve_lab
 from virtual.whole_peers import open_town, until
 
 from gossamer import PeerConfig, run_in_thread
+from gossamer.cli.importing._key_copies import ForeignValue, KeyCopies
 from gossamer.peers import TooLarge, Unavailable
 from gossamer.peers.model import DRAIN_KEYS, MAX_DRAINS
 from gossamer.peers.runtime.peer._fronts_and_sources import FRONTS, http_front
@@ -26,6 +28,11 @@ PREFIXES = ["", "g", "gossamer", "gossamer/", "gossamer/d", "gossamer/drain", "a
 async def ask(peer, method, target, body=None, front=http_front):
     async with serve_lab(front(peer).server(peer)) as lab:
         return await lab.connect().ask(method, target, body)
+
+
+async def delete_tree(peer, prefix):
+    response = await ask(peer, "DELETE", f"/v1/kv/{prefix}?recurse", front=FRONTS["consul"])
+    assert response.status == 200
 
 
 def drained(peer):
@@ -96,7 +103,7 @@ async def test_only_the_routes_of_drains_change_drains(autojump_clock, seed):
                     for key in await random.choice(EXPORTS)(peer, prefix):
                         peer.kv.delete(key)
                 case "delete tree":
-                    await ask(peer, "DELETE", f"/v1/kv/{prefix}?recurse", front=FRONTS["consul"])
+                    await delete_tree(peer, prefix)
                 case "fill":
                     fill(peer, 200)
             await trio.sleep(0.3)
@@ -115,7 +122,7 @@ async def test_deleting_a_tree_in_a_partition_ends_only_drains_that_it_names(
         await ask(a, "PUT", "/v1/drains?zone=a&force=true", {})
         a.kv.put("gossamer/drainsome", "1")
         await trio.sleep(1)
-        await ask(b, "DELETE", f"/v1/kv/{prefix}?recurse", front=FRONTS["consul"])
+        await delete_tree(b, prefix)
         town.network.heal()
         await trio.sleep(30)
         assert drained(a) == drained(b) == left
@@ -130,7 +137,7 @@ async def test_an_earlier_release_gets_no_deletion_of_a_tree_that_would_end_drai
         a, _ = await town.start_many(2)
         await ask(a, "PUT", "/v1/drains?zone=a", {})
         for prefix in ("g", "app"):
-            await ask(a, "DELETE", f"/v1/kv/{prefix}?recurse", front=FRONTS["consul"])
+            await delete_tree(a, prefix)
         assert list(a._registry.noops.known["delete-all"]) == [("app",)]
 
 
@@ -167,6 +174,14 @@ def test_commands_leave_out_drains_and_preview_bulk_changes(tmp_path):
 
         file.write_text('{"items": [{"key": "a//b", "value": ""}]}')
         assert run(f"kv import {file} --dry-run").code == run(f"kv import {file}").code == 2
+
+
+async def test_a_running_import_of_another_registry_leaves_out_drains():
+    client, events = Mock(**{"ask.return_value": {"items": []}}), []
+    read = AsyncMock(return_value=ForeignValue(b'{"drain": null}', "text/plain"))
+    versions = {"gossamer/drains/zone/a": 1, "app/a": 1}
+    assert await KeyCopies(client, events.append).update(versions, read, AsyncMock()) == 1
+    assert [event.what for event in events] == ["refused", "copied"]
 
 
 async def test_a_watch_shows_drains_only_if_it_names_their_prefix(autojump_clock):

@@ -68,7 +68,7 @@ class NoopDeletions:
     def _would_end_drains(self, prefix: str) -> bool:
         """Whether a member of an earlier release would apply the no-op of a prefix to drains."""
         return bool(hides_drains(prefix) and self._keyspace.names(DRAIN_KEYS)) and any(
-            member.status is not Status.LEFT and is_older(member.version, _SPARES_DRAINS)
+            member.status is not Status.LEFT and is_older(member.about.version, _SPARES_DRAINS)
             for member in self._mesh.members.values()
         )
 

@@ -8,17 +8,21 @@ peer must know. A peer must know
 - what it has acknowledged itself, and what it has shown before, in this life,
 - and, when the peers have come to rest, all acknowledged writes that no fault could destroy.
 
-No rule depends on how fast peers are. What the manual does not promise is excused:
+An edit writes values and no lifetime, and a drain is a deregistration. Only the rules for the end
+of a TTL depend on how fast peers are. What the manual does not promise is excused:
 
 - A request without a clear answer may count or not; a lost one may arrive until the round ends.
-- Writes at two peers within `SKEW` have no order.
+- Writes at two peers within `SKEW` have no order. Nor have those in a partition while the mesh's
+  time is behind what it was before a correction.
 - A write may end with a killed process or a lost disk, unless it was safe (`_is_safe`).
 - Two compare-and-sets with one stamp may succeed in a partition, or if several peers are killed.
 - A degraded answer may lack everything but the peer's own writes. So may a peer that started in a
   cut or after an outage, since it cannot know what it lacks.
 - An instance may be missing while its owner is away, or if its lease may have ended (`_may_lack`).
-  An instance that may have ended may have lost its override and its status.
+  An instance that may have ended in that way may have lost its override, its status and its edits.
 - In a partition, an instance that ends on one side may show the earlier values of the other side.
+  It keeps them only if the peer that had the later ones has restarted.
+- A service's earlier address may show for one TTL, and in a partition (`_is_overdue`).
 - Just after a partition, an instance that ends may show an earlier registration at another peer,
   until it is gone there (`_may_be_uncovered`).
 """
@@ -38,6 +42,13 @@ HARMLESS = frozenset({"overloaded", "path", "disk"})
 
 # The manual says 50 ms; a busy machine takes longer.
 _ON_DISK_AFTER = 3.0
+# Seconds beyond a TTL: a forwarded heartbeat may wait for one, and the expiry must spread.
+_EXPIRY_DELAY = 2.0 + SKEW
+# Seconds until six peers have declared a silent one dead.
+_DETECTION = 15.0
+
+DRAINING = "OUT_OF_SERVICE"
+"""The own status of an instance during a drain; no client reports it."""
 
 AGREE = "Peers that reach one another agree within seconds."
 NOT_LOST = "An acknowledged registration is not lost while its owner lives."
@@ -49,6 +60,8 @@ LATER_WRITE = "The later write wins, at all peers."
 KEYS_STAY = "No key depends on one peer."
 ENDS_WITH_PEER = "An instance without a lease ends with its peer."
 ENDS_WITH_LEASE = "An instance with a lease ends unless its service renews it in time."
+NEW_ADDRESS = "A heartbeat does not keep an outdated address alive."
+KEY_EXPIRES = "A key or a drain ends when its TTL is over."
 LEASE_STAYS = "An instance with a lease stays in all lookups while its service sends heartbeats."
 PERMANENT_STAYS = "A permanent instance stays until it is deregistered."
 FRESH = "A fresh peer shows the same as one that has run all along."
@@ -74,10 +87,12 @@ class _Write:
     """None for what all peers agreed on."""
     is_acknowledged: bool = True
     is_safe: bool = True
+    address: str | None = None
+    skew: float = SKEW
 
     def is_before(self, other: "_Write") -> bool:
         is_exact = self.life == other.life or None in (self.life, other.life)
-        return self.end + (0 if is_exact else SKEW) < other.start
+        return self.end + (0 if is_exact else self.skew) < other.start
 
 
 def disagreement(answers: Sequence[Answer]) -> str:
@@ -146,7 +161,8 @@ class _Case:
             and each.start <= self._round.end
         ]
         self._registrations = self._writes_of("register")
-        self._removals = self._writes_of("deregister")
+        self._removals = self._writes_of("deregister") + self._writes_of("drain")
+        self._moves = len({write.address for write in self._registrations}) > 1
         self._heartbeats = self._writes_of("heartbeat")
         self._renewals = sorted(
             each.start for each in self._registrations + self._heartbeats if each.is_acknowledged
@@ -173,7 +189,13 @@ class _Case:
             shown = answer.shown.get(self._subject.name, {})
             if field != "value" and field not in shown:
                 continue
+            if shown.get("status") == DRAINING and not is_final and self._is_drained(answer):
+                continue
             value, is_trusted = shown.get(field), is_final or self._is_trusted(answer)
+            if field == "value" and value and (promise := self._is_overdue(answer, is_final)):
+                yield self._breach(promise, field, answer)
+            if not is_final and self._has_earlier_address(answer):
+                continue
             if field == "value" and value is None and self._may_lack(answer, is_final):
                 continue
             known = [each for each in writes if _must_know(each, answer, is_trusted, is_final)]
@@ -209,15 +231,37 @@ class _Case:
             ]
         else:
             writes = self._writes_of("write") + self._registrations
-            writes += [self._removal(each) for each in self._removals]
+            edits = self._writes_of("edit")
+            writes += map(_optional, edits) if self._may_have_ended(start) else edits
+        if field == "override":
+            writes = [_optional(x) if self._may_be_removed(x) else x for x in writes]
+        if field != "status":
+            writes += map(self._removal, self._removals)
         writes = [each for each in writes if each.end >= start]
-        if field != "value" and self._may_have_ended(start):
+        if field != "value" and self._may_have_vanished(start):
             writes = [*map(_optional, [*writes, _Write(None, start, inf)])]
         elif field != "override" and self._subject.kind == "leased" and self._round.cut:
-            # A lease may end on one side of a partition, while the other side keeps earlier values.
+            # A lease may end on one side of a partition; a restart there forgets its last values.
             latest = min(self._round.agreed, self._round.end) - self._subject.ttl
-            writes = [_optional(x) if x.value and x.start < latest else x for x in writes]
+            writes = [
+                _optional(x) if x.value and x.start < latest and self._has_exited(x) else x
+                for x in writes
+            ]
         return [_Write(shown.get(field), start, end), *writes]
+
+    def _has_exited(self, write: _Write) -> bool:
+        return self._lives[write.life or ""].ended <= self._round.end
+
+    def _may_be_removed(self, write: _Write) -> bool:
+        """Whether a write came between a deregistration and the next certain registration."""
+        return any(
+            not write.is_before(removal)
+            and not any(
+                x.is_acknowledged and x.is_safe and removal.is_before(x) and x.is_before(write)
+                for x in self._registrations
+            )
+            for removal in self._removals
+        )
 
     def _writes_of(self, action: str) -> list[_Write]:
         writes = []
@@ -226,7 +270,9 @@ class _Case:
                 during = self._round_at(each.end)
                 end = during.end if each.outcome == "lost" else each.end
                 is_sure, is_safe = each.outcome == "acknowledged", self._is_safe(each, during)
-                writes.append(_Write(each.value, each.start, end, each.life, is_sure, is_safe))
+                write = each.value, each.start, end, each.life, is_sure, is_safe, each.address
+                is_unordered = during.cut and any(x.set_back for x in self._rounds)
+                writes.append(_Write(*write, during.end - each.end if is_unordered else SKEW))
         return writes
 
     def _removal(self, removal: _Write) -> _Write:
@@ -285,6 +331,8 @@ class _Case:
             if is_final:
                 return not any(0 < answer.start - each < self._gap for each in self._renewals)
             return is_apart or self._may_have_lapsed(self._agreed[-1][0], answer.end)
+        if self._subject.kind == "key":
+            return self._may_have_expired(answer)
         if self._subject.kind != "plain":
             return False
         removals = [each for each in self._removals if each.start <= answer.end]
@@ -297,6 +345,39 @@ class _Case:
                 if is_old and not is_apart and self._is_steady(each.life):
                     return False
         return True
+
+    def _may_have_expired(self, answer: Answer) -> bool:
+        """Whether the TTL of a write is over that may be the latest one at a peer."""
+        if not self._subject.ttl:
+            return False
+        writes = [write for write in self._writes_of("write") if write.start <= answer.end]
+        # During a round, a peer need not know the writes of that round.
+        known_until = inf if answer in self._round.final else self._round.start
+        known = [x for x in writes if x.is_acknowledged and x.is_safe and x.end < known_until]
+        outages = [each.end for each in self._rounds[1:] if each.outage]  # which may take hours
+        return any(
+            write.start + self._subject.ttl - SKEW < answer.end
+            or any(write.start < end for end in outages)
+            for write in writes
+            if not any(write.is_before(later) for later in known)
+        )
+
+    def _is_drained(self, answer: Answer) -> bool:
+        return any(x.action == "drain" and x.start <= answer.end for x in self._requests)
+
+    def _has_earlier_address(self, answer: Answer) -> bool:
+        """Whether an answer shows a registration from before the last change of address."""
+        return self._moved_at(answer) is not None
+
+    def _moved_at(self, answer: Answer) -> float | None:
+        """Return when the service left the address that an answer shows; None if it has not."""
+        if not self._moves:
+            return None
+        shown = answer.shown.get(self._subject.name, {})
+        earlier = [write for write in self._registrations if write.start <= answer.end]
+        stated = max((x.end for x in earlier if x.value == shown.get("value")), default=inf)
+        later = [x for x in earlier if x.start > stated and x.address != shown.get("address")]
+        return min((x.end if x.is_safe else inf for x in later), default=None)
 
     def _may_be_uncovered(self, answer: Answer) -> bool:
         """Whether the end of a later registration may have arrived before that of the shown one."""
@@ -329,8 +410,10 @@ class _Case:
         return any(later - earlier > self._gap for earlier, later in pairwise(times))
 
     def _may_have_ended(self, since: float) -> bool:
-        if any(each.end >= since for each in self._removals):
-            return True
+        return any(each.end >= since for each in self._removals) or self._may_have_vanished(since)
+
+    def _may_have_vanished(self, since: float) -> bool:
+        """Whether an instance may have ended without a deregistration."""
         if self._subject.kind == "leased":
             is_outage = any(each.outage and each.end >= since + SKEW for each in self._rounds)
             return is_outage or self._may_have_lapsed(since, self._round.end)
@@ -355,6 +438,31 @@ class _Case:
 
     # The verdict
 
+    def _is_overdue(self, answer: Answer, is_final: bool) -> str | None:
+        """Return the promise by which a TTL should have ended what an answer shows."""
+        deadline = answer.start - self._subject.ttl - _EXPIRY_DELAY
+        if not self._subject.ttl or not (is_final or self._is_trusted(answer)):
+            return None
+        shown = answer.shown[self._subject.name]
+        if self._subject.kind == "key":
+            written = [x.end for x in self._writes_of("write") if x.value == shown["value"]]
+            return KEY_EXPIRES if max(written, default=inf) < deadline else None
+        # Each side of a partition times a lease by itself, and a crash restarts it when detected.
+        rounds = [each for each in self._rounds if each.end > deadline - self._subject.ttl]
+        if any(each.cut or each.outage for each in rounds):
+            return None
+        crashes = [life.ended for life in self._lives.values() if life.killed]
+        if any(deadline - _DETECTION < time <= answer.end for time in crashes):
+            return None
+        if (moved_at := self._moved_at(answer)) is not None and moved_at < deadline:
+            is_same = shown["address"] == self._address_at(answer.end)
+            return None if is_same else NEW_ADDRESS
+        renewals = [x for x in self._registrations + self._heartbeats if x.start <= answer.end]
+        return ENDS_WITH_LEASE if all(x.end < deadline for x in renewals) else None
+
+    def _address_at(self, time: float) -> str | None:
+        return [write.address for write in self._registrations if write.start <= time][-1]
+
     def _must_end(self, answer: Answer) -> str | None:
         """Return the promise by which an instance is gone when the peers have come to rest."""
         if self._subject.kind == "plain" and all(map(self._has_lost_disk, self._holding())):
@@ -377,6 +485,8 @@ class _Case:
             return {"plain": NOT_LOST, "leased": LEASE_STAYS, "permanent": PERMANENT_STAYS}[kind]
         if kind == "key":
             return LATER_WRITE
+        if self._has_earlier_address(answer):
+            return NEW_ADDRESS
         is_ended = known and max(known, key=lambda each: each.start).value is None
         return STAYS_ENDED if is_ended else LATER_REGISTRATION
 
@@ -389,7 +499,7 @@ class _Case:
         lines = [*self._round.events]
         if end > -inf:
             lines.append((end, f"all peers show {_show(name, field, agreed)}"))
-        actions = {"register", "deregister", "write", _ACTIONS[field]}
+        actions = {"register", "edit", "deregister", "drain", "write", _ACTIONS[field]}
         asked = [x for x in self._requests if x.action in actions and x.start <= answer.end]
         recent = [each for each in asked if each.end >= start]
         lines += [(each.start, _say(each)) for each in asked[-max(len(recent), 3) :][-12:]]
@@ -425,9 +535,13 @@ def _show(name: str, field: str, shown: dict[str, str | None]) -> str:
 
 def _say(request: Request) -> str:
     name, value = request.subject, request.value
+    place = f" for {request.address}" if request.address else ""
     text = {
-        "register": f"registers {name} with the value {value}",
+        "register": f"registers {name} with the value {value}{place}",
+        "heartbeat": f"renews {name}",
+        "edit": f"edits {name} to the value {value}",
         "deregister": f"deregisters {name}",
+        "drain": f"deregisters {name} with a drain",
         "override": f"sets the override {value}" if value else "clears the override",
         "report": f"reports {value}",
         "write": f"writes {value} to {name}" if value else f"deletes {name}",
@@ -435,6 +549,17 @@ def _say(request: Request) -> str:
     how = request.interface + ", durable" * request.durable + ", 2 replicas" * request.replicated
     how += f", cas={request.cas}" if request.cas else ""
     return f"a client {text} at {request.life} ({how}): {request.outcome}"
+
+
+def tell_calls(history: History, breach: Breach) -> list[str]:
+    """Return the story of a whole short run: all faults and decisions, and then the breach."""
+    lines = [event for this in history.rounds for event in this.events]
+    lines += [
+        (request.start, _say(request))
+        for request in history.requests
+        if request.action != "heartbeat" or request.outcome != "acknowledged"
+    ]
+    return [*_tell(lines), breach.story[-1]]
 
 
 def _tell(lines: Sequence[tuple[float, str]]) -> list[str]:

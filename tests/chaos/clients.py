@@ -22,6 +22,7 @@ _STAYS = {"change": 2, "repeat": 3, "override": 4, "report": 3, "rest": 2}
 _GOES = {"change": 2, "repeat": 2, "deregister": 2, "override": 1, "rest": 4}
 _IDLE = {"change": 1, "repeat": 1, "rest": 25}
 _FALLS_SILENT = {"change": 1, "override": 2, "silence": 1, "rest": 4}
+_ENDS = {"deregister", "drain"}
 
 SERVICES = [
     (Subject("plain-1", "plain"), "native", _STAYS),
@@ -83,7 +84,7 @@ class Clients:
         self.ended = threading.Event()
         self.errors: list[Exception] = []
         self._clients: list[_Client] = [Service(self, *service) for service in SERVICES]
-        self._clients += [_Writer(self, *each) for each in _KEYS]
+        self._clients += [Writer(self, *each) for each in _KEYS]
         self.swapper = _Swapper(self, Subject("swapped", "key"))
         self._clients.append(self.swapper)
 
@@ -186,7 +187,7 @@ class _Client:
         return status
 
 
-class _Writer(_Client):
+class Writer(_Client):
     """Writes and deletes one key, at any peer."""
 
     def __init__(self, clients: Clients, subject: Subject, rate: float) -> None:
@@ -245,18 +246,21 @@ class Service(_Client):
         elif not self._clients.deciding:
             self._beat()
         elif self._value is None:
-            if self._random.random() < 0.4 or "deregister" not in self._steps:
+            if self._random.random() < 0.4 or _ENDS.isdisjoint(self._steps):
                 self._register(self._host, f"v{next(self._numbers)}")
         elif step == "silence":
-            self._silent_for = 8
-        elif step == "deregister":
+            self._fall_silent()
+        elif step in _ENDS:
             # No heartbeat in this step: one at the same moment could keep the instance.
-            status = self._ask(*self._operator(), "deregister")
+            status = self._ask(*self._operator(), step)
             if status not in {REFUSED, 404}:
                 self._value = None
         else:
             self._beat()
             self._decide(step)
+
+    def _fall_silent(self) -> None:
+        self._silent_for = 8
 
     def _decide(self, step: str) -> None:
         if step == "change":

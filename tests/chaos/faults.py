@@ -16,8 +16,8 @@ KINDS = ["split", "partial", "loss", "pause", "sleep", "full"]
 KINDS += ["kill", "wipe", "rolling", "outage", "replace", "reseed"]
 """The methods of `Faults` that make a round."""
 
-_SPLITS = ["two", "two", "zones", "all"]
-_PARTIAL = ["one way", "bridge", "protocol"]
+SPLITS = ["two", "two", "zones", "all"]
+PARTIAL = ["one way", "bridge", "protocol"]
 
 
 def _names(hosts: Iterable[Host]) -> str:
@@ -53,16 +53,16 @@ class Faults:
 
     def split(self) -> None:
         """Cut the network into sides, and perhaps into others later on."""
-        self._cut(_SPLITS)
+        self._cut(SPLITS)
         self._wait(6, 12)
         if self._random.random() < 0.3:
-            self._cut(_SPLITS + _PARTIAL)
+            self._cut(SPLITS + PARTIAL)
             self._wait(3, 5)
         self._heal()
 
     def partial(self) -> None:
         """Cut the network so that some packets still pass."""
-        self._cut(_PARTIAL)
+        self._cut(PARTIAL)
         self._wait(5, 9)
         self._heal()
 
@@ -177,7 +177,7 @@ class Faults:
     def _crash(self, hosts: list[Host], *, lose_disk: bool) -> None:
         is_cut = self._random.random() < 0.3
         if is_cut:
-            self._cut(_SPLITS + _PARTIAL)
+            self._cut(SPLITS + PARTIAL)
         self._wait(2, 4)
         self._kill(hosts)
         if lose_disk:

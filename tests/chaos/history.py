@@ -12,7 +12,10 @@ from pathlib import Path
 from typing import Literal, Self
 
 Kind = Literal["key", "plain", "leased", "permanent"]
-Action = Literal["register", "heartbeat", "deregister", "override", "report", "write"]
+Action = Literal[
+    "register", "heartbeat", "edit", "deregister", "drain", "override", "report", "write"
+]
+"""`drain` is a deregistration with a drain."""
 Outcome = Literal["acknowledged", "refused", "unsure", "lost"]
 """`unsure` is an error after which the change may be made; a `lost` request may arrive later."""
 
@@ -62,6 +65,8 @@ class Request:
     replicated: bool = False
     cas: str | None = None
     """The stamp that a compare-and-set expected."""
+    address: str | None = None
+    """The address of a service that may change it."""
 
 
 @dataclass(frozen=True)
@@ -90,6 +95,8 @@ class Round:
     """Whether messages were lost, or held up by SIGSTOP."""
     outage: bool = False
     """Whether all peers were down at once."""
+    set_back: bool = False
+    """Whether the clocks were set back by more than the rest of the run takes."""
     full_disks: list[str] = field(default_factory=list)
     final: list[Answer] = field(default_factory=list)
     incarnations: dict[str, str] = field(default_factory=dict)

@@ -232,7 +232,7 @@ def test_a_saved_history_gets_the_same_verdict(tmp_path):
 def test_the_program_imports_only_the_standard_library():
     imported = set()
     for path in Path(__file__).parent.rglob("*.py"):
-        if path.stem.startswith("test_") or path.stem == "simulated":
+        if path.stem.startswith("test_") or "simulated" in path.parts:
             continue
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.Import):

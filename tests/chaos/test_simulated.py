@@ -4,14 +4,48 @@ import pytest
 
 from gossamer.peers.state.registry import Registry
 
-from .simulated import main
+from .simulated.__main__ import main, make_plan, read_options
+from .simulated.clients import SUBJECTS
+from .simulated.plan import Plan, Turn, shrink
+from .simulated.run import KINDS
+
+SEEDS = range(10)
+
+
+def options_of(seed):
+    return ["--seeds", str(seed), str(seed + 1)]
 
 
 @pytest.mark.long
-def test_a_seed_passes_until_a_bug_is_planted(capsys, monkeypatch):
-    arguments = ["--seeds", "0", "1", "--only", "loss", "sleep", "outage", "replace"]
-    assert main([*arguments, "--rounds", "4"]) == 0
+@pytest.mark.parametrize("seed", SEEDS)
+def test_random_histories_break_no_promise(seed):
+    assert main([*options_of(seed), "--no-shrink"]) == 0
 
+
+def test_these_seeds_bring_every_fault_and_every_client():
+    plans = [make_plan(seed, read_options(options_of(seed))) for seed in SEEDS]
+    assert {kind for plan in plans for _, kind in plan.rounds} == {*KINDS, "split", "partial"}
+    assert {subject for plan in plans for subject in plan.subjects} == set(SUBJECTS)
+
+
+@pytest.mark.long
+def test_a_planted_bug_is_found_and_shrunk(capsys, monkeypatch):
     monkeypatch.setattr(Registry, "set_status", lambda *_, **__: None)
-    assert main([*arguments, "--rounds", "1", "--trace", "leased-1"]) == 1
-    assert "a.1 shows {'value': 'v1'" in capsys.readouterr().out
+    only = ["--only", "loss", "--rounds", "1", "--subjects", "plain-1"]
+    assert main([*options_of(0), *only, "--trace", "plain-1"]) == 1
+    trace, story = capsys.readouterr().out.split("broken:")
+    assert "a.1 shows {'value': 'v1'" in trace
+    assert story.count("a client") == 2
+    assert "sets the override" in story
+
+
+def test_shrinking_keeps_only_what_a_failure_needs():
+    turns = tuple(Turn("x", number, step) for number in (1, 2, 3) for step in range(7))
+    needed = (turns[8], turns[12])
+
+    def fails(plan):
+        used = turns if plan.turns is None else plan.turns
+        return used if set(needed) <= set(used) and (2, "kill") in plan.rounds else None
+
+    plan = Plan(0, ((1, "split"), (2, "kill"), (3, "loss")), ("x", "y"), ())
+    assert shrink(plan, "x", fails) == Plan(0, ((2, "kill"),), ("x",), (), needed)

@@ -1,9 +1,14 @@
 """Earlier versions of Gossamer, taken from the history of the repository."""
 
+import atexit
 import io
+import re
+import shutil
 import subprocess
 import sys
 import tarfile
+import tempfile
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -35,3 +40,22 @@ def earlier_version(directory: Path, commit: str = RELEASED) -> list[str]:
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
         extract(archive, directory)
     return [sys.executable, "-c", _START.format(str(directory / "src"))]
+
+
+@cache
+def importable_version(commit: str) -> str:
+    """Make a version importable beside this one, and return the name of its package.
+
+    Both use this version's simulated network, so that their peers can form one mesh.
+    """
+    directory, name = Path(tempfile.mkdtemp(prefix="gossamer-release-")), f"gossamer_{commit[:8]}"
+    atexit.register(shutil.rmtree, directory)
+    earlier_version(directory, commit)
+    package = shutil.copytree(directory / "src" / "gossamer", directory / "renamed" / name)
+    own_import = re.compile(
+        r'(from |import |import_module\(f?")gossamer\b(?!\.simulations\.network)'
+    )
+    for path in package.rglob("*.py"):
+        path.write_text(own_import.sub(rf"\1{name}", path.read_text("utf-8")), "utf-8")
+    sys.path.append(str(package.parent))
+    return name

@@ -1,0 +1,91 @@
+"""Runs the faults, the services and the checker of chaos on a virtual clock.
+
+A seed chooses some faults and some clients, and repeats its run exactly. A run that breaks a
+promise is shrunk to the faults and calls that matter. The exit code is 1 if a promise is broken.
+"""
+
+import argparse
+import sys
+from collections.abc import Sequence
+from random import Random
+
+from tests.chaos.__main__ import say
+from tests.chaos.checker import Breach, tell_calls
+
+from .clients import SUBJECTS
+from .plan import Plan, Turn, shrink
+from .run import KINDS, run
+from .site import HOSTS
+
+
+def make_plan(seed: int, options: argparse.Namespace) -> Plan:
+    """Return the plan of a seed; consecutive seeds take turns through all faults and clients."""
+    rng = Random(f"{seed} plan")
+    kinds = _take(options.only, options.rounds, seed)
+    subjects = _take(options.subjects, min(options.clients, len(options.subjects)), seed)
+    older = rng.sample(HOSTS, options.older or rng.randint(1, len(HOSTS) - 1))
+    releases = tuple(options.release if host in older else None for host in HOSTS)
+    return Plan(seed, tuple(enumerate(kinds, 1)), tuple(subjects), releases)
+
+
+def _take(items: Sequence[str], count: int, seed: int) -> list[str]:
+    """Return a seed's share of an endless sequence of permutations."""
+    places = (divmod(index, len(items)) for index in range(seed * count, (seed + 1) * count))
+    return [Random(f"{lap} {items}").sample(items, len(items))[index] for lap, index in places]
+
+
+def shrunk(plan: Plan, breach: Breach) -> Plan:
+    """Return a smaller plan that breaks the same promise for the same subject."""
+
+    def fails(candidate: Plan) -> list[Turn] | None:
+        result = run(candidate)
+        broken = {(other.promise, other.subject) for other in result.breaches}
+        return result.turns if (breach.promise, breach.subject) in broken else None
+
+    return shrink(plan, breach.subject, fails)
+
+
+def read_options(arguments: list[str]) -> argparse.Namespace:
+    """Return the options of the command line."""
+    parser = argparse.ArgumentParser("python -m tests.chaos.simulated", description=__doc__)
+    add = parser.add_argument
+    add("--seeds", nargs=2, type=int, required=True, metavar=("FROM", "TO"), help="without TO")
+    add("--only", nargs="+", choices=KINDS, default=KINDS, help="bring only these faults")
+    add("--rounds", type=int, default=2, help="faults for each seed (default: %(default)s)")
+    add("--subjects", nargs="+", choices=SUBJECTS, default=SUBJECTS, help="only these clients")
+    add("--clients", type=int, default=9, help="clients for each seed (default: %(default)s)")
+    add("--release", metavar="COMMIT", help="some hosts run this release")
+    add("--older", type=int, choices=range(1, len(HOSTS) + 1), help="how many (default: random)")
+    add("--no-shrink", action="store_true", help="print a failing run as it is")
+    add("--trace", choices=SUBJECTS, metavar="SUBJECT", help="follow a subject, such as leased-1")
+    options = parser.parse_args(arguments)
+    if options.seeds[1] <= options.seeds[0]:
+        parser.error("--seeds: TO must be greater than FROM")
+    if options.older and not options.release:
+        parser.error("--older needs --release")
+    return options
+
+
+def main(arguments: list[str]) -> int:
+    """Run each seed, and return the exit code."""
+    options = read_options(arguments)
+    seeds, failed = range(*options.seeds), []
+    for seed in seeds:
+        plan = make_plan(seed, options)
+        result = run(plan, options.trace if options.no_shrink else "")
+        if result.breaches and not options.no_shrink:
+            traced = [breach for breach in result.breaches if breach.subject == options.trace]
+            plan = shrunk(plan, (traced or result.breaches)[0])
+        if not options.no_shrink and (result.breaches or options.trace):
+            result = run(plan, options.trace)
+        for breach in result.breaches:
+            story = breach.story if options.no_shrink else tell_calls(result.history, breach)
+            say("\n".join([f"Seed {seed}, {breach.subject}, broken: {breach.promise}", *story, ""]))
+        if result.breaches:
+            failed.append(seed)
+    say(f"Seeds that broke a promise: {failed or 'none'} of {len(seeds)}.")
+    return int(bool(failed))
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,59 @@
+"""Plans: the rounds, clients and decisions of a run, so that parts of it can be left out."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import NamedTuple, TypeVar
+
+T = TypeVar("T")
+
+
+class Turn(NamedTuple):
+    """A client's chance to make a decision; its random choices depend on nothing else."""
+
+    subject: str
+    round: int
+    step: int
+
+
+@dataclass(frozen=True)
+class Plan:
+    """Everything that determines a run."""
+
+    seed: int
+    rounds: tuple[tuple[int, str], ...]
+    """The number and the fault of each round after the start."""
+    subjects: tuple[str, ...]
+    releases: tuple[str | None, ...]
+    """The commit that each host runs; None for this version."""
+    turns: tuple[Turn, ...] | None = None
+    """The only turns in which clients decide; None for all."""
+
+
+def shrink(plan: Plan, subject: str, fails: Callable[[Plan], Sequence[Turn] | None]) -> Plan:
+    """Return a plan that still fails, with as few clients, rounds and decisions as it finds.
+
+    `fails` returns the turns that were used in a failing run, or None.
+    """
+    if subject and fails(alone := replace(plan, subjects=(subject,))) is not None:
+        plan = alone
+    rounds = _minimize(plan.rounds, lambda kept: fails(replace(plan, rounds=kept)) is not None)
+    plan = replace(plan, rounds=rounds)
+    used = tuple(fails(plan) or ())
+    turns = _minimize(used, lambda kept: fails(replace(plan, turns=kept)) is not None)
+    return replace(plan, turns=turns)
+
+
+def _minimize(items: tuple[T, ...], fails: Callable[[tuple[T, ...]], bool]) -> tuple[T, ...]:
+    """Remove ever smaller chunks of the items, as in delta debugging (Zeller, Hildebrandt 2002)."""
+    size = len(items)
+    while size > 0:
+        size, start = size // 2, 0
+        while start < len(items):
+            rest = items[:start] + items[start + max(size, 1) :]
+            if fails(rest):
+                items = rest
+            else:
+                start += max(size, 1)
+        if size == 1:
+            break
+    return items

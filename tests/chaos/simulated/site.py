@@ -1,0 +1,173 @@
+"""Simulated hosts, which run peers of this version or of a release in one mesh."""
+
+import signal
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from importlib import import_module
+from math import inf, nextafter
+from random import Random
+
+from releases.versions import importable_version
+from tests.chaos.history import History, Life
+from tests.chaos.hosts import Peer
+
+from gossamer.peers.state.kv import KeyValueStore
+from gossamer.peers.state.registry import Registry
+from gossamer.simulations import Mesh, SimulatedPeer, UniformLatency
+from gossamer.simulations.network import Guard, OnLink, PacketLoss
+
+HOSTS = "abcdef"
+
+
+class VirtualHistory(History):
+    """A history on the clock of a mesh."""
+
+    def __init__(self, mesh: Mesh) -> None:
+        super().__init__(origin=mesh.now)
+        self._mesh, self._latest = mesh, 0.0
+
+    def now(self) -> float:
+        """Return a strictly increasing time: calls take none, but the checker needs their order."""
+        self._latest = max(self._mesh.now - self.origin, nextafter(self._latest, inf))
+        return self._latest
+
+
+class Version:
+    """The modules of this version, or of a commit."""
+
+    def __init__(self, commit: str | None) -> None:
+        package = "gossamer" if commit is None else importable_version(commit)
+        self.is_release = commit is not None
+        self.gossip = import_module(f"{package}.gossip")
+        self.model = import_module(f"{package}.peers.model")
+        self.assembly = import_module(f"{package}.peers.state.assembly")
+        self.mesh = import_module(f"{package}.simulations.mesh")
+        self.disks = import_module(f"{package}.simulations.mesh.disks")
+
+
+class SimulatedHost:
+    """Stands in for `hosts.Host`, which describes the methods."""
+
+    exit_code = None  # an error in a simulated peer raises
+
+    def __init__(self, site: "SimulatedSite", number: int, release: str | None) -> None:
+        self._site = site
+        self.version = Version(release)
+        self._letter = self.name = HOSTS[number]
+        self._lives = self._lost_disks = 0
+        self._disks = self.version.disks.TimedDisks()
+        self._skew = 0.0
+        self._guard: Guard | None = None
+        self.address, self.zone = (f"10.0.0.{number + 1}", 7940), f"z{number // 2 + 1}"
+        self.is_up = self.is_paused = False
+        self.weight = 1
+
+    @property
+    def disk(self) -> str:
+        return f"{self._letter}/{self._lost_disks}"
+
+    @property
+    def registry(self) -> Registry:
+        return self._state.registry
+
+    @property
+    def store(self) -> KeyValueStore:
+        return self._state.kv.start()
+
+    @property
+    def is_responsive(self) -> bool:
+        return self.is_up and not self.is_paused
+
+    def start(self, seeds: Sequence["SimulatedHost"] = ()) -> None:
+        site, mesh = self._site, self._site.mesh
+        site.sleep(site.random.uniform(0.3, 2.5))  # as long as a real process needs
+        if not self._lives or self.process.name != self.name:
+            config = self.version.gossip.GossipConfig.profile("lan", name=self.name, zone=self.zone)
+            rng = Random(site.random.getrandbits(64))
+            self.process = self.version.mesh.SimulatedPeer(mesh, config, self.address, rng, skew=0)
+        self._lives += 1
+        from_disk = self.process in self._disks.of
+        life = Life(f"{self.name}.{self._lives}", self.disk, site.history.now(), from_disk)
+        site.history.lives.append(life)
+        self.peer = Peer(life, self.address[0], http=0, consul=0)
+        self.process.skew = self._skew
+        self._disks.install(mesh)
+        mesh.on_start = self._assemble
+        self.process.start([host.address for host in seeds or site.hosts if host is not self])
+        self.is_up = True
+
+    def _assemble(self, process: SimulatedPeer) -> None:
+        assembly, disk = self.version.assembly, self._disks.mount(process)
+        settings, now = assembly.StateSettings(), process.now
+        self._state = assembly.PeerState(
+            process.gossip, settings, assembly.SILENT, wall=process.wall, now=now, disk=disk
+        )
+        process.followers += self._state.start(now)
+
+    def send(self, number: signal.Signals) -> None:
+        self.is_paused = number == signal.SIGSTOP
+        self.is_up = number in {signal.SIGSTOP, signal.SIGCONT}
+        self.peer.life.killed = number == signal.SIGKILL
+        handlers = {
+            signal.SIGSTOP: self.process.pause,
+            signal.SIGCONT: self.process.resume,
+            signal.SIGKILL: self.process.crash,
+            signal.SIGTERM: self._leave,
+        }
+        handlers[number]()
+
+    def _leave(self) -> None:
+        if hasattr(self.registry, "prepare_leave"):  # releases up to 0.13.0 lack it
+            self.registry.prepare_leave(self.process.now)
+        self.process.leave()
+
+    def wait(self) -> None:
+        self._site.mesh.run_until(lambda: not self.process.running, 60)
+        self._disks.unmount(self.process)
+        self.peer.life.ended = self._site.history.now()
+
+    def lose_disk(self, *, rename: bool = False) -> None:
+        self._site.history.lost_disks[self.disk] = self._site.history.now()
+        del self._disks.of[self.process]
+        self._lost_disks += 1
+        if rename:
+            self.name = f"{self._letter}{self._lost_disks}"
+
+    def move_clocks(self, *, ahead: float = 0, slept: float = 0) -> None:
+        self._skew += ahead  # all peers share one monotonic clock, so a sleep is only a pause
+        if self.is_up:
+            self.process.skew = self._skew
+
+    def drop(self, senders: list["SimulatedHost"], protocol: str, percent: int) -> None:
+        if self._guard is not None:
+            self._guard.remove()
+        fabric = self._site.mesh.fabric
+        link = [host.address[0] for host in senders], [self.address[0]]
+        if percent < 100:
+            self._guard = fabric.add(OnLink(PacketLoss(percent / 100), *link))
+        else:
+            kind = {"": None, "udp": "udp", "tcp": "stream"}[protocol]
+            self._guard = fabric.cut_one_way(*link, kind=kind) if senders else None
+
+
+class SimulatedSite:
+    """Stands in for `hosts.Site`."""
+
+    def __init__(self, seed: int, releases: Sequence[str | None]) -> None:
+        self.random = Random(f"{seed} site")
+        latency = UniformLatency(0.0005, self.random.choice([0.002, 0.03, 0.1]))
+        self.mesh = Mesh(seed, trace=False, keep_history=False, latency=latency)
+        self.sleep = self.mesh.run_for
+        self.history = VirtualHistory(self.mesh)
+        self.hosts = [SimulatedHost(self, *numbered) for numbered in enumerate(releases)]
+
+    def spawn(self, task: Iterator[float]) -> None:
+        """Run a generator, which yields the seconds until its next step."""
+        if (pause := next(task, None)) is not None:
+            self.mesh.clock.call_at(self.mesh.now + pause, self.spawn, task)
+
+    def wait_until_ready(self, hosts: list[SimulatedHost]) -> None:
+        with suppress(TimeoutError):  # the wait for agreement reports it
+            self.mesh.run_until(
+                lambda: all(host.registry.readiness.joined for host in hosts), 90, step=0.2
+            )

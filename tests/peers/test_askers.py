@@ -32,6 +32,9 @@ async def test_a_late_goodbye_spares_the_successor(autojump_clock: MockClock) ->
         await until(lambda: all_see(peers, "jobs", "nightly"), 5)
         new.register("jobs", id="nightly", address="10.7.0.2", port=7001, ttl=90)
         await until(lambda: owners(peers, "jobs", "nightly") == {"p2"}, 5)
+        with pytest.raises(NotFound, match="register it again"):
+            old.heartbeat("jobs", "nightly")
+        old.register("jobs", id="nightly", address="10.7.0.1", port=7001, ttl=90)
         with pytest.raises(IdTaken) as taken:
             old.heartbeat("jobs", "nightly")
         assert (taken.value.owner, taken.value.address) == ("p2", "10.7.0.2:7001")

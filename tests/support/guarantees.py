@@ -38,6 +38,7 @@ GUARDS = {
     "Each entry has a lifetime": (
         _HISTORIES,
         "peers/state/kv/test_clock_steps.py",
+        "real/test_moves_and_drains.py",
         "real/test_processes.py::test_a_killed_peer_takes_its_instances_with_it",
     ),
     "A write cannot be lost while one copy survives": (
@@ -76,6 +77,7 @@ _LOST_WRITES = (
     "promises/test_stored.py",
     "promises/test_stored_6fc8d742.py",
     "promises/test_stored_b654ab5f.py",
+    "real/test_moves_and_drains.py",
     "real/test_restarts.py",
     "real/test_rolling_upgrade.py",
     "real/test_upgrades.py",

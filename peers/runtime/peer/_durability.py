@@ -18,7 +18,7 @@ from gossamer.peers.model import (
     Unavailable,
     check_grace,
 )
-from gossamer.peers.state.registry import Registry, check_stamp
+from gossamer.peers.state.registry import Registry
 from gossamer.peers.system.log import logger
 
 from ._lazy_checks import LazyChecks
@@ -136,6 +136,9 @@ async def _secure(gossip: Gossip, life: Lifecycle, durable: bool, replicas: int)
 # becomes `OUT_OF_SERVICE` first: lookups leave it out, and new calls go elsewhere, while the
 # service completes its present ones. The instance ends when all living members have the new status,
 # or when the given time is over.
+#
+# `deregister` with a drain is a stored decision (state/registry/_draining.py), which the task here
+# only shortens. A program that drains its own instances waits for their removal itself.
 
 # In seconds: for callers that chose the instance just before the change.
 _LAST_CALLS = 0.2
@@ -156,11 +159,13 @@ class Drains:
         self._registry = registry
         self._life = life
         self._checks = checks
-        # The owner whose registration will end, by service and id; None for the owner at that time.
-        self._leaving: dict[_Subject, str | None] = {}
-        # Those that this program drains for itself: a successor may register them meanwhile.
-        self._own_only: set[_Subject] = set()
-        life.when_leaving(lambda now: self._end(list(self._leaving), now))
+        # The instances that this program drains; a successor may register them meanwhile.
+        self._leaving: dict[_Subject, None] = {}
+        life.when_leaving(self._prepare_leave)
+
+    def _prepare_leave(self, now: float) -> None:
+        self._end(list(self._leaving), now)
+        self._registry.prepare_leave(now)
 
     async def drain(self, grace: float) -> None:
         """End all instances that this program has registered."""
@@ -175,7 +180,7 @@ class Drains:
                     await trio.lowlevel.checkpoint()
             await self._life.act_in_slices(self._take_out_own, own)
         if self._leaving:
-            await self._finish(list(self._leaving), seconds)
+            await self._finish(list(self._leaving), seconds, self._end)
 
     def _take_out_own(self, subjects: Iterable[_Subject], now: float) -> None:
         me = self._gossip.name
@@ -185,8 +190,7 @@ class Drains:
                 if instance.permanent or self._goes_on(instance):
                     continue
                 if self._registry.readiness.joined:
-                    self._take_out(instance, me, now)
-                    self._own_only.update({subject} & self._leaving.keys())
+                    self._take_out(instance, now)
                 else:
                     # It cannot know who shares the instance, and a removal would hit them too.
                     self._checks.end(*subject)
@@ -195,33 +199,43 @@ class Drains:
     def start_drain(
         self, service: str, id: str, grace: float, *, owner: str | None, stamp: str | None
     ) -> Instance:
-        """Take one instance of any owner out of service, and return it; it ends later."""
+        """Deregister one instance of any owner; lookups show it as out of service for a while."""
         seconds = check_grace("drain", grace)
         with self._life.acting() as now:
-            instance, alone = self._registry.finding.to_end((service, id), owner)
-            check_stamp(instance, stamp)
-            instance = self._take_out(instance, instance.owner if alone else None, now)
-        if (service, id) in self._leaving:
-            self._life.run_drain(partial(self._finish, [(service, id)], seconds))
+            instance = self._registry.deregister(
+                service, id, now, owner=owner, stamp=stamp, drain=seconds
+            )
+        self._checks.end(service, id)
+        if self._registry.is_draining(service, id):
+            self._life.run_drain(partial(self._finish, [(service, id)], seconds, self._end_early))
         return instance
+
+    def _end_early(self, subjects: Iterable[_Subject], now: float) -> None:
+        for subject in subjects:
+            self._registry.end_drain(*subject, now)
 
     # Processes that share a port may share an instance. It stays as long as one of them lives.
     def _goes_on(self, instance: Instance) -> bool:
         return self._registry.finding.goes_on((instance.service, instance.id))
 
-    def _take_out(self, instance: Instance, owner: str | None, now: float) -> Instance:
+    def _take_out(self, instance: Instance, now: float) -> None:
         subject = instance.service, instance.id
         self._checks.end(*subject)
         shown = self._registry.find(*subject)
         if shown is None or shown.owner != instance.owner:  # lookups do not show it
-            return self._registry.deregister(*subject, now, owner=owner)
+            self._registry.deregister(*subject, now, owner=instance.owner)
+            return
         instance = self._registry.report(*subject, _OUT, checks=(), now=now)
         if instance.status == "UP":  # an operator has set that; it ends with the instance
-            instance = self._registry.clear_status(*subject, now=now)
-        self._leaving[subject] = owner
-        return instance
+            self._registry.clear_status(*subject, now=now)
+        self._leaving[subject] = None
 
-    async def _finish(self, subjects: list[_Subject], seconds: float) -> None:
+    async def _finish(
+        self,
+        subjects: list[_Subject],
+        seconds: float,
+        end: Callable[[Iterable[_Subject], float], None],
+    ) -> None:
         try:
             with trio.move_on_after(seconds) as scope:
                 await wait_for_all(self._gossip, self._life)
@@ -237,21 +251,20 @@ class Drains:
                 )
         finally:
             with trio.CancelScope(shield=True):
-                await self._life.act_in_slices(self._end, subjects)
+                await self._life.act_in_slices(end, subjects)
 
     def _end(self, subjects: Iterable[_Subject], now: float) -> None:
+        me = self._gossip.name
         for subject in subjects:
             if subject not in self._leaving:
                 continue
-            owner = self._leaving.pop(subject)
-            has_successor = subject in self._own_only and self._registry.finding.goes_on(subject)
-            self._own_only.discard(subject)
+            del self._leaving[subject]
             with suppress(NotFound), self._logged(*subject):  # it may have ended meanwhile
-                if has_successor:
+                if self._registry.finding.goes_on(subject):
                     self._registry.withdraw(*subject, now)
                 # It stays if it was registered again, or is reported as UP.
-                elif self._registry.get(*subject, owner).own_status == _OUT:
-                    self._registry.deregister(*subject, now, owner=owner)
+                elif self._registry.get(*subject, me).own_status == _OUT:
+                    self._registry.deregister(*subject, now, owner=me)
 
     # A full peer cannot publish a change. The error for one instance must not stop the others.
     @contextmanager

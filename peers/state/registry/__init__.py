@@ -45,7 +45,6 @@ When other things change:
 """
 
 from ._change_notifier import InstanceChange as InstanceChange
-from ._find_instance import check_stamp as check_stamp
 from ._lookup_index import Spellings as Spellings, bare as bare
 from ._packed import PackedInstance as PackedInstance, Shown as Shown, unpacked as unpacked
 from ._permanent_placement import PermanentInstances as PermanentInstances

@@ -308,7 +308,7 @@ class ChangeNotifier:
         removal = entry.remote_ops[writer]
         if removal.is_expiry:
             return "lease-over", None
-        return "failed" if removal.is_failure else "deregistered", writer
+        return "failed" if removal.manner.failed else "deregistered", writer
 
 
 class ServiceSubscribers:

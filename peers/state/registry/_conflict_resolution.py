@@ -18,7 +18,7 @@ from enum import Enum, auto
 from math import inf
 from typing import NamedTuple
 
-from gossamer.peers.state.records import Record
+from gossamer.peers.state.records import Record, Standing
 
 from ._entry import Entry, Owner, OwnerStatus
 
@@ -42,6 +42,8 @@ class Exclusion(Enum):
     TOMBSTONED = auto()
     PROCESS_ENDED = auto()
     """It is an edit of another peer's instance, and that instance or the editor is gone."""
+    AMBIGUOUS = auto()
+    """Its service may have moved to another address; see _address_contests.py."""
     SYNCING = auto()
     OWNER_GONE = auto()
     """Its owner is dead, has left or has restarted, and `shown_until` has passed."""
@@ -98,6 +100,8 @@ def exclusion(
     is_here = owners[name].status is OwnerStatus.HERE
     if record.lives_with and not (is_here and entry.has_owner(process)):
         return Exclusion.PROCESS_ENDED
+    if (standing := record.standing_at(name)) and (standing is Standing.STANDBY or not is_here):
+        return Exclusion.AMBIGUOUS
     if name in remembered.syncing:
         return Exclusion.SYNCING
     if now >= shown_until(owners[process], record) and process not in remembered.preserved:
@@ -113,8 +117,12 @@ def shown_until(owner: Owner, record: Record) -> float:
         if owner.grace and record.source != "process":  # it returns from the owner's disk
             return owner.gone_at + owner.grace
         return 0.0  # it ended with the owner's process
-    # The service has one TTL in which to send its heartbeats to another peer.
-    return owner.gone_at + record.ttl_ms / 1000
+    # The service has one TTL in which to send its heartbeats to another peer. An owner that leaves
+    # publishes the last heartbeat; one that is lost may have received more until then.
+    renewed_at = owner.gone_at
+    if record.renewed_ms and owner.status is OwnerStatus.GONE:
+        renewed_at = min(renewed_at, record.renewed_ms / 1000 - owner.unix_offset)
+    return renewed_at + record.ttl_ms / 1000
 
 
 def rank(owner: Owner, record: Record, editor: str = "") -> Rank:

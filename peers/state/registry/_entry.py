@@ -39,6 +39,8 @@ class Owner:
     epoch: int
     status: OwnerStatus = OwnerStatus.HERE
     gone_at: float = inf
+    unix_offset: float = -inf
+    """The mesh's time in seconds minus the monotonic time, when its status last changed."""
     read_epoch: int = -1
     """The epoch of the records in `values` and `stamps`; differs from `epoch` while they change."""
     is_remembered: bool = False
@@ -301,18 +303,19 @@ class Entry:
         """Whether a record's report counts. The expiry of another owner's lease does not end it."""
         if record.checks:  # their results end with the record
             return not self.has_ended(record)
-        return not self._is_deregistered(record)
+        return not self.is_deregistered(record)
 
     def _has_valid_override(self, record: Record) -> bool:
         """Whether a record's override counts: its instance continues, perhaps at another owner."""
         if not self.has_ended(record):
             return True
-        return not self._is_deregistered(record) and any(
+        return not self.is_deregistered(record) and any(
             other.registered_ms == record.registered_ms and not self.has_ended(other)
             for other in self.records.values()
         )
 
-    def _is_deregistered(self, record: Record) -> bool:
+    def is_deregistered(self, record: Record) -> bool:
+        """Whether a user's removal ends a record, and not only the expiry of a lease."""
         return any(op.ends(record) and not op.is_expiry for op in self.remote_ops.values())
 
     def concerns(self, report: RemoteOp, place: Place) -> bool:

@@ -102,6 +102,11 @@ class Leases:
         """Return the mesh's time of the last heartbeat, or 0."""
         return self._renewed.get(subject, 0)
 
+    def remaining(self, subject: InstanceKey, now: float) -> float | None:
+        """Return the seconds until a lease ends; None if there is none."""
+        end = self._ends.get(subject)
+        return None if end is None else end + self._stopped - now
+
     def marked(self, mark: bytes) -> InstanceKey | None:
         """Return the subject of the lease that other peers name by this mark."""
         return self._marks.get(mark)
@@ -207,6 +212,12 @@ class ForwardedHeartbeats:
             subject = self._marks.get(mark)
             if subject is not None and self._forwarded[subject][0] == event.owner:
                 self._forget(subject, mark)
+
+    def owner_left(self, owner: str, now: float) -> None:
+        """Stop waiting for an owner's acknowledgements: what is left of a lease may be short."""
+        for subject, (name, _) in self._forwarded.items():
+            if name == owner:
+                self._due.set(subject, now)
 
     def unanswered(self, now: float) -> list[tuple[InstanceKey, str, float]]:
         """Return the instances whose owners do not answer, each with owner and last heartbeat."""

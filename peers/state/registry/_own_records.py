@@ -30,6 +30,7 @@ from gossamer.peers.state.records import (
     read_tail,
     renewed,
     reserved_quota,
+    with_accepted_stamp,
     write_tail,
 )
 
@@ -236,7 +237,8 @@ class OwnRecords:
         self.leases.forwarded_at = now
         for mark in event.marks:
             subject = self.leases.marked(mark)
-            if subject is not None:
+            mine = None if subject is None else self.get(subject)
+            if subject is not None and mine is not None and not mine.standing_at(self._mesh.name):
                 self.renew(subject, now)
 
     def repeat(self, subject: InstanceKey, stamp: int, now: float) -> None:
@@ -244,6 +246,31 @@ class OwnRecords:
         self.renew(subject, now)
         if subject in self and stamp > self.provenance[subject].repeated:
             self.provenance.set(subject, repeated=stamp)
+
+    def accepted_stamp(self, subject: InstanceKey, mine: Record) -> int:
+        """Return the stamp of the service's last registration here, even if it changed nothing."""
+        return max(mine.accepted_stamp, self.provenance[subject].repeated)
+
+    def repeated_stamp(self, subject: InstanceKey, mine: Record) -> int:
+        """Return the stamp of the last registration that changed nothing, in any run; or 0."""
+        stored = mine.accepted_stamp if mine.accepted_stamp > mine.stamp else 0
+        return max(stored, self.provenance[subject].repeated)
+
+    def hand_over(self, now: float) -> None:
+        """Publish what only this process knows: last heartbeats, and repeated registrations."""
+        time_ms, changed = self._mesh.clock.time(now), {}
+        for subject in self:
+            if (mine := self.get(subject)) is None:
+                continue
+            remaining = self.leases.remaining(subject, now)
+            if mine.ttl_ms is None or remaining is None:
+                record = with_accepted_stamp(mine, self.accepted_stamp(subject, mine))
+            else:
+                silence_ms = max(mine.ttl_ms - round(remaining * 1000), 0)
+                record = renewed(mine, max(time_ms - silence_ms, 1))
+            if record is not mine:
+                changed[subject] = encode_instance(subject, record)
+        self._write_all(changed, now)
 
     def __contains__(self, subject: InstanceKey) -> bool:
         """Whether an instance is registered here."""

@@ -187,7 +187,7 @@ class PackedRecords:
         if self._drains and self._drains.cover(owner.name, record):
             return None
         tail = read_tail(record.tail)
-        is_plain = not (tail.lives_with or tail.held_since or tail.failing_by)
+        is_plain = not (tail.lives_with or tail.held_since or tail.failing_by or tail.outdated_by)
         if not is_plain or not can_be_called(record.address, record.port):
             return None
         is_fresh = self._clock.time(now) - record.updated_ms <= FRESH * 1000

@@ -3,6 +3,7 @@
 None of it is replicated. It is reset whenever the instance is published anew or withdrawn.
 """
 
+from math import inf
 from typing import Any, NamedTuple
 
 from gossamer.gossip import BoundedMap
@@ -22,8 +23,10 @@ class Provenance(NamedTuple):
     """The stamp with which it was taken over from an incomplete view."""
     taken_from: str | None = None
     """The former owner of its lease."""
-    original_stamp: int | None = None
-    """The stamp of a standby before it first copied the values of a later registration."""
+    refused_at: float = -inf
+    """When a heartbeat was last refused as ambiguous; see _address_contests.py."""
+    ambiguous_until: float = -inf
+    """Until when heartbeats may be those of a process whose record is gone."""
     inherited: Decision | None = None
     """The override that applies if the service registers here again."""
     lapsed: Decision | None = None

@@ -30,10 +30,12 @@ from gossamer.peers.state.records import (
     surviving_override_stamp,
     survivor_stamp,
     tie_break_stamp,
+    with_accepted_stamp,
     write_tail,
     written_at,
 )
 
+from ._address_contests import AddressContests
 from ._conflict_resolution import shown_until
 from ._earlier_peers import outgrown_owner
 from ._entry import Decision, Entry
@@ -222,6 +224,7 @@ class OwnRecordReconciler:
         remote_ops: RemoteOpQueue,
         reports: RemoteOpQueue,
         tombstones: InstanceTombstones,
+        contests: AddressContests,
         notify: Notify,
         place: Callable[[InstanceKey, Entry | None, float], object],
         quarantine: Quarantine,
@@ -240,6 +243,7 @@ class OwnRecordReconciler:
         self._reminders = OwnerReminders(mesh, view, tombstones, remote_ops, reports)
         self._notify = notify
         self.rivals = CompetingOwners(mesh.name, view, notify)
+        self._contests = contests
         # Own instances with an override that the mesh has not confirmed; see `decision_for`.
         self._unconfirmed: dict[InstanceKey, None] = {}
         self.expired = 0
@@ -363,15 +367,19 @@ class OwnRecordReconciler:
             case Action.SURVIVE_EXPIRY:
                 assert removal is not None
                 self._survive(subject, facts, removal, now)
+            case Action.OBEY_REMOVAL if subject in self._view.draining:
+                pass  # lookups show the record until the drain is over
             case Action.OBEY_REMOVAL:
                 self._own.withdraw(subject, now)
-                self._notify(Withdrawn(*subject, by=writer), now)
+                if writer != self._me or removal is None or removal.is_expiry:
+                    self._notify(Withdrawn(*subject, by=writer), now)
             case Action.END_WITH_PROCESS:
                 self._own.withdraw(subject, now)
             case Action.BREAK_TIE:
                 self._break_tie(subject, entry, now)
             case Action.MERGE:
                 self._merge(subject, entry, report, now)
+                self._contests.review(subject, entry, now)
                 if not facts.is_standby and len(entry.records) > 1:
                     self._end_outgrown(subject, entry, now)
 
@@ -383,10 +391,9 @@ class OwnRecordReconciler:
         A standby may copy a later registration before its own deregistration arrives. Without a
         lease, nothing else would end it.
         """
-        provenance = self._own.provenance[subject]
-        if provenance.original_stamp is not None and not mine.leased:
-            original = replace(mine, stamp=max(provenance.original_stamp, provenance.repeated))
-            missed = entry.removal_of(original)
+        accepted = self._own.accepted_stamp(subject, mine)
+        if accepted < mine.stamp and not mine.leased:
+            missed = entry.removal_of(replace(mine, stamp=accepted))
             if missed is not None and not missed[1].is_expiry:
                 return missed
         return entry.removal_of(mine)
@@ -405,7 +412,9 @@ class OwnRecordReconciler:
         ]
         return Facts(
             mine,
-            self._own.provenance[subject],
+            self._own.provenance[subject]._replace(
+                repeated=self._own.repeated_stamp(subject, mine)
+            ),
             heartbeat_ms=self._own.leases.renewed_ms(subject),
             has_heartbeat=mine.leased and self._own.is_renewed(subject),
             removal=removal,
@@ -478,20 +487,19 @@ class OwnRecordReconciler:
             for name, record in entry.records.items()
             if record.place == mine.place and not entry.has_ended(record)
         )
-        provenance = self._own.provenance[subject]
-        is_latest = name == self._me or stamp < provenance.repeated
+        is_latest = name == self._me or stamp < self._own.repeated_stamp(subject, mine)
         if is_latest or not should_copy(mine, entry.records[name]):
             return mine
-        original_stamp = max(provenance.original_stamp or mine.stamp, provenance.repeated)
         try:
             record = with_values_of(mine, entry.records[name], self._me)
             if record.has_same_values(mine):
                 return mine
+            if not record.leased:
+                record = with_accepted_stamp(record, self._own.accepted_stamp(subject, mine))
             if record.ttl_ms == mine.ttl_ms:
                 self._own.amend(subject, record, now)
             else:
                 self._own.publish(subject, renewed(record, 0), now)
-            self._own.provenance.set(subject, original_stamp=original_stamp)
         except RecordTooLarge:
             self._own.unpublished += 1
         return self._own.get(subject) or mine
@@ -534,6 +542,9 @@ class OwnRecordReconciler:
     def _end_lease(self, subject: InstanceKey, now: float) -> None:
         """Withdraw an instance, and write a removal for a former owner that may still have it."""
         mine = self._own.get(subject)
+        if subject in self._view.draining:
+            self._own.withdraw(subject, now)  # an expiry must not replace the deregistration
+            return
         if mine is not None and self._extend_for_reserve(subject, mine, now):
             return
         if mine is not None and mine.ttl_ms and self._own.leases.defer(subject, mine.ttl_ms, now):
@@ -563,7 +574,7 @@ class OwnRecordReconciler:
         entry, renewed_ms = self._view.entry(subject), self._own.leases.renewed_ms(subject)
         if entry is None or mine.ttl_ms is None or self.rivals.above(subject) is not None:
             return False
-        if self._clock.time(now) - renewed_ms >= 2 * mine.ttl_ms:
+        if mine.standing_at(self._me) or self._clock.time(now) - renewed_ms >= 2 * mine.ttl_ms:
             return False
         if not any(self._may_have_heartbeats(subject, entry, name, now) for name in entry.records):
             return False
@@ -577,7 +588,8 @@ class OwnRecordReconciler:
         record, owner = entry.records[name], self._view.owner(name)
         if name == self._me or owner is None or entry.has_ended(record):
             return False
-        if not record.has_same_values(entry.records[self._me]):
+        mine = entry.records[self._me]
+        if (record.place, record.ttl_ms) != (mine.place, mine.ttl_ms):
             return False
         if self._view.is_here(name):
             return True
@@ -587,13 +599,15 @@ class OwnRecordReconciler:
     def _owner_before(self, subject: InstanceKey, mine: Record) -> str | None:
         entry = self._view.entry(subject)
         records = {} if entry is None else entry.records
+        # An owner of an earlier address that has not marked its record has missed this lease.
         earlier = [
-            (record.stamp, name)
+            (record.place != mine.place, record.stamp, name)
             for name, record in records.items()
-            if record.stamp < mine.stamp and record.place == mine.place
+            if record.stamp < mine.stamp
+            and (record.place == mine.place or (record.leased and not record.standing_at(name)))
         ]
         if earlier:
-            return max(earlier)[1]
+            return max(earlier)[2]
         name = self._own.provenance[subject].taken_from
         return None if name is None or self._view.is_here(name) else name
 

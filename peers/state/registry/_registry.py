@@ -48,6 +48,7 @@ from ._find_instance import check_stamp
 from ._packed import Shown
 from ._reconcile import Notify
 from ._record_builder import read_override, read_registration
+from ._remote_op_format import Manner
 from ._snapshots import Snapshot
 from ._statistics import registry_metrics
 from ._wiring import RegistryObjects, handle_event, run_due, update_reasons
@@ -268,7 +269,8 @@ class Registry:
         With `ttl` the instance needs a heartbeat that often, else it lives as long as this peer.
         A permanent one stays until it is deregistered; `portable_checks` has its checks.
         An override that was set for the instance stays until it is cleared.
-        If the values are unchanged, the call only renews the lease.
+        If the values are unchanged, the call only renews the lease. An edit renews none.
+        If the call confirms a standby, it returns that, although lookups show another service.
         Raises `BadInput`, `TooLarge`, `Changed`, or `Unavailable` when this peer is full.
         """
         subject, record = read_registration(
@@ -282,14 +284,18 @@ class Registry:
         subject = self._inside.home.name(subject, record, wanted)
         subject = self._view.spelled(subject, self._mesh.name)
         self._advance_leases(now)
-        before = self._view.find(subject)
+        before = None if subject in self._view.draining else self._view.find(subject)
         check_stamp(before, wanted.stamp)
+        is_edit = wanted.is_change
+        if not is_edit and self._inside.contests.confirm_standby(subject, record, now):
+            self._commit(now)
+            return self.finding.at(subject, self._mesh.name), False
         with raising_unavailable():
             if before is not None:
                 record = self._actions.complete(subject, record, wanted, before)
-            if before is None or not self._actions.repeat(subject, record, before, now):
+            if not (before and self._actions.repeat(subject, record, before, now, is_edit=is_edit)):
                 self._own.check_capacity(subject)
-                self._actions.register(subject, record, now)
+                self._actions.register(subject, record, now, edited=before if is_edit else None)
         self._inside.home.take_in(subject, wanted, stays=record.permanent)
         self._commit(now)
         return self.finding.shown(subject), before is None
@@ -303,8 +309,12 @@ class Registry:
         owner: str | None = None,
         stamp: str | None = None,
         failed: bool = False,
+        drain: float | None = None,
     ) -> Instance:
         """End an instance of any owner, and return it; `failed` means that nobody asked for that.
+
+        Lookups show it as `OUT_OF_SERVICE` for `drain` seconds, or until `end_drain`. Meanwhile
+        heartbeats, reports and overrides succeed without an effect.
 
         With `owner`, end only the instance that this peer has registered, not another service with
         the same id. With `stamp` too, a registration elsewhere goes on that is later, and has not
@@ -317,16 +327,35 @@ class Registry:
         shown, alone = self.finding.to_end((service, id), owner)
         check_stamp(shown, stamp)
         spellings = self._view.variants.spellings((service, id))
+        manner = Manner(failed, 0 if drain is None else max(round(drain * 1000), 1))
         with raising_unavailable():
             for subject in spellings:
                 if not alone:
-                    self._actions.remove(subject, now, failed=failed)
+                    self._actions.remove(subject, manner, now)
                 elif self._view.is_registered(subject, shown.owner):
                     self._actions.remove_service(
-                        subject, shown.owner, now, seen=stamp is not None, failed=failed
+                        subject, shown.owner, manner, now, seen=stamp is not None
                     )
         self._commit(now)
-        return shown
+        return self.finding.shown((service, id)) if self.is_draining(service, id) else shown
+
+    def is_draining(self, service: str, id: str) -> bool:
+        """Whether lookups show an instance only until the drain of its deregistration is over."""
+        return self._view.spelled((service, id)) in self._view.draining
+
+    def end_drain(self, service: str, id: str, now: float) -> None:
+        """Remove an instance from lookups now, if it was deregistered here with a drain."""
+        self._advance_leases(now)
+        self._inside.remote_ops.end_drains(self._view.variants.spellings((service, id)), now)
+        self._commit(now)
+
+    def prepare_leave(self, now: float) -> None:
+        """End this peer's drains, and publish what would be lost with its process."""
+        self._advance_leases(now)
+        self._inside.remote_ops.end_drains(None, now)
+        self._commit(now)
+        self._own.hand_over(now)
+        self._commit(now)
 
     def withdraw(self, service: str, id: str, now: float) -> None:
         """End only this peer's record of an instance; those of other peers go on."""
@@ -338,12 +367,16 @@ class Registry:
         """Renew a lease here or at the owner; if the owner is gone, take the instance over.
 
         Does nothing for an instance without a lease.
-        Raises `NotFound`; then the service should register again.
+        Raises `NotFound`, also if it is unclear which address is meant; then the service should
+        register again.
         Raises `IdTaken` if another service has the id: this one stays in reserve, and its lease is
         renewed.
         """
         self._advance_leases(now)
         subject = self._view.spelled((service, id), self._mesh.name)
+        if subject in self._view.draining:
+            return
+        self._inside.contests.check_heartbeat(subject, now)
         # This includes an instance in reserve, since its service is alive.
         is_mine = self._own.renew(subject, now)
         is_reserve = self._inside.reconciler.rivals.above(subject) is not None
@@ -389,6 +422,8 @@ class Registry:
         self._refresh_instance(*subject, now)
         self.finding.check_id(subject)
         shown = self.finding.shown(subject)
+        if self.is_draining(*subject):
+            return shown
         if (shown.own_status, shown.output) != (status, output) or checks is not None:
             with raising_unavailable():
                 self._actions.report(
@@ -639,7 +674,7 @@ class Registry:
         with raising_unavailable():
             for each in self._view.variants.spellings(subject):
                 one = self._view.find(each) or self._view.absent(each)
-                if one is not None:
+                if one is not None and each not in self._view.draining:
                     self._actions.override(each, one.owner, override, now)
         self._commit(now)
         return self.finding.known(subject)

@@ -7,6 +7,7 @@ registrations at that place, since another service may use the same id.
 from contextlib import suppress
 from enum import StrEnum
 from functools import lru_cache
+from typing import NamedTuple
 
 from gossamer.gossip import EPOCH_LIMIT, STAMP_LIMIT, decode, encode, frozen, join_tail
 from gossamer.peers.model import (
@@ -85,12 +86,9 @@ class RemoteOp:
         return self.lapsed_ms is not None
 
     @property
-    def is_failure(self) -> bool:
-        """Whether it is a removal because the service has failed; see `failure_tail`."""
-        match decode(self.tail) if self.kind is RemoteOpKind.REMOVE and self.tail else None:
-            case [_, _, _, _, "failed", *_]:
-                return True
-        return False
+    def manner(self) -> "Manner":
+        """In a removal: whether the service has failed, and for how long it drains."""
+        return _read_removal(self.tail)[2] if self.kind is RemoteOpKind.REMOVE else Manner()
 
     @property
     def place(self) -> Place | None:
@@ -122,15 +120,26 @@ def removal_tail(place: Place, *, lapsed_ms: int | None = None) -> bytes:
     return encode([lapsed_ms, *place])
 
 
+class Manner(NamedTuple):
+    """How an instance is deregistered; earlier versions ignore this."""
+
+    failed: bool = False
+    """Nobody asked for its end."""
+    drain_ms: int = 0
+    """For how long lookups show it as out of service; see _draining.py."""
+
+    def tail(self, place: Place | None) -> bytes:
+        """Return the tail of the removal of the service at one place, or at all."""
+        if not any(self):
+            return b"" if place is None else removal_tail(place)
+        cause = "failed" if self.failed else None
+        return encode([None, *(place or (None, None)), None, cause, self.drain_ms])
+
+
 def expiry_tail(subject: InstanceKey, record: Record, lapsed_ms: int) -> bytes | None:
     """As `removal_tail`, with the record whose lease expired; None if that does not fit."""
     tail = encode([lapsed_ms, *record.place, encode_instance(subject, record)])
     return tail if len(tail) <= TAIL_BYTES else None
-
-
-def failure_tail(place: Place | None) -> bytes:
-    """Return the tail of a removal that a failure has caused; earlier versions ignore the cause."""
-    return encode([None, *(place or (None, None)), None, "failed"])
 
 
 def report_tail(status: str, output: str) -> bytes:
@@ -187,15 +196,18 @@ def _read_report(tail: bytes) -> tuple[KnownStatus, str]:
 
 # A tail that cannot be read means a removal of the whole instance.
 @lru_cache(maxsize=1024)
-def _read_removal(tail: bytes) -> tuple[int | None, Place | None]:
+def _read_removal(tail: bytes) -> tuple[int | None, Place | None, Manner]:
     items = decode(tail) if tail else None
     if type(items) is not list or not items:
-        return None, None
+        return None, None, Manner()
     lapsed = items[0] if type(items[0]) is int else None
+    cause, drain_ms = (*items[4:6], None, None)[:2]
+    is_drain = type(drain_ms) is int and 0 < drain_ms <= MOMENT_MOST
+    manner = Manner(cause == "failed", drain_ms if is_drain else 0)
     match items[1:3]:
         case [str(address), int(port)]:
-            return lapsed, (address, port)
-    return lapsed, None
+            return lapsed, (address, port), manner
+    return lapsed, None, manner
 
 
 def _kind(value: object) -> RemoteOpKind:

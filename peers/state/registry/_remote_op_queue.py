@@ -17,7 +17,7 @@ Peers keep the part of a writer that is gone for only an hour. So another peer c
 remote ops into its own part, with their stamps and their age.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
@@ -157,6 +157,13 @@ class RemoteOpQueue:
                 continue
             with suppress(RecordTooLarge):  # it keeps its old times
                 self._replace(subject, corrected_remote_op(written, ms), now)
+
+    def end_drains(self, subjects: Iterable[InstanceKey] | None, now: float) -> None:
+        """End the grace periods of this peer's removals of these instances, or of all."""
+        for subject in list(self._written if subjects is None else subjects):
+            if (removal := self._written.get(subject)) is not None and removal.manner.drain_ms:
+                tail = removal.manner._replace(drain_ms=0).tail(removal.place)
+                self._replace(subject, replace(removal, tail=tail), now)
 
     def review(self, owner: str, now: float) -> None:
         """Check the remote ops for an owner again, because the owner's state changed."""

@@ -16,6 +16,7 @@ from gossamer.peers.model import OWN_SOURCES
 from gossamer.peers.state.records import (
     InstanceKey,
     Record,
+    Standing,
     TailTooLarge,
     located,
     standby_stamp,
@@ -53,6 +54,8 @@ def with_values_of(mine: Record, theirs: Record, me: str) -> Record:
         held_since=mine.held_since,
         guest=mine.guest,
         portable_checks=mine.portable_checks,
+        outdated_by=me if mine.standing_at(me) else "",
+        is_standby=mine.standing_at(me) is Standing.STANDBY,
     )
     record = replace(
         theirs,

@@ -30,6 +30,7 @@ from gossamer.peers.state.records import (
 )
 
 from ._conflict_resolution import Remembered, shown_until
+from ._draining import show_draining
 from ._drains import Drains
 from ._entry import Decision, Entry, Owner, OwnerStatus, Variants, plain
 from ._expiry_grace import ExpiryGraces
@@ -132,6 +133,8 @@ class RegistryView:
         self.services = LookupIndex(int(wall() * 1000), quarantine)
         self._expiry_graces = ExpiryGraces(mesh.name, self._owners, self.services)
         self.standby_graces = StandbyGraces(mesh.name)
+        self.draining: set[InstanceKey] = set()
+        """The deregistered instances that lookups still show; read only."""
         self.variants = Variants()
         self.quarantined = QuarantinedRecords(
             quarantine,
@@ -219,8 +222,11 @@ class RegistryView:
         """Return the instance that an owner has registered, even if lookups do not show it."""
         entry = self.entry(subject)
         record = None if entry is None else entry.records.get(name)
-        if entry is None or record is None or entry.has_ended(record):
+        if entry is None or record is None:
             return None
+        if entry.has_ended(record):
+            shown = self.find(subject) if subject in self.draining else None
+            return shown if shown is not None and shown.owner == name else None
         decision, report = entry.decision(), entry.report(record.place, record)
         verified = self._owners[name].is_verified
         return show(subject, name, record, report, decision, verified, self.region)
@@ -475,6 +481,8 @@ class RegistryView:
         if owner.name == self._mesh.name:
             return False
         departed_at = self._mesh.parts[owner.name].departed_at
+        if owner.gone_at == inf:
+            owner.unix_offset = self._mesh.clock.time(now) / 1000 - now
         return owner.update_status(self._mesh.members.get(owner.name), departed_at, now)
 
     def _refresh_all(self, owner: Owner, now: float) -> None:
@@ -513,6 +521,7 @@ class RegistryView:
         return packed is not None
 
     def _show_entry(self, subject: InstanceKey, entry: Entry, now: float) -> None:
+        self.draining.discard(subject)
         if not entry.remote_ops:
             self._expiry_graces.forget(subject)
         if packed := self._instances.pack(subject, entry, now):
@@ -560,7 +569,8 @@ class RegistryView:
         if alone is not None and not self._has_history(subject) and not self.returns.hidden:
             name, record = alone
             only = self._owners[name]
-            if only.status is OwnerStatus.HERE and not record.override and not record.lives_with:
+            is_plain = not (record.override or record.lives_with or record.standing_at(name))
+            if only.status is OwnerStatus.HERE and is_plain:
                 self._expiries.forget(subject)
                 decision = Decision(record.override_stamp, None)
                 decision = self._maintenances.decide(name, entry, decision, self._owners)
@@ -570,7 +580,7 @@ class RegistryView:
         entry, winner = self._expiry_graces.resolve(subject, entry, remembered, now)
         if winner is None:
             self.standby_graces.forget(subject)
-            return None, inf
+            return self._choose_draining(subject, entry, now)
         record, grace_ends = self.standby_graces.record_to_show(subject, entry, winner.owner, now)
         decision, expires_at = self._override(subject, entry, record, now)
         decision = self._maintenances.decide(winner.owner, entry, decision, self._owners)
@@ -579,6 +589,18 @@ class RegistryView:
             report = entry.report(record.place, record)
         shown = show(subject, winner.owner, record, report, decision, winner.verified, self.region)
         return shown, min(winner.valid_until, expires_at, grace_ends)
+
+    def _choose_draining(
+        self, subject: InstanceKey, entry: Entry, now: float
+    ) -> tuple[Instance | None, float]:
+        time_ms = self._mesh.clock.time(now)
+        shown = show_draining(
+            subject, entry, self._owners, region=self.region, time_ms=time_ms, now=now
+        )
+        if shown is None:
+            return None, inf
+        self.draining.add(subject)
+        return shown
 
     def _remembered(self, subject: InstanceKey, entry: Entry) -> Remembered:
         records, ending = entry.records, self._tombstones.ending

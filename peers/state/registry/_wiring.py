@@ -54,6 +54,7 @@ from gossamer.peers.state.records import (
     report_key,
 )
 
+from ._address_contests import AddressContests
 from ._change_notifier import ChangeNotifier, ServiceSubscribers
 from ._failing_marks import FailingMarks
 from ._find_instance import InstanceFinder
@@ -142,12 +143,13 @@ class RegistryObjects:
         self.marks = FailingMarks(mesh.name, self.own, notify)
         remote_ops = RemoteOpQueue(mesh, view, remote_op_record_key, config=config)
         reports = RemoteOpQueue(mesh, view, report_key, config=config)
-        self.queues = remote_ops, reports
+        self.remote_ops, self.queues = remote_ops, (remote_ops, reports)
         self.heartbeats = ForwardedHeartbeats(mesh, view, config.instances)
+        self.contests = AddressContests(mesh.name, view, self.own)
         self.actions = InstanceActions(
             mesh, view, stamps, self.own,
             remote_ops=remote_ops, reports=reports, heartbeats=self.heartbeats,
-            tombstones=tombstones, limit=config.instances,
+            tombstones=tombstones, contests=self.contests, limit=config.instances,
         )  # fmt: skip
         self.permanents = PermanentInstances(
             mesh, view, self.own, tombstones, config, notify=notify
@@ -158,6 +160,7 @@ class RegistryObjects:
             mesh, view, self.own,
             remote_ops=remote_ops, reports=reports, tombstones=tombstones, quarantine=quarantine,
             notify=self.changes.wrap(notify), place=self.permanents.instance_changed,
+            contests=self.contests,
         )  # fmt: skip
         self.finding = InstanceFinder(mesh.name, view, self.reconciler.rivals)
         self.recovery = InstanceRecovery(
@@ -239,6 +242,8 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
         case _:
             if type(event) is MemberReturned:
                 inside.readiness.returned(event.member, now)
+            elif type(event) is MemberLeft:
+                inside.heartbeats.owner_left(event.member.name, now)
             name = _member_of(event)
             if name is not None:
                 # Even if this fails, the view must update the member's instances.

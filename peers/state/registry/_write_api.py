@@ -24,6 +24,7 @@ from gossamer.peers.state.records import (
     ANY_PEER,
     InstanceKey,
     NoopKind,
+    Place,
     Record,
     Replication,
     Stamps,
@@ -38,9 +39,11 @@ from gossamer.peers.state.records import (
     standby_stamp,
     surviving_override_stamp,
     takeover_stamp,
+    with_standing,
     write_tail,
 )
 
+from ._address_contests import AddressContests
 from ._earlier_peers import shows_large
 from ._entry import NO_DECISION, Decision, Entry
 from ._inherited_zones import with_zone_of
@@ -48,7 +51,7 @@ from ._leases import ForwardedHeartbeats
 from ._own_records import OwnRecords
 from ._permanent_trial import on_trial
 from ._record_builder import check_size, whole_tail, with_portable_checks, with_report
-from ._remote_op_format import RemoteOpKind, failure_tail, removal_tail, report_tail
+from ._remote_op_format import Manner, RemoteOpKind, removal_tail, report_tail
 from ._remote_op_queue import RemoteOpQueue
 from ._tombstones import InstanceTombstones
 from ._view import RegistryView
@@ -68,6 +71,7 @@ class InstanceActions:
         reports: RemoteOpQueue,
         heartbeats: ForwardedHeartbeats,
         tombstones: InstanceTombstones,
+        contests: AddressContests,
         limit: int,
     ) -> None:
         """`limit` is the highest number of instances that this peer may own."""
@@ -81,11 +85,14 @@ class InstanceActions:
         self._reports = reports
         self._heartbeats = heartbeats
         self._tombstones = tombstones
+        self._contests = contests
         self._limit = limit
         self.taken_over = 0
 
-    def register(self, subject: InstanceKey, record: Record, now: float) -> None:
-        """Publish a new registration.
+    def register(
+        self, subject: InstanceKey, record: Record, now: float, *, edited: Instance | None = None
+    ) -> None:
+        """Publish a new registration, or new values of the instance that was `edited`.
 
         An override outlives the registration that it was set on, unless that was deregistered.
         """
@@ -109,12 +116,36 @@ class InstanceActions:
             override=decision.override,
             override_stamp=decision.stamp,
         )
-        self._own.publish(subject, record, now)
+        if entry is None or edited is None or edited.owner not in entry.records:
+            before = self._own.get(subject)
+            self._own.publish(subject, self._contests.with_age(subject, record, now), now)
+            if before is not None:
+                self._contests.note_replaced(subject, before, now)
+        else:
+            self._publish_edit(subject, record, entry, edited.owner, now)
         if replaced is not None:
             # Without it, copies at other peers show again when the new instance ends.
             with suppress(RecordTooLarge):
                 kind = RemoteOpKind.REMOVE
                 self._remote_ops.write(subject, kind, stamp, None, ANY_PEER, now, replaced)
+
+    def _publish_edit(
+        self, subject: InstanceKey, record: Record, entry: Entry, owner: str, now: float
+    ) -> None:
+        """Publish new values; unless they include the TTL, the lease ends when it would have."""
+        theirs, mine = entry.records[owner], entry.records.get(self._me)
+        if record.ttl_ms is None or record.ttl_ms != theirs.ttl_ms:
+            self._own.publish(subject, record, now)
+            return
+        if record.place == theirs.place:
+            record = with_standing(record, theirs.standing_at(owner), self._me)
+        if mine is not None and (mine.place, mine.ttl_ms) == (theirs.place, theirs.ttl_ms):
+            self._own.amend(subject, renewed(record, mine.renewed_ms), now)
+        elif record.place == theirs.place:
+            # Only the owner knows the rest. An expired lease lasts while the owner's record does.
+            self._own.publish(subject, record, now, age=record.ttl_ms / 1000)
+        else:
+            self._own.publish(subject, record, now)
 
     def complete(
         self, subject: InstanceKey, record: Record, wanted: Registration, shown: Instance
@@ -131,10 +162,11 @@ class InstanceActions:
         if wanted.is_change:
             record = _keep_permanence(record, wanted, theirs)
             record = replace(record, tail=whole_tail(record.tail, guest=theirs.guest))
-        process = theirs.lives_with or shown.owner
         has_process = not (record.leased or theirs.leased or record.permanent or theirs.permanent)
-        if wanted.is_change and has_process and process != self._me:
-            record = replace(record, tail=write_tail(record.tail, lives_with=process))
+        if wanted.is_change and has_process and not self._has_registered(subject, theirs.place):
+            process = theirs.lives_with or shown.owner
+            tail = write_tail(record.tail, lives_with="" if process == self._me else process)
+            record = replace(record, tail=tail)
         record = replace(record, registered_ms=theirs.registered_ms)
         if record.address == theirs.address and not record.given_ip:
             if not theirs.given_ip:
@@ -153,6 +185,13 @@ class InstanceActions:
                 field="metadata",
             )
         return record
+
+    def _has_registered(self, subject: InstanceKey, place: Place) -> bool:
+        """Whether this peer has accepted a registration of the service, and not only an edit."""
+        entry, mine = self._view.entry(subject), self._own.get(subject)
+        if entry is None or mine is None or mine.lives_with or entry.has_ended(mine):
+            return False
+        return mine.place == place
 
     def _with_checks(
         self, record: Record, wanted: Registration, theirs: Record, shown: Instance
@@ -193,10 +232,13 @@ class InstanceActions:
                 found += record.checks
         return found
 
-    def repeat(self, subject: InstanceKey, record: Record, shown: Instance, now: float) -> bool:
+    def repeat(
+        self, subject: InstanceKey, record: Record, shown: Instance, now: float, *, is_edit: bool
+    ) -> bool:
         """Handle a registration that repeats the shown values; return False if it differs.
 
-        It renews the lease, at this peer or at the owner, and publishes no change.
+        It renews the lease, at this peer or at the owner, unless it is an edit. It publishes no
+        change.
         """
         entry = self._view.entry(subject)
         theirs = None if entry is None else entry.records.get(shown.owner)
@@ -206,10 +248,16 @@ class InstanceActions:
             or shown.own_status != record.status
         ):
             return False
+        assert entry is not None
+        if not is_edit and self._contests.is_superseded(entry, shown.owner):
+            return False  # it must get a later stamp than the other address
         if self._view.standby_graces.is_behind(subject):
             return False  # lookups show later values than `theirs`
         if [each[:2] for each in theirs.checks] != [each[:2] for each in record.checks]:
             return False
+        if is_edit and record.leased:
+            self._tombstones.note_report(subject, record.place, record.status, shown.output, now)
+            return True
         # An older removal that is still on its way must not end the instance. No other peer has
         # this stamp, so it need not be above theirs.
         stamp = stamp_at(self._clock.time(now))
@@ -228,7 +276,6 @@ class InstanceActions:
         if mine is None and len(self._own) >= self._limit:
             return shown.ttl is not None
         # The copy may be published under the stamp of this call, so it needs the shown status.
-        assert entry is not None
         report = self._tombstones.later_report(subject, entry, theirs, now)
         report = report or entry.report(theirs.place, theirs) or theirs.report
         if theirs.permanent:
@@ -245,12 +292,11 @@ class InstanceActions:
         return True
 
     def remove(
-        self, subject: InstanceKey, now: float, *, seen: bool = False, failed: bool = False
+        self, subject: InstanceKey, manner: Manner, now: float, *, seen: bool = False
     ) -> None:
         """End an instance of any owner.
 
         With `seen`, a later registration that has not arrived here yet goes on.
-        With `failed`, a remote op tells all peers that nobody asked for the end.
         """
         entry = self._view.entry(subject)
         assert entry is not None
@@ -261,32 +307,27 @@ class InstanceActions:
         others = [name for name in entry.records if name != self._me]
         # Without a remote op, another owner's record would replace this one. And a heartbeat
         # that arrives before this change would make another peer take the instance over.
-        may_return = mine is not None and (mine.leased or mine.permanent)
-        if others or entry.remote_ops or may_return or failed:
-            owner = self._last_to_adopt(entry, others)
-            tail = failure_tail(None) if failed else b""
+        may_move = mine is not None and (mine.leased or mine.permanent)
+        is_local = not (others or entry.remote_ops or may_move)
+        if any(manner) or not is_local:
+            owner, tail = self._last_to_adopt(entry, others), manner.tail(None)
             self._remote_ops.write(subject, RemoteOpKind.REMOVE, stamp, None, owner, now, tail)
         else:
             # No other peer receives this stamp, so it need not be above theirs. A stamp from the
             # future would end later registrations.
             stamp = self._stamps.next(0, now)
-            if not seen:  # the service may be registered behind a partition too
-                self._tombstones.noops.note(NoopKind.REMOVE, subject, now)
+        if is_local and not seen:  # the service may be registered behind a partition too
+            self._tombstones.noops.note(NoopKind.REMOVE, subject, now)
         self._tombstones.note_removal(subject, stamp, None, now)
-        self._own.withdraw(subject, now)
+        if not manner.drain_ms:
+            self._own.withdraw(subject, now)
 
     def remove_service(
-        self,
-        subject: InstanceKey,
-        owner: str,
-        now: float,
-        *,
-        seen: bool = False,
-        failed: bool = False,
+        self, subject: InstanceKey, owner: str, manner: Manner, now: float, *, seen: bool = False
     ) -> None:
         """End only the service that an owner has registered, not another one with its id.
 
-        `seen` and `failed` are as for `remove`.
+        `seen` is as for `remove`.
         """
         entry = self._view.entry(subject)
         assert entry is not None
@@ -295,9 +336,9 @@ class InstanceActions:
         # Permanent records at other places are earlier registrations of the same service.
         is_one = all(each.permanent for each in entry.records.values())
         if is_one or len(same) == len(entry.records):
-            self.remove(subject, now, seen=seen, failed=failed)
+            self.remove(subject, manner, now, seen=seen)
             return
-        if same != [self._me] or entry.records[owner].permanent or failed:
+        if any(manner) or same != [self._me] or entry.records[owner].permanent:
             others = [name for name in same if name != self._me]
             self._remote_ops.write(
                 subject,
@@ -306,10 +347,10 @@ class InstanceActions:
                 None,
                 self._last_to_adopt(entry, others),
                 now,
-                failure_tail(place) if failed else removal_tail(place),
+                manner.tail(place),
             )
         self._tombstones.note_removal(subject, stamp, place, now)
-        if self._me in same:
+        if self._me in same and not manner.drain_ms:
             self._own.withdraw(subject, now)
 
     def take_over(self, subject: InstanceKey, owner: str, now: float, *, age: float = 0.0) -> None:
@@ -344,10 +385,12 @@ class InstanceActions:
         """Take over the leased instances whose owners do not acknowledge heartbeats."""
         for subject, owner, renewed_at in self._heartbeats.unanswered(now):
             shown = self._view.find(subject)
-            if shown is None or shown.ttl is None:
+            if shown is None or shown.ttl is None or subject in self._view.draining:
                 continue
             if shown.owner != owner:
                 self._heartbeats.resend(subject, renewed_at, now)
+                continue
+            if self._contests.is_ambiguous(subject, now):
                 continue
             mine = self._own.get(subject)
             is_full = mine is None and len(self._own) >= self._limit

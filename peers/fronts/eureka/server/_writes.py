@@ -65,8 +65,9 @@ class WriteHandlers:
                 return Response(204)
         if present is not None and 0 < sent.changed_at < changed_at(present):
             # This repeats an old registration; the later one remains valid.
-            self._renew_lease(present)
-            return Response(204)
+            with suppress(NotFound):  # the peer has asked for this one, to learn its address
+                self._renew_lease(present)
+                return Response(204)
         if present is not None and present.checks:
             # Clients of Eureka have no checks, and so must not remove any.
             wanted = replace(wanted, is_change=True)
@@ -75,6 +76,9 @@ class WriteHandlers:
             wanted = replace(wanted, status=status, foreign=with_held_up(str(wanted.foreign), True))
             sent = sent._replace(override=None)
         instance, _ = self._catalog.register_or_replace(wanted)
+        if wanted.is_change:
+            with suppress(NotFound):
+                self._renew_lease(instance)  # an edit does not
         if sent.override not in {None, "UP"} and instance.override is None:
             self._catalog.set_status(instance.service, name, sent.override)
         return Response(204)

@@ -251,7 +251,7 @@ async def test_a_registration_that_is_repeated_wakes_nobody(autojump_clock: Mock
         await until(lambda: peer.lookup("orders"), 1)
 
 
-async def test_a_drained_instance_that_is_kept_has_no_checks(autojump_clock: MockClock) -> None:
+async def test_a_drained_instance_that_returns_has_no_checks(autojump_clock: MockClock) -> None:
     """Checks of a drained instance have ended, so their last results must not decide for ever."""
     async with open_town() as town:
         peer = await town.start(1)
@@ -262,6 +262,7 @@ async def test_a_drained_instance_that_is_kept_has_no_checks(autojump_clock: Moc
         await until(lambda: own_status(peer) == "DOWN", 20)
 
         peer.deregister("orders", "orders-1", drain=5)
+        peer.register("orders", port=8080, id="orders-1")
         assert peer.report("orders", "orders-1", "UP").status == "UP"
         await trio.sleep(10)
         assert peer.lookup("orders")

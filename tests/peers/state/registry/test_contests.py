@@ -135,7 +135,15 @@ def test_the_loser_of_an_id_is_told_and_comes_forward(contested: InstantMesh) ->
     """
     assert contested["a"].told == [Contested("orders", "one", "b", "10.1.0.2:9090", shown=False)]
     assert contested["b"].told == [Contested("orders", "one", "a", "10.1.0.1:8080", shown=True)]
-    registry = contested["a"].registry
+    registry, ttl = contested["a"].registry, contested["a"].registry.get("orders", "one").ttl
+
+    def state_address() -> None:
+        if ttl is not None:
+            with pytest.raises(NotFound, match="does not say which one is meant"):
+                registry.heartbeat("orders", "one", contested.now)
+            register(contested["a"], "10.1.0.1", 8080, ttl=ttl)
+
+    state_address()
     for _ in range(5):
         contested.run(20.0)
         contested["b"].registry.heartbeat("orders", "one", contested.now)
@@ -148,9 +156,9 @@ def test_the_loser_of_an_id_is_told_and_comes_forward(contested: InstantMesh) ->
 
     contested.kill("b")
     contested.run(15.0)
+    state_address()
     assert shown(contested) == {("a", 8080)}
     assert all(contested[name].ids() == ["one"] for name in "acde")
-    registry.heartbeat("orders", "one", contested.now)
 
 
 def test_a_reserve_without_heartbeats_ends(mesh: InstantMesh) -> None:
@@ -181,15 +189,24 @@ def test_the_end_of_the_later_lease_brings_the_reserve_forward(
 @pytest.mark.long
 def test_a_partition_between_two_owners_changes_nothing(contested: InstantMesh) -> None:
     """Each side lists the service that it can reach. Afterwards, all list the later one again."""
+    ttl = contested["a"].registry.get("orders", "one").ttl
+
+    def run_services() -> None:
+        for _ in range(3):
+            contested.run(20.0)
+            for name, place in (("b", ("10.1.0.2", 9090)), ("a", ("10.1.0.1", 8080))):
+                try:
+                    with suppress(Conflict):
+                        contested[name].registry.heartbeat("orders", "one", contested.now)
+                except NotFound:
+                    register(contested[name], *place, ttl=ttl)
+
     contested.cut("ac", "bde")
-    for _ in range(3):
-        contested.run(20.0)
-        contested["b"].registry.heartbeat("orders", "one", contested.now)
-        contested["a"].registry.heartbeat("orders", "one", contested.now)
+    run_services()
     assert shown(contested, "ac") == {("a", 8080)}
     assert shown(contested, "bde") == {("b", 9090)}
     contested.cuts.clear()
-    contested.run(40.0)
+    run_services()
     assert shown(contested) == {("b", 9090)}
 
 
@@ -203,7 +220,7 @@ def test_a_removal_waits_for_the_owner_of_a_reserve(contested: InstantMesh) -> N
     assert shown(contested, "bcde") == {None}
     for _ in range(25):
         contested.run(30.0)
-        with suppress(Conflict):  # until the others are declared dead
+        with suppress(Conflict, NotFound):
             contested["a"].registry.heartbeat("orders", "one", contested.now)
     contested.cuts.clear()
     for _ in range(120):

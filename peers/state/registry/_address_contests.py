@@ -1,0 +1,199 @@
+"""Heartbeats for an id that holds leases at several addresses.
+
+A heartbeat names only the service and the id. After a registration at another address, it may come
+from the new process, or from the old one if that still runs. So it gets `NotFound` instead of
+renewing the earlier record, and the service registers again, which states its address.
+
+- The owner of the earlier record marks it as `OUTDATED`. No heartbeat renews it any more.
+- If the older process registers again, both run, and its record becomes a `STANDBY`. Heartbeats at
+  its owner renew it and get `IdTaken`. They prove nothing, since a balancer may send those of the
+  newer process there. So lookups never show a standby: to take over, it registers again.
+- If that registration reaches another peer than the one that asked for it, it takes the id like
+  any other. Then heartbeats get `NotFound` until the newer process has taken the id back, or its
+  lease is over.
+
+Only the older process can become a standby, so two processes cannot take the id in turn forever.
+A process is as old as the first of its registrations whose leases followed without a gap.
+"""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+
+from gossamer.gossip import RecordTooLarge
+from gossamer.peers.model import NotFound, format_address
+from gossamer.peers.state.records import (
+    InstanceKey,
+    Place,
+    Record,
+    Standing,
+    with_standing,
+    written_at,
+)
+
+from ._conflict_resolution import shown_until
+from ._entry import Entry
+from ._own_records import OwnRecords
+from ._view import RegistryView
+
+# In seconds: a registration that follows a refused heartbeat within this time is the reply to it.
+_REPLY_WITHIN = 1.0
+
+
+class AddressContests:
+    """Decides whether a heartbeat may renew a lease, and marks this peer's outdated records."""
+
+    def __init__(self, me: str, view: RegistryView, own: OwnRecords) -> None:
+        self._me = me
+        self._view = view
+        self._own = own
+
+    def review(self, subject: InstanceKey, entry: Entry, now: float) -> None:
+        """Update the standing of an own leased record."""
+        mine = entry.records[self._me]
+        if mine.leased:
+            self._set_standing(subject, mine, self._standing(subject, entry, mine), now)
+
+    def check_heartbeat(self, subject: InstanceKey, now: float) -> None:
+        """Raise `NotFound` if a heartbeat might renew the record of another process."""
+        if not self.is_ambiguous(subject, now):
+            return
+        if subject in self._own:
+            self._own.provenance.set(subject, refused_at=now)
+        entry = self._view.entry(subject)
+        records = () if entry is None else entry.records.values()
+        places = ", ".join(sorted({format_address(record.place) for record in records}))
+        raise NotFound(
+            f"instance {subject[1]!r} of {subject[0]!r} was registered at several addresses, and a"
+            f" heartbeat does not say which one is meant (known: {places}): register it again",
+            field="id",
+        )
+
+    def is_ambiguous(self, subject: InstanceKey, now: float) -> bool:
+        """Whether this peer cannot tell which registration a heartbeat belongs to."""
+        entry = self._view.entry(subject)
+        if entry is None:
+            return False
+        mine = entry.records.get(self._me)
+        if mine is not None and (standing := mine.standing_at(self._me)):
+            return standing is Standing.OUTDATED or not self._yields(subject, entry, mine)
+        if now < self._own.provenance[subject].ambiguous_until:
+            return True
+        if entry.alone is not None:  # the usual case
+            return bool(entry.alone[1].standing_at(entry.alone[0]))
+        if (shown := self._shown(subject, entry)) is None:
+            return False
+        owner, record = shown
+        if self.is_superseded(entry, owner):
+            return True
+        return record.leased and any(
+            _is_older(record, rival) or not self._view.is_here(owner)
+            for rival in self._running(entry, now)
+            if rival.place != record.place
+        )
+
+    def is_superseded(self, entry: Entry, owner: str) -> bool:
+        """Whether a lease at another address has followed an owner's record."""
+        record = entry.records[owner]
+        rivals = _later_rivals(entry, record.place, record.stamp)
+        return bool(record.standing_at(owner)) or any(rivals)
+
+    def confirm_standby(self, subject: InstanceKey, record: Record, now: float) -> bool:
+        """Handle a registration if it is the older process's reply to a refused heartbeat."""
+        if now > self._own.provenance[subject].refused_at + _REPLY_WITHIN:
+            return False
+        entry, mine = self._view.entry(subject), self._own.get(subject)
+        if entry is None or mine is None or not mine.has_same_values(record):
+            return False
+        if not self._yields(subject, entry, mine):
+            return False
+        self._set_standing(subject, mine, Standing.STANDBY, now)
+        self._own.renew(subject, now)
+        return True
+
+    def with_age(self, subject: InstanceKey, record: Record, now: float) -> Record:
+        """Return a new leased record with the age of its process, whatever the clocks say."""
+        entry = self._view.entry(subject)
+        if entry is None or not record.leased:
+            return record
+        running = list(self._running(entry, now))
+        if same := [other.registered_ms for other in running if other.place == record.place]:
+            return replace(record, registered_ms=min(same))
+        after_rivals = [rival.registered_ms + 1 for rival in running]
+        return replace(record, registered_ms=max([record.registered_ms, *after_rivals]))
+
+    def note_replaced(self, subject: InstanceKey, before: Record, now: float) -> None:
+        """Handle that a registration has replaced an own record.
+
+        If no record remains of a newer process, its heartbeats would pass for the older one's. So
+        all are refused for one TTL, in which each process that still runs states its address.
+        """
+        mine = self._own.get(subject)
+        if mine is None or mine.ttl_ms is None or before.ttl_ms is None:
+            return
+        if before.standing_at(self._me) if before.place == mine.place else _is_older(mine, before):
+            self._own.provenance.set(subject, ambiguous_until=now + before.ttl_ms / 1000)
+
+    def _standing(self, subject: InstanceKey, entry: Entry, mine: Record) -> Standing:
+        same = {
+            name: record
+            for name, record in entry.records.items()
+            if record.place == mine.place and not entry.has_ended(record)
+        }
+        latest = max(same, key=lambda name: same[name].stamp, default=self._me)
+        stated = max(entry.records[latest].stamp, self._own.provenance[subject].repeated)
+        standing = mine.standing_at(self._me)
+        if rivals := list(_later_rivals(entry, mine.place, stated)):
+            both_run = all(
+                _is_older(mine, rival) and rival.registered_ms < written_at(stated)
+                for rival in rivals
+            )
+            return Standing.STANDBY if both_run else standing or Standing.OUTDATED
+        # This peer may have been cut off for as long as the later lease lasted.
+        if any(
+            op.is_expiry and op.place != mine.place and op.stamp > stated
+            for op in entry.remote_ops.values()
+        ):
+            return standing or Standing.OUTDATED
+        is_restated = latest != self._me and not same[latest].standing_at(latest)
+        return Standing.CURRENT if is_restated else standing
+
+    def _set_standing(
+        self, subject: InstanceKey, mine: Record, standing: Standing, now: float
+    ) -> None:
+        if standing is not mine.standing_at(self._me):
+            with suppress(RecordTooLarge):  # the next change of the instance retries it
+                self._own.amend(subject, with_standing(mine, standing, self._me), now)
+
+    def _shown(self, subject: InstanceKey, entry: Entry) -> tuple[str, Record] | None:
+        instance = self._view.find(subject)
+        record = None if instance is None else entry.records.get(instance.owner)
+        return None if instance is None or record is None else (instance.owner, record)
+
+    def _yields(self, subject: InstanceKey, entry: Entry, mine: Record) -> bool:
+        """Whether lookups show a newer process with a live owner in place of an own record."""
+        if (shown := self._shown(subject, entry)) is None:
+            return False
+        owner, record = shown
+        is_newer = record.place != mine.place and _is_older(mine, record)
+        return is_newer and record.stamp > mine.stamp and self._view.is_here(owner)
+
+    def _running(self, entry: Entry, now: float) -> Iterator[Record]:
+        """Yield the leased records that have not ended, including those that lookups hide."""
+        for name, record in entry.records.items():
+            owner = self._view.owner(name)
+            is_live = record.leased and not entry.has_ended(record)
+            if is_live and owner is not None and now < shown_until(owner, record):
+                yield record
+
+
+def _later_rivals(entry: Entry, place: Place, stamp: int) -> Iterator[Record]:
+    """Yield the later leased records at other addresses, even if their leases are over."""
+    for record in entry.records.values():
+        is_rival = record.leased and record.place != place and record.stamp > stamp
+        if is_rival and not entry.is_deregistered(record):
+            yield record
+
+
+def _is_older(record: Record, other: Record) -> bool:
+    return (record.registered_ms, record.place) < (other.registered_ms, other.place)

@@ -1,0 +1,170 @@
+"""Edits, drains and restarts of peers do not change when an instance ends."""
+
+import pytest
+import trio
+from virtual.registries import Registries
+from virtual.whole_peers import all_see, open_town, until, vanish
+
+from gossamer.peers import Changed, Registration
+from gossamer.simulations import Mesh
+from gossamer.simulations.mesh.disks import TimedDisks
+
+SERVICE = {"id": "x", "address": "192.0.2.1", "port": 80}
+
+
+def is_gone(peers):
+    return not any(peer.knows("orders") for peer in peers)
+
+
+def edit(peer, value):
+    peer.register_or_replace(peer.find("orders", "x").change(metadata={"v": value}))
+
+
+async def test_an_edit_keeps_the_editors_own_registration(autojump_clock):
+    async with open_town() as town:
+        a, b, c = await town.start_many(3)
+        for peer in (a, b):
+            peer.register("orders", **SERVICE)
+            await trio.sleep(1)
+        edit(b, "edited")
+        await a.leave()
+        await trio.sleep(5)
+        assert c.find("orders", "x").metadata == {"v": "edited"}
+
+
+@pytest.mark.parametrize("value", ["edited", "first"])
+@pytest.mark.parametrize("editor", [0, 1])
+async def test_an_edit_does_not_renew_a_lease(autojump_clock, editor, value):
+    async with open_town() as town:
+        peers = await town.start_many(2)
+        peers[0].register("orders", **SERVICE, ttl=10, metadata={"v": "first"})
+        await trio.sleep(7)
+        edit(peers[editor], value)
+        await trio.sleep(2.5)
+        assert all(peer.find("orders", "x").metadata == {"v": value} for peer in peers)
+        await until(lambda: is_gone(peers), 1.5)
+
+
+@pytest.mark.parametrize("receiver", [0, 1, 2])
+async def test_heartbeats_renew_a_lease_that_another_peer_has_edited(autojump_clock, receiver):
+    async with open_town() as town:
+        peers = await town.start_many(3)
+        peers[0].register("orders", **SERVICE, ttl=6)
+        await trio.sleep(1)
+        edit(peers[1], "edited")
+        for _ in range(4):
+            await trio.sleep(4)
+            peers[receiver].heartbeat("orders", "x")
+            assert all(peer.find("orders", "x").metadata == {"v": "edited"} for peer in peers)
+
+
+async def test_an_owner_that_leaves_hands_over_the_rest_of_a_lease(autojump_clock):
+    async with open_town() as town:
+        owner, other = await town.start_many(2)
+        owner.register("orders", **SERVICE, ttl=40)
+        registered_at = trio.current_time()
+        await trio.sleep(36)
+        await owner.leave()
+        await until(lambda: is_gone([other]), 10)
+        assert trio.current_time() - registered_at == pytest.approx(40, abs=0.2)
+
+
+async def test_a_heartbeat_on_its_way_to_an_owner_that_leaves_is_not_lost(autojump_clock):
+    async with open_town() as town:
+        owner, other = await town.start_many(2)
+        owner.register("orders", **SERVICE, ttl=40)
+        await trio.sleep(36)
+        town.network.cut(["10.0.0.1"], ["10.0.0.2"])
+        other.heartbeat("orders", "x")
+        await trio.sleep(1)
+        town.network.heal()
+        await owner.leave()
+        await trio.sleep(20)
+        assert all_see([other], "orders", "x")
+
+
+@pytest.mark.long
+async def test_a_drain_removes_the_instance_of_a_silent_owner(autojump_clock):
+    async with open_town() as town:
+        peers = await town.start_many(3)
+        peers[0].register("orders", **SERVICE)
+        await until(lambda: all_see(peers, "orders", "x"), 5)
+        town.network.cut(["10.0.0.1"], ["10.0.0.2", "10.0.0.3"])
+        await trio.sleep(2)
+        peers[1].deregister("orders", "x", drain=10)
+        await trio.sleep(15)
+        town.network.heal()
+        await until(lambda: is_gone(peers), 15)
+
+
+@pytest.mark.parametrize("lifetime", [{}, {"ttl": 60}, {"permanent": True}])
+async def test_a_drain_outlives_the_peer_that_acknowledged_it(autojump_clock, lifetime):
+    async with open_town() as town:
+        owner, writer, other = peers = await town.start_many(3)
+        owner.register("orders", **SERVICE, **lifetime)
+        await until(lambda: all_see(peers, "orders", "x"), 5)
+        writer.deregister("orders", "x", drain=3)
+        await writer.secure(replicas=1)
+        vanish(town.network, writer)
+        await trio.sleep(1)
+        draining = owner.find("orders", "x")
+        # Nothing but a registration undoes it.
+        owner.heartbeat("orders", "x")
+        owner.report("orders", "x", "UP")
+        other.set_status("orders", "x", "UP")
+        with pytest.raises(Changed):
+            owner.register_or_replace(draining.change(weight=2))
+        await trio.sleep(1)
+        assert {peer.find("orders", "x").status for peer in (owner, other)} == {"OUT_OF_SERVICE"}
+        await until(lambda: is_gone([owner, other]), 1.1)
+
+
+class Partitioned:
+    """Three peers with disks: `x` is registered at `a`, and then deregistered at `c`, cut off."""
+
+    def __init__(self):
+        self.mesh, self.disks = Mesh(1, trace=False), TimedDisks()
+        self.registries = Registries(self.mesh, disks=self.disks)
+        self.a, self.b, self.c = self.mesh.add_peers(3, apart=1)
+        self.register(self.a, "first")
+        self.cut = self.mesh.fabric.cut([self.c.address[0]], [self.a.address[0], self.b.address[0]])
+        self.mesh.run_for(12)
+        self.registries.act(self.c, lambda registry, now: registry.deregister("orders", "x", now))
+        self.mesh.run_for(1)
+
+    def register(self, peer, value):
+        wanted = Registration(service="orders", **SERVICE, metadata={"v": value}, source="http")
+        self.registries.act(peer, lambda registry, now: registry.register(wanted, now))
+        self.mesh.run_for(1)
+
+    def stop(self, peer):
+        self.registries.act(peer, lambda registry, now: registry.prepare_leave(now))
+        peer.leave()
+        self.mesh.run_until(lambda: not peer.running, 30)
+        self.disks.unmount(peer)
+
+    def heal(self, *, restart):
+        if restart:
+            self.stop(self.a)
+            self.a.start([self.b.address])
+            self.mesh.run_for(2)
+        self.cut.remove()
+        self.mesh.run_for(20)
+
+
+@pytest.mark.parametrize("restart", [False, True])
+def test_a_deregistered_standby_ends_even_if_it_has_copied_later_values(restart):
+    site = Partitioned()
+    site.register(site.b, "second")
+    site.heal(restart=restart)
+    assert site.registries.ids(site.c, "orders") == {"x"}
+    site.stop(site.b)
+    assert not site.registries.ids(site.c, "orders")
+
+
+@pytest.mark.parametrize("restart", [False, True])
+def test_an_unchanged_registration_wins_over_an_earlier_deregistration(restart):
+    site = Partitioned()
+    site.register(site.a, "first")
+    site.heal(restart=restart)
+    assert site.registries.ids(site.c, "orders") == {"x"}

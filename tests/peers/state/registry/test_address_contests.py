@@ -1,0 +1,141 @@
+"""A service that keeps its id and changes its address, with heartbeats that name only the id."""
+
+from collections import Counter
+from itertools import cycle
+
+import pytest
+from virtual.instant_mesh import InstantMesh
+
+from gossamer.peers.model import IdTaken, NotFound, Registration
+
+OLD, NEW = "192.0.2.1", "192.0.2.2"
+TTL, INTERVAL = 9, 3
+# The peers that get a service's requests in turn.
+ROUTES = ["a", "b", "c", "ab", "ba", "abc", "cab"]
+
+
+class Service:
+    """Registers again after `NotFound`: at the same peer, or at the next one of its route."""
+
+    def __init__(self, mesh, address, first, route, *, is_sticky=True):
+        self.mesh, self.address, self.is_sticky = mesh, address, is_sticky
+        self.route, self.refusals = cycle(route + "c" * ("c" not in route)), Counter()
+        self.preferred = route
+        self.register(mesh[first])
+
+    def register(self, peer):
+        wanted = Registration(service="orders", id="x", address=self.address, port=80, ttl=TTL)
+        instance, _ = peer.registry.register(wanted, self.mesh.now)
+        assert instance.address == self.address
+        self.mesh.spread()
+
+    def next_peer(self):
+        usable = [name for name in self.preferred if self.mesh[name].alive] or ["c"]
+        return next(self.mesh[name] for name in self.route if name in usable)
+
+    def beat(self):
+        peer = self.next_peer()
+        try:
+            peer.registry.heartbeat("orders", "x", self.mesh.now)
+        except IdTaken:
+            self.refusals[409] += 1
+        except NotFound:
+            self.refusals[404] += 1
+            self.register(peer if self.is_sticky else self.next_peer())
+
+
+def shown(mesh):
+    instances = [peer.registry.find("orders", "x") for peer in mesh.peers.values() if peer.alive]
+    return {instance and instance.address for instance in instances}
+
+
+def run(mesh, seconds, *services):
+    """Let services send heartbeats; return all addresses that were shown."""
+    addresses = set()
+    for _ in range(seconds // INTERVAL):
+        for service in services:
+            mesh.run(INTERVAL / len(services))
+            addresses |= shown(mesh)
+            service.beat()
+    return addresses
+
+
+def stop(mesh, name, *, gracefully=True):
+    if gracefully:
+        mesh[name].registry.prepare_leave(mesh.now)
+        mesh[name].gossip.leave(mesh.now)
+        mesh.spread()
+    mesh.kill(name)
+
+
+@pytest.fixture
+def mesh():
+    return InstantMesh("a", "b", "c")
+
+
+@pytest.mark.parametrize("route", ["c", "ab"])
+def test_the_old_address_does_not_return_when_the_new_owner_stops(mesh, route):
+    Service(mesh, OLD, "a", "a")
+    service = Service(mesh, NEW, "b", route)
+    stop(mesh, "b")
+    run(mesh, INTERVAL, service)
+    assert run(mesh, 3 * TTL, service) == {NEW}
+    assert service.refusals == {404: 1}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_sticky", [True, False])
+@pytest.mark.parametrize("overlap", [0, 2 * TTL])
+@pytest.mark.parametrize("route", ROUTES)
+def test_the_old_address_is_gone_one_ttl_after_its_process(mesh, route, overlap, is_sticky):
+    old = Service(mesh, OLD, "a", "a" if is_sticky else route, is_sticky=is_sticky)
+    new = Service(mesh, NEW, "b", route, is_sticky=is_sticky)
+    run(mesh, overlap, old, new)
+    run(mesh, TTL, new)
+    assert run(mesh, TTL, new) == {NEW}
+    stop(mesh, "b", gracefully=is_sticky)
+    assert OLD not in run(mesh, 2 * TTL, new)
+    new.refusals.clear()
+    assert run(mesh, TTL, new) == {NEW}
+    assert not new.refusals
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("old_route", "new_route"), [("a", "b"), ("abc", "bca"), ("a", "c")])
+def test_two_live_services_do_not_keep_registering(mesh, old_route, new_route):
+    old, new = Service(mesh, OLD, "a", old_route), Service(mesh, NEW, "b", new_route)
+    assert run(mesh, 8 * TTL, old, new) == {NEW}
+    assert old.refusals[404] + new.refusals[404] == 1
+    assert old.refusals[409]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("end", ["service exits", "peer leaves", "peer crashes"])
+def test_a_live_standby_takes_over(mesh, end):
+    old, new = Service(mesh, OLD, "a", "a"), Service(mesh, NEW, "b", "b")
+    run(mesh, 2 * TTL, old, new)
+    if end != "service exits":
+        stop(mesh, "b", gracefully=end == "peer leaves")
+    run(mesh, INTERVAL if end == "peer leaves" else TTL + 2 * INTERVAL, old)
+    assert run(mesh, 2 * TTL, old) == {OLD}
+    old.refusals.clear()
+    assert run(mesh, TTL, old) == {OLD}
+    assert not old.refusals
+
+
+@pytest.mark.parametrize("at", "abc")
+def test_a_service_may_return_to_its_earlier_address(mesh, at):
+    Service(mesh, OLD, "a", "a")
+    Service(mesh, NEW, "b", "b")
+    assert run(mesh, 2 * TTL, Service(mesh, OLD, at, "abc")) == {OLD}
+
+
+@pytest.mark.long
+def test_an_owner_learns_of_a_later_lease_that_expired_behind_a_partition(mesh):
+    Service(mesh, OLD, "a", "a")
+    mesh.cut("a", "bc")
+    service = Service(mesh, NEW, "b", "a")
+    run(mesh, 3 * TTL, service)
+    mesh.cuts.clear()
+    run(mesh, TTL, service)
+    assert shown(mesh) == {NEW}

@@ -104,6 +104,8 @@ class Signals:
     """This peer exchanged state with another one for the first time."""
     began_mesh: Signal[[float]] = field(default_factory=Signal)
     """This peer began a mesh as its first member."""
+    left_mesh: Signal[[float]] = field(default_factory=Signal)
+    """This peer gave up the mesh of its disk, and is about to join another one."""
     met_self: Signal[[Address, float]] = field(default_factory=Signal)
     """The peer at this address turned out to be this peer itself."""
     contact_answered: Signal[[str, Address, float]] = field(default_factory=Signal)

@@ -205,6 +205,7 @@ class Joining(Component):
         [address, *_] = seeds.contradicting
         seeds.forget_members()
         self._mesh_ids.forget()
+        self._signals.left_mesh(now)
         self._events.append(MeshLeft(address))
         # The followers of the core receive the event before this exchange begins.
         self._exchanges.start_sync("join", address, now)

@@ -85,12 +85,14 @@ class LocalState(Component):
         self._is_bulk = False
         self._announced_at = float("-inf")
         self._announcing = False
+        self._is_between_meshes = False
         self.spare: Spare = lambda _room, _now: None
         self.reason: Reason | None = None
         """Why stored keys would be lost if this peer stopped; None if they are safe."""
         self._open()
         context.signals.epoch_raised.listen(self.restart)
         context.signals.joined.listen(self.introduce)
+        context.signals.left_mesh.listen(self._leave_mesh)
 
     @property
     def part(self) -> OwnerState:
@@ -141,8 +143,12 @@ class LocalState(Component):
 
     def introduce(self, now: float) -> None:
         """Announce earlier changes to the mesh that this peer has just joined."""
+        self._is_between_meshes = False
         if self.part.version > self._announced:
             self._want_announcement(now)
+
+    def _leave_mesh(self, _now: float) -> None:
+        self._is_between_meshes = True
 
     def restart(self, now: float) -> None:
         """Write the whole part again, under this peer's new epoch."""
@@ -190,6 +196,8 @@ class LocalState(Component):
 
     def _write(self, operations: list[Operation], now: float) -> None:
         self._store.append(self.part, operations)
+        if self._is_between_meshes:
+            self.part.clear_log()  # it would replay the withdrawn records to the new mesh
         self._digest.changed_at = now
         self._events.append(PartChanged(self._me.name, tuple(operations)))
         self._want_announcement(now)

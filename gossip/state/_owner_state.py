@@ -194,14 +194,19 @@ class OwnerState:
             + sum(map(len, records.values()))
             + _OPERATION_COST * len(records)
         )
+        if epoch != self.epoch:
+            self.departed_at = inf
+        self.epoch, self.version = epoch, version
+        self.clear_log()
+        self.fingerprint = part_fingerprint(self.owner, epoch, version)
+        return (*gone, *changed)
+
+    def clear_log(self) -> None:
+        """Drop the log, so that older replicas get a snapshot."""
         self._log_keys.clear()
         self._log_values.clear()
         self._log_bytes = 0
-        if epoch != self.epoch:
-            self.departed_at = inf
-        self.epoch, self.version, self.floor = epoch, version, version
-        self.fingerprint = part_fingerprint(self.owner, epoch, version)
-        return (*gone, *changed)
+        self.floor = self.version
 
     def since(self, version: int) -> tuple[Operation, ...] | None:
         """Return the operations after `version`, or None if that is below the floor."""

@@ -175,6 +175,13 @@ class PermanentInstances:
         if self._remembered_for < age < inf:
             self._old[subject] = max(record.stamp, self._old.get(subject, 0))
 
+    def confirm(self, records: Mapping[str, bytes]) -> None:
+        """Keep the instances that the mesh has of this peer's last life, however old its disk."""
+        for key, value in records.items() if self._old else ():
+            if family_of(key) == INSTANCES:
+                with suppress(RecordRefused, RecordUnknown):
+                    self._old.pop(parse_key(key, value), None)
+
     def forget(self, now: float) -> None:
         """Drop the copies in no part, since this peer has left the mesh that they belong to."""
         for subject in list(self._view.instances_of(NO_PEER)):

@@ -213,6 +213,7 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
             inside.loss_reports.resume(records, now)
             if copies is None:  # from the mesh; keys from the disk are restored before the start
                 inside.readiness.await_store(now)
+                inside.permanents.confirm(records)
             if address is not None:
                 inside.home.arrive_from(address, now)
         case MeshLeft():

@@ -175,7 +175,7 @@ def _missing(part: Json) -> str:
 
 
 def _failing(component: Json) -> str:
-    if component["name"] == "reload":
+    if component["name"] in ("reload", "restore", "installation"):
         return str(component["reason"])
     now = "runs" if component["running"] else "does not run"
     times = number(component["failures"], "failure")

@@ -6,6 +6,7 @@ from base64 import b64decode
 from collections import Counter
 from contextlib import suppress
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import BinaryIO
 from unicodedata import normalize
 
@@ -33,8 +34,16 @@ prefix_argument = click.argument(
 @click.command("export", cls=Command, short_help="Print all keys and values as JSON.")
 @prefix_argument
 @click.option("--stale", is_flag=True, help="Export even if the peer may lack keys.")
+@click.option(
+    "--snapshot",
+    type=click.Path(path_type=Path),
+    metavar="FILE",
+    help="Read the keys from a snapshot, without a peer.",
+)
 @peer_options
-def export_command(prefix: str, stale: bool, peer: PeerAt, as_json: bool) -> None:
+def export_command(
+    prefix: str, stale: bool, snapshot: Path | None, peer: PeerAt, as_json: bool
+) -> None:
     """Export the keys and values under PREFIX as JSON.
 
     \b
@@ -43,11 +52,27 @@ def export_command(prefix: str, stale: bool, peer: PeerAt, as_json: bool) -> Non
 
     Drains are left out. Exits with 1 if the peer has not joined its mesh or is still syncing.
     """
+    if snapshot is not None:
+        print_json({"items": _stored_items(snapshot, prefix)})
+        return
     if not stale:
         require_all_keys(PeerClient(peer), "Ask another peer, or add --stale.")
     export = PeerClient(peer, notes_doubt=True).ask(routes.kv_items(prefix))
     export["items"] = [item for item in export["items"] if is_listed(item["key"], prefix)]
     print_json(export)
+
+
+def _stored_items(snapshot: Path, prefix: str) -> list[Json]:
+    from gossamer.peers.model import one_name
+
+    from .snapshot_merge import read_backup
+
+    _, backup = read_backup(snapshot)
+    return [
+        dict(value.to_json())
+        for value in (*backup.values(), *backup.values(drains=True))
+        if one_name(value.key).startswith(one_name(prefix)) and is_listed(value.key, prefix)
+    ]
 
 
 def is_listed(key: str, prefix: str) -> bool:

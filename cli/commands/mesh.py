@@ -172,6 +172,8 @@ def ready(peer: PeerAt, as_json: bool) -> None:
         raise NegativeAnswer(f"{subject} is not ready: {name_flags(readiness.obstacle)}")
     if not as_json:
         say(f"{name or 'The peer'} is ready.")
+    if readiness.failing:
+        note(f"It reports a problem with: {', '.join(readiness.failing)}; see 'gossamer info'.")
 
 
 @click.command(cls=Command, short_help="Join a mesh through more seeds.")

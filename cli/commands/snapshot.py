@@ -2,25 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
+from click.core import ParameterSource
 
 from gossamer.cli.common.click_classes import CommandGroup
-from gossamer.cli.common.failures import UserError
-from gossamer.cli.common.options import json_option, not_empty
-from gossamer.cli.common.output import note, number, print_json, say
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.options import json_option, not_empty, peer_options
+from gossamer.cli.common.output import age, note, number, print_json, say, show_pairs
+
+from .snapshot_merge import merge_snapshot, read_backup, user_errors
 
 if TYPE_CHECKING:
     from gossamer.peers.runtime.storage.snapshots import Snapshot
 
-_file = click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
-_data_dir = click.option(
+_source = click.argument("file", type=click.Path(path_type=Path))
+_data_dir = partial(
+    click.option,
     "--data-dir",
-    required=True,
     type=click.Path(file_okay=False),
     callback=not_empty,
     metavar="DIR",
@@ -36,12 +38,13 @@ def snapshot() -> None:
     \b
     gossamer snapshot save web-1.snap --data-dir /var/lib/gossamer
     gossamer snapshot restore web-1.snap --data-dir /var/lib/gossamer
+    gossamer snapshot restore web-1.snap --merge --dry-run
     """
 
 
 @snapshot.command(short_help="Save a data directory to one verified file.")
-@_file
-@_data_dir
+@click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
+@_data_dir(required=True)
 @json_option
 def save(file: Path, data_dir: str, as_json: bool) -> None:
     """Save a data directory to FILE, even while its peer runs.
@@ -51,43 +54,101 @@ def save(file: Path, data_dir: str, as_json: bool) -> None:
     """
     from gossamer.peers.runtime.storage.snapshots import save_snapshot
 
-    with _user_errors("saved"):
+    with user_errors("Nothing was saved."):
         saved = save_snapshot(Path(data_dir), file)
     _report(saved, f"Saved and verified {file}", as_json)
 
 
-@snapshot.command(short_help="Restore a snapshot into a directory without data.")
-@_file
-@_data_dir
+@snapshot.command(short_help="Show what a snapshot holds.")
+@_source
 @json_option
-def restore(file: Path, data_dir: str, as_json: bool) -> None:
-    """Verify the snapshot in FILE, and restore it. Existing data is never overwritten.
+def inspect(file: Path, as_json: bool) -> None:
+    """Verify the snapshot in FILE, and show its peer, mesh, time and counts. It needs no peer.
 
-    The files get the owner of the directory, so create it for the peer's user first.
+    'gossamer kv export --snapshot FILE' prints its keys.
     """
+    from gossamer.peers.model import format_mesh_id, show_moment
+
+    content, backup = read_backup(file)
+    summary = {
+        "peer": content.peer,
+        "mesh": format_mesh_id(content.mesh[0]) if content.mesh else None,
+        "saved_at": show_moment(content.saved_at),
+        "data_at": content.data_at and show_moment(content.data_at),
+        "keys": len([*backup.values()]),
+        "permanent_instances": len(backup.instances.permanent),
+        "other_instances": backup.instances.others,
+        "drains": len([*backup.values(drains=True)]),
+        **_summary(content),
+    }
+    if as_json:
+        print_json(summary)
+        return
+    summary |= {
+        "mesh": summary["mesh"] or "unknown",
+        "saved_at": _with_age(summary["saved_at"]),
+        "data_at": _with_age(summary["data_at"]),
+        "key_files": ", ".join(content.key_files) or "none",
+        "up_to_date": "yes" if content.up_to_date else "not confirmed",
+    }
+    show_pairs([(name.replace("_", " "), str(value)) for name, value in summary.items()])
+
+
+@snapshot.command(short_help="Restore a data directory, or merge into a running mesh.")
+@_source
+@_data_dir(required=False)
+@click.option("--merge", is_flag=True, help="Merge into the mesh of a running peer.")
+@click.option("--dry-run", is_flag=True, help="Show what --merge would change.")
+@click.option("--force", is_flag=True, help="Merge entries that may have been deleted since.")
+@click.option("--drains", is_flag=True, help="Merge drains of hosts, zones and members too.")
+@peer_options
+def restore(
+    file: Path, data_dir: str | None, merge: bool, peer: PeerAt, as_json: bool, **flags: bool
+) -> None:
+    """Restore the snapshot in FILE into a directory, or merge it into a running mesh.
+
+    --merge adds its keys and permanent instances; newer values and deletions win. It needs the
+    scope operate, and --force for a snapshot that is older than two days or of unknown age. FILE
+    may also be a data directory.
+
+    --data-dir never overwrites data. The files get the owner of the directory, so create it for the
+    peer's user first.
+    """
+    context = click.get_current_context()
+    if merge:
+        if context.get_parameter_source("data_dir") is ParameterSource.COMMANDLINE:
+            raise click.UsageError("Give either --merge or --data-dir.")
+        merge_snapshot(file, PeerClient(peer), as_json=as_json, **flags)
+        return
+    if given := [name for name, is_set in flags.items() if is_set]:
+        raise click.UsageError(f"--{given[0].replace('_', '-')} needs --merge.")
+    if data_dir is None:
+        raise click.UsageError("Missing option '--data-dir'; for a running mesh, give --merge.")
     from gossamer.peers.runtime.storage.snapshots import restore_snapshot
 
-    with _user_errors("restored"):
+    with user_errors("Nothing was restored."):
         restored = restore_snapshot(file, Path(data_dir))
     _report(restored, f"Restored {data_dir}", as_json)
+    if restored.data_at is None:
+        note("The age of this snapshot's data is unknown, so the peer treats it as old.")
 
 
-@contextmanager
-def _user_errors(done: str) -> Iterator[None]:
-    from gossamer.peers.model import BadInput
+def _summary(content: Snapshot) -> dict[str, object]:
+    return {
+        "peer": content.peer,
+        "records": content.records,
+        "key_files": content.key_files,
+        "up_to_date": content.up_to_date,
+    }
 
-    try:
-        yield
-    except BadInput as error:
-        raise UserError(f"{error}. Nothing was {done}.") from None
-    except OSError as error:
-        where = f"{error.filename}: " if error.filename else ""
-        raise UserError(f"{where}{error.strerror or error}. Nothing was {done}.") from None
+
+def _with_age(time: object) -> str:
+    return "unknown" if time is None else f"{time} ({age(time)} ago)"
 
 
 def _report(content: Snapshot, headline: str, as_json: bool) -> None:
     if as_json:
-        print_json(content._asdict())
+        print_json(_summary(content))
         return
     keys = ", ".join(content.key_files) or "no key file"
     say(f"{headline}: peer {content.peer}, {number(content.records, 'record')}, {keys}.")

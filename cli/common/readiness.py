@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from gossamer.peers.inputs import Json, routes
@@ -16,24 +17,27 @@ class Readiness(NamedTuple):
     obstacle: str
     """Why it is not ready; empty if it is."""
     reasons: list[Json]
+    failing: Sequence[str] = ()
+    """The components that report a problem."""
 
 
 def read_readiness(client: PeerClient) -> Readiness:
     """Return the state of a peer; raises `NoPeer` if none responds."""
     try:
-        reasons = client.ask(routes.READY).get("reasons", [])
+        response = client.ask(routes.READY)
     except NegativeAnswer as error:
         return Readiness(error.message, error.document.get("reasons", []))
     except NoPeer as error:
         client.ask(routes.LIVE)  # tells a 503 from a peer that is gone
         return Readiness(error.message, [])
+    reasons, failing = response.get("reasons", []), response.get("failing", ())
     if not reasons:
-        return Readiness("", [])
+        return Readiness("", [], failing)
     from gossamer.peers.model import Effect, effects_of
 
     # The status is also 200 for a peer that cannot join, and serves data from its disk.
     has_joined = Effect.NOT_JOINED not in effects_of(reason["code"] for reason in reasons)
-    return Readiness("" if has_joined else _describe(reasons), reasons)
+    return Readiness("" if has_joined else _describe(reasons), reasons, failing)
 
 
 def require_all_keys(client: PeerClient, remedy: str) -> None:

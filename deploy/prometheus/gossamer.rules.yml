@@ -158,6 +158,14 @@ groups:
           summary: "{{ $value }} components of {{ $labels.instance }} fail repeatedly, for example a source or DNS."
           action: Run "gossamer info" at this peer; it lists them with their last errors.
 
+      - alert: GossamerDataNotMerged
+        expr: gossamer_disk_unmerged > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} met a mesh of another id, and set aside data that this mesh lacks."
+          action: Run "gossamer info" at this peer, then the "gossamer snapshot restore DIR --merge" that it names.
+
       - alert: GossamerFewDescriptors
         expr: process_open_fds{job="gossamer"} / process_max_fds{job="gossamer"} > 0.9
         for: 5m

@@ -255,6 +255,9 @@ READY = RequestLine("GET", "/health/ready")
 METRICS = RequestLine("GET", "/metrics")
 SETTINGS = RequestLine("GET", "/v1/settings")
 RELOAD = RequestLine("POST", "/v1/reload")
+RESTORE = RequestLine("POST", "/v1/restore")
+RESTORE_BYTES = 1 << 20
+"""The limit of its body, which fits the largest value in base64."""
 FOLLOW = RequestLine("POST", "/v1/follow")
 JOIN = RequestLine("POST", "/v1/join")
 PART = RequestLine("POST", "/v1/part")

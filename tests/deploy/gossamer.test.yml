@@ -57,6 +57,7 @@ tests:
       - {series: 'gossamer_components_failing{instance="fails"}', values: "1x30"}
       - {series: 'gossamer_tls_expiring{instance="expires"}', values: "1x30"}
       - {series: 'gossamer_tls_expiring{instance="renewed"}', values: "1x9 0x20"}
+      - {series: 'gossamer_disk_unmerged{instance="restored"}', values: "1x30"}
       - {series: 'process_open_fds{job="gossamer", instance="full"}', values: "1000x30"}
       - {series: 'process_max_fds{job="gossamer", instance="full"}', values: "1024x30"}
     promql_expr_test:
@@ -79,6 +80,7 @@ tests:
           - {labels: '{alertname="GossamerWrongKey"}', value: 1}
           - {labels: '{alertname="GossamerHttpFails"}', value: 1}
           - {labels: '{alertname="GossamerComponentFails"}', value: 1}
+          - {labels: '{alertname="GossamerDataNotMerged"}', value: 1}
           - {labels: '{alertname="GossamerFewDescriptors"}', value: 1}
 
   # All of pay fails, for two reasons; one of two instances of web fails, and all of job briefly.

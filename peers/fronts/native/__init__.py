@@ -2,5 +2,6 @@
 
 from ._attach_stream import FollowMount as FollowMount
 from ._mount import NativeMount as NativeMount
+from ._restore_mount import RestoreMount as RestoreMount
 from ._service_page import ServicePageMount as ServicePageMount
 from ._shared import NativeLimits as NativeLimits

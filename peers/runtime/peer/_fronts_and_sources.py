@@ -31,6 +31,7 @@ from ._bind_errors import bind_error
 from ._peer import Fronts, Peer
 
 if TYPE_CHECKING:
+    from gossamer.peers.model.backups import Restorer
     from gossamer.peers.runtime.access import Authenticator
     from gossamer.peers.system.http import HttpFront, Mount
 
@@ -46,7 +47,12 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
     from gossamer.peers.fronts.dashboard import DashboardMount
     from gossamer.peers.fronts.eureka.server import BesideEureka, EurekaMount
     from gossamer.peers.fronts.kv import KeyValueMount, NoLocks
-    from gossamer.peers.fronts.native import FollowMount, NativeMount, ServicePageMount
+    from gossamer.peers.fronts.native import (
+        FollowMount,
+        NativeMount,
+        RestoreMount,
+        ServicePageMount,
+    )
     from gossamer.peers.fronts.prometheus import PrometheusMount
     from gossamer.peers.fronts.xds import XdsMount
     from gossamer.peers.system.http import HttpFront
@@ -73,6 +79,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
                 "client_certificates": peer.config.http_client_ca is not None,
             },
         ),
+        RestoreMount(partial(_restorer, peer)),
         NoLocks(),
         EurekaMount(),
         BesideEureka(),
@@ -86,6 +93,12 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
         supervisor=peer.supervisor,
         group_commit=peer._life.group_commit,
     )
+
+
+def _restorer(peer: Peer) -> "Restorer":
+    from ._restore import PeerRestorer
+
+    return PeerRestorer(peer)
 
 
 def _consul(peer: Peer) -> Front:

@@ -349,6 +349,11 @@ DISK = (
         "Whether this peer cannot write to its data directory, so that a restart would lose new"
         " changes (1), or not (0).",
     ),
+    gauge(
+        "disk_unmerged",
+        "directories",
+        "Data that this peer set aside when it met a mesh of another id, and that this mesh lacks.",
+    ),
 )
 
 KEYS = (

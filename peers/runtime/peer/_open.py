@@ -10,6 +10,8 @@ import sys
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -32,6 +34,9 @@ from ._fronts_and_sources import make_sources, serve_fronts, serve_sources
 from ._peer import Fronts, Peer
 from ._reload import Reloader
 from ._restart import announce_failure
+
+if TYPE_CHECKING:
+    from gossamer.peers.runtime.storage import DiskWriter
 
 
 @asynccontextmanager
@@ -132,6 +137,9 @@ async def _serve(
                     await nursery.start(life.serve)
                     nursery.start_soon(peer.supervisor.keep, "host names", host_names.serve)
                     nursery.start_soon(peer.supervisor.keep, "checks", checks.follow_permanent)
+                    if life.disk is not None:
+                        watch = partial(_watch_unmerged, peer, life.disk)
+                        nursery.start_soon(peer.supervisor.keep, "unmerged data", watch)
                     if peer.config.on:
                         from ._handlers import Handlers
 
@@ -154,6 +162,16 @@ async def _serve(
         finally:
             if fronts.audit is not None:
                 await fronts.audit.aclose()
+
+
+async def _watch_unmerged(peer: Peer, disk: "DiskWriter") -> None:
+    while True:
+        await disk.unmerged.wait()
+        from ._restore import await_merge
+
+        place = disk.unmerged.places[0]
+        await await_merge(peer, disk, place)
+        disk.unmerged.resolve(place)
 
 
 def _log_addresses(peer: Peer) -> None:

@@ -11,4 +11,10 @@ from ._database import (
     UnusableFile as UnusableFile,
 )
 from ._disk_writer import DiskWriter as DiskWriter
-from ._opening import EarlierLife as EarlierLife, Worker as Worker, open_file as open_file
+from ._opening import (
+    EarlierLife as EarlierLife,
+    Worker as Worker,
+    open_file as open_file,
+    read_copy as read_copy,
+)
+from ._unmerged import UnmergedData as UnmergedData

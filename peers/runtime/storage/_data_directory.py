@@ -42,6 +42,8 @@ _VERSION = 1
 LOCK = "lock"
 # A backup creates this file; the peer removes it when all its records are on disk.
 FLUSH_REQUEST = "flush"
+# Marks a directory that was restored from a snapshot; see `_unmerged.py`.
+RESTORED = "restored"
 # A peer's name and the ids of its mesh take less than a thousand bytes.
 _SIZE_LIMIT = 65_536
 # 2025-01-01, before the first release: a clock that shows less has not been set yet.
@@ -73,6 +75,7 @@ class DataDirectory(StoredIdentity):
         self.epoch = self._read()
         self.was_here = bool(self.epoch) and not self.is_of_another
         self.signed = _read_sign(lock)
+        self.is_restored = (directory / RESTORED).exists()
 
     @classmethod
     def open(
@@ -203,7 +206,7 @@ class DataDirectory(StoredIdentity):
             text = json.dumps({**least, "mesh": ids})
         write_whole(place / STATE, text, mode=0o644)
         if self.signed is not None:
-            write_whole(place / LOCK, _format_sign(self.signed), mode=0o600)
+            write_sign(place, self.signed)
         state = json.loads(text)
         command = ["gossamer", "run", "--name", self.name, "--data-dir", str(place)]
         if state.get("cluster") not in (None, "default"):
@@ -358,6 +361,11 @@ def kept_sign(directory: Path) -> float | None:
         return float(read_file(directory / LOCK, _SIZE_LIMIT))
     except (OSError, ValueError):
         return None
+
+
+def write_sign(directory: Path, wall: float) -> None:
+    """Write the time that `kept_sign` returns; no peer may be using the directory."""
+    write_whole(directory / LOCK, _format_sign(wall), mode=0o600)
 
 
 def _unusable(path: Path, error: OSError) -> ConfigError:

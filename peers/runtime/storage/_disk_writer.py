@@ -42,6 +42,7 @@ from ._opening import (
     set_mesh_aside,
     set_unread_aside,
 )
+from ._unmerged import UnmergedData
 
 # In seconds.
 _RETRY_FIRST = 1.0
@@ -81,7 +82,7 @@ class DiskWriter:
         self._marked = marked_parts(self.saved.kept)
         self._is_read = earlier.is_read
         self._wall = wall
-        self._worker = earlier.worker
+        self.worker = earlier.worker
         # The last revision of the journal that is synced.
         self._synced = 0
         self._waiting = 0
@@ -92,11 +93,23 @@ class DiskWriter:
         self._counts = {"disk_writes": 0, "disk_writes_failed": 0}
         self.reason: Reason | None = None
         """Why a restart would lose new changes; None if it would not."""
+        has_same_seeds = not {*seeds()}.isdisjoint(storage.seeds or ())
+        self._may_move = not (storage.is_restored or has_same_seeds)
+        # Set by the worker; the peer's thread then searches for the moved data.
+        self._has_moved = False
+        self.unmerged = UnmergedData(self._directory, wall(), self._moves_unintentionally)
         when_forked(self, type(self)._after_fork)
 
     def statistics(self) -> dict[str, int]:
-        """Return the number of writes, and whether the disk fails."""
-        return {**self._counts, "disk_failing": int(self.reason is not None)}
+        """Return the number of writes, whether the disk fails, and the unmerged directories."""
+        return {
+            **self._counts,
+            "disk_failing": int(self.reason is not None),
+            "disk_unmerged": len(self.unmerged.places),
+        }
+
+    def _moves_unintentionally(self) -> bool:
+        return not self._may_move and (self._storage.is_of_another or self._has_moved)
 
     def attach(self, journal: Journal) -> None:
         """As `Disk.attach`."""
@@ -143,6 +156,7 @@ class DiskWriter:
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Write until cancelled, and then write the rest."""
+        supervisor.ask(self.unmerged)
         try:
             async with trio.open_nursery() as nursery:
                 for task in (self._keep_own, self._keep_view, self._sign_regularly):
@@ -152,7 +166,7 @@ class DiskWriter:
             with trio.move_on_after(_LAST_WRITE, shield=True):
                 await self._write_own()
                 await self._write_all(self.journal.view_batches(trio.current_time()))
-                await self._worker.do(self._end_here)
+                await self.worker.do(self._end_here)
             self._sign()
             self._is_over = True
             self._tried.set()
@@ -160,7 +174,7 @@ class DiskWriter:
 
     def close(self) -> None:
         """Close the file, unless a write hangs; may be called twice."""
-        if not self._worker.is_busy:
+        if not self.worker.is_busy:
             self._second.close()
             if self._file is not None:
                 self._file.close()
@@ -190,7 +204,7 @@ class DiskWriter:
 
     async def _finish_join(self) -> None:
         read = partial(read_set_aside, self._directory, self._gossip.mesh_ids, self._wall())
-        set_aside = await self._worker.do(read)
+        set_aside = await self.worker.do(read)
         place = self.journal.finish_join(set_aside, trio.current_time())
         if place is not None:
             self._changed()  # the instances must be back before their checks
@@ -250,7 +264,7 @@ class DiskWriter:
     async def _write(self, batch: WriteBatch) -> bool:
         """Write a batch in the thread; return whether that succeeded."""
         try:
-            await self._worker.do(partial(self._write_here, batch))
+            await self.worker.do(partial(self._write_here, batch))
         except (sqlite3.Error, OSError) as error:
             self._counts["disk_writes_failed"] += 1
             self.journal.requeue(batch)
@@ -261,6 +275,10 @@ class DiskWriter:
             self.journal.requeue(batch)
             self._wanted.set()
             raise
+        finally:
+            if self._has_moved:
+                self.unmerged.search()
+                self._has_moved = False
         self._counts["disk_writes"] += 1
         self._doubt(None)
         return True
@@ -271,7 +289,8 @@ class DiskWriter:
                 self._file.close()
                 self._file = None
             self._second.close()
-            set_mesh_aside(self._directory, self._storage)
+            self._has_moved = True
+            set_mesh_aside(self._directory, self._storage, is_intended=self._may_move)
         if self._file is None:
             if not self._is_read:
                 set_unread_aside(self._directory)

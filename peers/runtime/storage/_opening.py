@@ -4,9 +4,11 @@ A file that cannot be used is renamed, and the peer starts without it.
 
 The records of another mesh must not get into the present one, and must not be lost either. So
 their file moves to a data directory of its own, `earlier-mesh-1` and so on, and the peer restores
-its own part from there when it is in that mesh again.
+its own part from there when it is in that mesh again. See `_unmerged.py` for a move that was
+not intended.
 """
 
+import shlex
 import shutil
 import sqlite3
 from collections.abc import Callable, Sequence
@@ -24,7 +26,7 @@ from gossamer.peers.model import ConfigError
 from gossamer.peers.state.disk import SavedState, StoredState, disk_age, mesh_of
 from gossamer.peers.system.log import logger
 
-from ._data_directory import DataDirectory, kept_mesh, kept_sign
+from ._data_directory import RESTORED, DataDirectory, kept_mesh, kept_sign
 from ._database import (
     NAME,
     RegistryFile,
@@ -144,9 +146,12 @@ def _offer(path: Path, purpose: str) -> None:
 _PLACE = "earlier-mesh-"
 # A host that often changes between meshes must not fill its disk.
 PLACES_LIMIT = 16
+UNMERGED = "unmerged"
 
 
-def set_mesh_aside(directory: Path, storage: DataDirectory, mesh: Sequence[int] = ()) -> None:
+def set_mesh_aside(
+    directory: Path, storage: DataDirectory, mesh: Sequence[int] = (), *, is_intended: bool
+) -> None:
     """Move the registry's file, which must be closed, to a data directory of its own.
 
     `mesh` has the same meaning as in `DataDirectory.set_aside`.
@@ -164,15 +169,20 @@ def set_mesh_aside(directory: Path, storage: DataDirectory, mesh: Sequence[int] 
     place = directory / f"{_PLACE}{places[-1][0] + 1 if places else 1}"
     place.mkdir(mode=0o700)
     command = storage.set_aside(place.resolve(), mesh)
+    if not is_intended:
+        (place / UNMERGED).touch(mode=0o600)
     for path in (*companions(directory / NAME), *directory.glob(f"{KEPT_NAME}*")):
         if path.exists():
             path.replace(place / path.name)
+    (directory / RESTORED).unlink(missing_ok=True)
     storage.is_of_another = False
     storage.catch_up()
     logger.warning(
         "this peer is in another mesh than before: its records of the earlier mesh are in %s, and"
-        " the new mesh gets none of them; to roll back, stop this peer and run: %s",
+        " the new mesh gets none of them; to merge its keys and permanent instances, run 'gossamer"
+        " snapshot restore %s --merge'; to roll back, stop this peer and run: %s",
         place,
+        shlex.quote(str(place.resolve())),
         command,
         extra=storage.extra,
     )
@@ -222,8 +232,9 @@ class EarlierLife(NamedTuple):
         """Read the records with a worker, which then does all other work with the file."""
         age = disk_age(storage.signed, wall)
         if storage.is_of_another:
+            move = partial(set_mesh_aside, directory, storage, is_intended=not storage.is_restored)
             try:
-                await worker.do(partial(set_mesh_aside, directory, storage))
+                await worker.do(move)
             except OSError as error:
                 raise ConfigError(
                     "data_dir",
@@ -236,7 +247,7 @@ class EarlierLife(NamedTuple):
             if ids and storage.mesh and not {*ids} & {*storage.mesh, *storage.parted.ids}:
                 # One of the two files was restored from a backup, or copied.
                 file.close()
-                await worker.do(partial(set_mesh_aside, directory, storage, ids))
+                await worker.do(partial(set_mesh_aside, directory, storage, ids, is_intended=False))
                 file, kept = await worker.do(partial(open_file, directory))
         except (sqlite3.Error, OSError) as error:
             file = None

@@ -1,8 +1,11 @@
-"""Saves a data directory to one file, and restores it.
+"""Saves a data directory to one file, reads such a file, and restores it.
 
 A snapshot is a `.tar.gz`. Its first member, `snapshot.json`, has the format version and the SHA-256
 of each other member: `peer.json`, a consistent copy of `registry.db`, and the key files.
-It omits `lock`, so a restored peer does not know the age of its data and drops leased instances.
+It also has the timestamp from `lock`, so a restored peer knows the age of its data. Snapshots of
+0.13.0 lack that, and count as too old for any deletion to be remembered.
+
+All work happens in a scratch directory, which the next run removes if this one is killed.
 """
 
 import hashlib
@@ -17,38 +20,64 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from gzip import BadGzipFile
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import gettempdir
 from typing import NamedTuple
 
 from gossamer.peers.model import BadInput, BadText, parse_toml
-from gossamer.peers.system.files import read_file, remove_leftovers, sync_directory, writing_whole
+from gossamer.peers.state.disk import StoredState, mesh_of
+from gossamer.peers.system.files import (
+    read_file,
+    remove_leftovers,
+    scratch_directory,
+    sync_directory,
+)
 
-from ._data_directory import FLUSH_REQUEST, LOCK, STATE, is_in_use, kept_name
+from ._data_directory import (
+    FLUSH_REQUEST,
+    LOCK,
+    RESTORED,
+    STATE,
+    is_in_use,
+    kept_mesh,
+    kept_name,
+    kept_sign,
+    write_sign,
+)
 from ._database import NAME, RegistryFile, UnusableFile, companions, files_of
+from ._downgrade_copy import with_dropped
 
 _MANIFEST = "snapshot.json"
 _FORMAT = 1
 _MAX_TEXT_BYTES = 1 << 20
 _FLUSH_TIMEOUT = 10.0
-_TEMPORARY_PREFIX = ".snapshot-"
+_SCRATCH = ".snapshot-"
+# In seconds. Peers remember a deletion for two days.
+_UNKNOWN_AGE = 3 * 24 * 3600
 
 
 class Snapshot(NamedTuple):
     """The content of a verified snapshot."""
 
     peer: str
-    records: int
+    mesh: tuple[int, ...]
+    state: StoredState
     key_files: list[str]
     up_to_date: bool
     """False if the peer ran, and did not write the latest records of other members first."""
+    saved_at: float
+    """In Unix seconds."""
+    data_at: float | None
+    """When the peer last used the directory, in Unix seconds; None if unknown."""
+
+    @property
+    def records(self) -> int:
+        """The number of all records."""
+        return sum(len(part.records) for part in self.state.parts.values())
 
 
 def save_snapshot(directory: Path, file: Path) -> Snapshot:
     """Write and verify a snapshot; on `BadInput` or `OSError`, an earlier file stays unchanged."""
-    if not {NAME, STATE} <= {path.name for path in directory.iterdir()}:
-        raise BadInput(
-            "data_dir", f"{directory} is not a data directory: it needs {NAME} and {STATE}"
-        )
+    _require_data(directory)
     file = file.resolve()
     if file.is_relative_to(directory.resolve()):
         raise BadInput("file", f"{file} is inside the data directory: save it elsewhere")
@@ -56,15 +85,37 @@ def save_snapshot(directory: Path, file: Path) -> Snapshot:
         raise BadInput("file", f"{file} is not a regular file")
     if not file.parent.is_dir():
         raise BadInput("file", f"the directory {file.parent} does not exist")
-    remove_leftovers(file)
-    with writing_whole(file) as (output, partial):
-        with _scratch(file.parent) as staging, tarfile.open(fileobj=output, mode="w:gz") as archive:
-            for name in _stage(directory, staging):
-                (staging / name).chmod(0o600)
-                archive.add(staging / name, name)
-        output.flush()
-        with _scratch(file.parent) as staging:
-            return _unpack(partial, staging, label=f"the data in {directory}")
+    remove_leftovers(file)  # of 0.13.0
+    # Beside the target: /tmp may be small, and a rename needs one file system.
+    with scratch_directory(file.parent, _SCRATCH) as scratch:
+        partial = scratch / "partial"
+        partial.touch(mode=0o600)
+        with partial.open("wb") as output:
+            with (
+                scratch_directory(scratch, _SCRATCH) as staging,
+                tarfile.open(fileobj=output, mode="w:gz") as archive,
+            ):
+                for name in _stage(directory, staging):
+                    (staging / name).chmod(0o600)
+                    archive.add(staging / name, name)
+            output.flush()
+            os.fsync(output.fileno())
+        with scratch_directory(scratch, _SCRATCH) as staging:
+            snapshot = _unpack(partial, staging, label=f"the data in {directory}")
+        partial.replace(file)
+    sync_directory(file.parent)
+    return snapshot
+
+
+def read_snapshot(source: Path) -> Snapshot:
+    """Read and verify a snapshot file, or a data directory; raises `BadInput` or `OSError`."""
+    with scratch_directory(Path(gettempdir()), _SCRATCH) as staging:
+        if not source.is_dir():
+            return _unpack(source, staging, label=str(source))
+        _require_data(source)
+        names = {*_stage(source, staging)} - {_MANIFEST}
+        with _verifying(str(source)):
+            return _read(staging, names)
 
 
 def restore_snapshot(file: Path, directory: Path) -> Snapshot:
@@ -74,21 +125,24 @@ def restore_snapshot(file: Path, directory: Path) -> Snapshot:
             directory.mkdir(mode=0o700, parents=True)
             rollback.callback(directory.rmdir)
         _require_unused(directory)
-        with _scratch(directory) as staging:
+        with scratch_directory(directory, _SCRATCH) as staging:
             snapshot = _unpack(file, staging, label=str(file))
-            for name in (*snapshot.key_files, NAME, STATE):
+            assumed_at = min(snapshot.saved_at, time.time() - _UNKNOWN_AGE)
+            write_sign(staging, snapshot.data_at or assumed_at)
+            (staging / RESTORED).touch()
+            # The timestamp of an earlier peer would pass for the age of the restored data.
+            (directory / LOCK).unlink(missing_ok=True)
+            for name in (*snapshot.key_files, LOCK, RESTORED, NAME, STATE):
                 _install(staging / name, directory, name, rollback)
-        # Its timestamp would pass for the age of the restored data.
-        (directory / LOCK).unlink(missing_ok=True)
         rollback.pop_all()
     return snapshot
 
 
-@contextmanager
-def _scratch(parent: Path) -> Iterator[Path]:
-    # Beside the target: /tmp may be small, and hard links need one file system.
-    with TemporaryDirectory(prefix=_TEMPORARY_PREFIX, dir=parent) as name:
-        yield Path(name)
+def _require_data(directory: Path) -> None:
+    if not {NAME, STATE} <= {path.name for path in directory.iterdir()}:
+        raise BadInput(
+            "data_dir", f"{directory} is not a data directory: it needs {NAME} and {STATE}"
+        )
 
 
 def _stage(directory: Path, staging: Path) -> list[str]:
@@ -101,6 +155,7 @@ def _stage(directory: Path, staging: Path) -> list[str]:
         for path in files_of(database):
             shutil.copyfile(path, staging / f".{path.name}")
         database = staging / f".{NAME}"
+    data_at = kept_sign(directory)
     try:
         with closing(sqlite3.connect(f"{database.resolve().as_uri()}?mode=ro", uri=True)) as source:
             # Unlike SQLite's backup API, this does not start over after each write of the peer.
@@ -113,7 +168,12 @@ def _stage(directory: Path, staging: Path) -> list[str]:
         (staging / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(directory / name, staging / name)
     checksums = {name: _sha256(staging / name) for name in (NAME, *names)}
-    manifest = {"format": _FORMAT, "up_to_date": up_to_date, "sha256": checksums}
+    manifest = {
+        "format": _FORMAT,
+        "up_to_date": up_to_date,
+        "data_at": data_at,
+        "sha256": checksums,
+    }
     (staging / _MANIFEST).write_text(json.dumps(manifest, indent=2))
     return [_MANIFEST, *checksums]
 
@@ -153,22 +213,41 @@ def _is_key_file(path: Path) -> bool:
 
 def _unpack(file: Path, staging: Path, *, label: str) -> Snapshot:
     """Extract a snapshot, and verify its files and the checksum of each record."""
+    with _verifying(label):
+        return _read(staging, _extract(file, staging))
+
+
+def _read(staging: Path, names: set[str]) -> Snapshot:
+    manifest = json.loads(read_file(staging / _MANIFEST, _MAX_TEXT_BYTES))
+    if manifest["format"] > _FORMAT:
+        raise ValueError("a later release wrote it")
+    if manifest["sha256"] != {name: _sha256(staging / name) for name in names}:
+        raise ValueError("a checksum does not match")
+    peer = kept_name(staging)
+    if peer is None:
+        raise ValueError(f"{STATE} is damaged")
+    database, state = RegistryFile.open(staging / NAME)
+    database.close()
+    if not state.parts:
+        raise ValueError(f"{NAME} is empty")
+    data_at = manifest.get("data_at")
+    return Snapshot(
+        peer=peer,
+        mesh=kept_mesh(staging) or mesh_of(state),
+        state=with_dropped(state, peer),
+        key_files=sorted(names - {NAME, STATE}),
+        up_to_date=manifest["up_to_date"],
+        saved_at=(staging / _MANIFEST).stat().st_mtime,
+        data_at=None if data_at is None else float(data_at),
+    )
+
+
+@contextmanager
+def _verifying(label: str) -> Iterator[None]:
+    """Turn the errors of a damaged snapshot into `BadInput`."""
     try:
-        names = _extract(file, staging)
-        manifest = json.loads(read_file(staging / _MANIFEST, _MAX_TEXT_BYTES))
-        if manifest["format"] > _FORMAT:
-            raise ValueError("a later release wrote it")
-        if manifest["sha256"] != {name: _sha256(staging / name) for name in names}:
-            raise ValueError("a checksum does not match")
-        peer = kept_name(staging)
-        if peer is None:
-            raise ValueError(f"{STATE} is damaged")
-        database, state = RegistryFile.open(staging / NAME)
-        database.close()
-        if not state.parts:
-            raise ValueError(f"{NAME} is empty")
-        records = sum(len(part.records) for part in state.parts.values())
-        return Snapshot(peer, records, sorted(names - {NAME, STATE}), manifest["up_to_date"])
+        yield
+        return
     except UnusableFile as error:
         reason = f"{NAME} {error}"
     except (tarfile.TarError, zlib.error, BadGzipFile, EOFError, KeyError, TypeError):
@@ -192,6 +271,7 @@ def _extract(file: Path, staging: Path) -> set[str]:
             target.parent.mkdir(parents=True, exist_ok=True)
             with target.open("wb") as output:
                 shutil.copyfileobj(content, output)
+            os.utime(target, (member.mtime, member.mtime))
     return set(names) - {_MANIFEST}
 
 
@@ -203,7 +283,9 @@ def _sha256(path: Path) -> str:
 def _require_unused(directory: Path) -> None:
     if is_in_use(directory):
         raise BadInput("data_dir", f"{directory} is in use: stop its peer first")
-    paths = (*companions(directory / NAME), directory / STATE)
+    paths = [*companions(directory / NAME), directory / STATE]
+    if (directory / RESTORED).exists() and not (directory / STATE).exists():
+        paths.remove(directory / NAME)  # a restore was killed; `_install` compares the file
     if names := [path.name for path in paths if path.exists()]:
         raise BadInput(
             "data_dir",

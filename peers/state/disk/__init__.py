@@ -26,7 +26,9 @@ from ._local_metadata import (
     NOOPS as NOOPS,
     UNPLACED as UNPLACED,
     Definitions as Definitions,
+    key_records as key_records,
     mesh_of as mesh_of,
+    unplaced_age as unplaced_age,
 )
 from ._restored_mesh import RestoredMesh as RestoredMesh
 from ._saved_state import SavedState as SavedState, disk_age as disk_age

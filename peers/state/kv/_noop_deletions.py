@@ -52,7 +52,7 @@ class NoopDeletions:
         """Delete a key if a no-op is later than a write; call it before readers get the write."""
         if not (self._keys or self._prefixes) or write.is_deletion:
             return  # the usual case
-        noop = self._after(one_name(key), write.stamp, now)
+        noop = self.after(one_name(key), write.stamp, now)
         history, time_ms = self._keyspace.history(key), self._mesh.clock.time(now)
         if noop is None or (history and history[0].id > write.id):
             return
@@ -72,7 +72,8 @@ class NoopDeletions:
             for member in self._mesh.members.values()
         )
 
-    def _after(self, key: str, stamp: int, now: float) -> NoopDecision | None:
+    def after(self, key: str, stamp: int, now: float) -> NoopDecision | None:
+        """Return the no-op that wins over a write with this stamp, if there is one."""
         found = [self._noops.after(NoopKind.DELETE, (key,), stamp, now)]
         # Who may delete all keys may still not change traffic rules.
         if self._prefixes and not key.startswith(RULE_KEYS):

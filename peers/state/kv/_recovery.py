@@ -12,6 +12,7 @@ copy is dropped. The first peers after an outage publish its time, for peers tha
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
+from itertools import chain
 from math import inf
 from typing import NamedTuple
 
@@ -57,7 +58,7 @@ _DAY_MS = 24 * _HOUR_MS
 _COPIES_VALID_MS = END_REMEMBERED_MS - 2 * _HOUR_MS
 # An outage is published as a deletion of this key, which users cannot write. So peers of all
 # versions keep it for two days, and show it nowhere. Its stamp is the beginning of the outage.
-_OUTAGE = "\0outage"
+OUTAGE = "\0outage"
 
 _WAITING = (
     "this peer was offline for a long time: it waits a minute for other peers before it shows all"
@@ -214,16 +215,8 @@ class WriteRecovery:
         writes: dict[str, list[Write]] = {}
         for key, write in _read_writes(records):
             writes.setdefault(key, []).append(write)
-        packed = dict(_read_packed(records))
-        latest: dict[str, Write] = {}
-        for key, write in (
-            *((key, write) for key, found in writes.items() for write in found),
-            *(each for deletions in packed.values() for each in deletions.items()),
-        ):
-            is_complete = all(chunk_key(each) in records for each in write.needs)
-            if is_complete and (key not in latest or latest[key].id < write.id):
-                latest[key] = write
-        for record, deletions in packed.items():
+        latest = latest_writes(records)
+        for record, deletions in _read_packed(records):
             renewed = {
                 key: _renewed(write, age_ms, time_ms)
                 for key, write in deletions.items()
@@ -271,7 +264,7 @@ class WriteRecovery:
         absence = waiting.absence
         has_keys = self._others_have_old_keys(absence)
         if absence.length == inf:
-            has_keys = has_keys and not self._keyspace.history(_OUTAGE)
+            has_keys = has_keys and not self._keyspace.history(OUTAGE)
         # Peers of the first versions restore keys without publishing the outage.
         members = (member for member in self._mesh.members.values() if member.status.living)
         are_current = all(release_of(member.about.version) for member in members)
@@ -315,7 +308,7 @@ class WriteRecovery:
     def _missed_ms(self, absence: Absence, *, has_old_keys: bool = False) -> float:
         """Return `Absence.missed`, given the outage that a peer has published."""
         outage_ms = 0.0
-        for outage in self._keyspace.history(_OUTAGE)[:1]:
+        for outage in self._keyspace.history(OUTAGE)[:1]:
             began = max(outage.written_ms, self._born_ms() - absence.length * 1000)
             # A peer that was only cut off may have published it.
             ended = min(outage.ends_ms or 0, self._born_ms() - absence.head_start() * 1000)
@@ -331,9 +324,9 @@ class WriteRecovery:
             value=None,
             ttl_ms=whole_days(age_ms / 1000) * _DAY_MS,
             # The same writer for all peers, so that two such writes are no conflict.
-            context=make_context(_OUTAGE, ()),
+            context=make_context(OUTAGE, ()),
         )
-        self._restore([_Stored(record_key(_OUTAGE, write.id), write.data, True)], now)
+        self._restore([_Stored(record_key(OUTAGE, write.id), write.data, True)], now)
 
     # Publishing
 
@@ -403,6 +396,17 @@ def _later(copies: Iterable[str], own: Iterable[str]) -> list[str]:
     mine = latest(own)
     theirs = latest(each for each in copies if each.split("\n", 2)[-1] in mine)
     return [record for key, record in theirs.items() if record > mine[key]]
+
+
+def latest_writes(records: Mapping[str, bytes]) -> dict[str, Write]:
+    """Return the latest complete write or deletion of each key in these records."""
+    packed = (item for _, deletions in _read_packed(records) for item in deletions.items())
+    latest: dict[str, Write] = {}
+    for key, write in chain(_read_writes(records), packed):
+        is_complete = all(chunk_key(digest) in records for digest in write.needs)
+        if is_complete and (key not in latest or latest[key].id < write.id):
+            latest[key] = write
+    return latest
 
 
 def _read_writes(records: Mapping[str, bytes]) -> Iterator[tuple[str, Write]]:

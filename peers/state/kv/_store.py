@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from math import inf
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from gossamer.gossip import (
     STRICT,
@@ -65,6 +65,9 @@ from ._record_format import (
 )
 from ._recovery import WriteRecovery
 from ._writer import Writer
+
+if TYPE_CHECKING:
+    from .backups import KeyMerger
 
 KV = (
     gauge("kv_keys", "keys", "Keys of the key-value store that have a value."),
@@ -334,6 +337,12 @@ class KeyValueStore:
         if self._repeated is not None and prefix.isprintable():
             deletion = self._writer.unpublished(Draft("", None, DEFAULT_TYPE, None), by, now)
             self._repeated.note(prefix, deletion, now, is_prefix=True)
+
+    def merger(self) -> "KeyMerger":
+        """Return the object that merges the keys of backups into this store."""
+        from .backups import KeyMerger
+
+        return KeyMerger(self._mesh.clock, self._keyspace, self._writer, self._repeated)
 
     def _spelled(self, wanted: Draft) -> Draft:
         """Return a draft with the key spelled as in its records.

@@ -192,6 +192,12 @@ class Writer:
         )
         self._publish_all(_records_of(key, copy, value), now, [record_key(key, write.id)])
 
+    def restore(self, key: str, write: Write, chunks: Mapping[str, bytes], now: float) -> None:
+        """Publish a write from a backup unchanged; raises the errors of `check_capacity`."""
+        value = b"".join(chunks[chunk_key(digest)] for digest in write.chunks)
+        self.check_capacity([Draft(key, value or write.show(key).value, write.content_type, None)])
+        self._publish_all({**chunks, record_key(key, write.id): write.data}, now, grows=True)
+
     def unpublished(self, deletion: Draft, by: str | None, now: float) -> Write:
         """Return the write of a deletion, without publishing it."""
         return self._make(deletion, self._mesh.name if by is None else check_by(by), "", now)

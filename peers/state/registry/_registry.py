@@ -8,7 +8,7 @@ The driver passes the events of the core to `handle_all`, and calls `tick` at `d
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from types import MappingProxyType
-from typing import Unpack
+from typing import TYPE_CHECKING, Unpack
 
 from gossamer.gossip import STRICT, Event, Metric, PartChanged, Quarantine, Reason, by_key, encode
 from gossamer.peers.model import (
@@ -52,6 +52,9 @@ from ._remote_op_format import Manner
 from ._snapshots import Snapshot
 from ._statistics import registry_metrics
 from ._wiring import RegistryObjects, handle_event, run_due, update_reasons
+
+if TYPE_CHECKING:
+    from .backups import InstanceMerger
 
 
 class Registry:
@@ -487,6 +490,12 @@ class Registry:
                 marks.set(self._view.spelled(subject), mark, seconds, now)
         self._commit(now)
         return self.finding.shown(subject)
+
+    def merger(self) -> "InstanceMerger":
+        """Return the object that merges the permanent instances of backups into this registry."""
+        from .backups import InstanceMerger
+
+        return InstanceMerger(self._inside, self._commit)
 
     def awaits_handover(self, owner: str, now: float) -> bool:
         """Whether a departed owner has permanent instances or remote ops that no live peer has."""

@@ -4,6 +4,7 @@ from ._safe_files import (
     SecretFiles as SecretFiles,
     read_file as read_file,
     remove_leftovers as remove_leftovers,
+    scratch_directory as scratch_directory,
     sync_directory as sync_directory,
     write_whole as write_whole,
     writing_whole as writing_whole,

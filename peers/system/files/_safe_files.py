@@ -17,7 +17,7 @@ import re
 import secrets
 import stat
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -113,6 +113,27 @@ def remove_leftovers(path: Path) -> None:
         _log.info("removed %d temporary files of %s, left by an interrupted write", removed, path)
 
 
+@contextmanager
+def scratch_directory(parent: Path, prefix: str) -> Iterator[Path]:
+    """Yield a private, temporary directory; first remove those that killed processes left."""
+    from tempfile import TemporaryDirectory
+
+    for path in parent.glob(prefix + "[a-z0-9_]" * 8):
+        with suppress(OSError):  # another process removed it first
+            _remove_abandoned(path, stat.S_IFDIR)
+    while True:
+        with TemporaryDirectory(prefix=prefix, dir=parent) as name, ExitStack() as stack:
+            try:
+                descriptor = os.open(name, os.O_RDONLY | os.O_CLOEXEC)
+            except FileNotFoundError:
+                continue  # as in `_open_temporary`
+            stack.callback(os.close, descriptor)
+            _lock(descriptor, wait=True)
+            if Path(name).exists():
+                yield Path(name)
+                return
+
+
 def _is_temporary(name: str, of: str) -> bool:
     if not name.startswith(f".{of}.") or not name.endswith(_END):
         return False
@@ -131,16 +152,22 @@ def _open_temporary(path: Path, mode: int) -> tuple[Path, int]:
         os.close(descriptor)
 
 
-def _remove_abandoned(temporary: Path) -> bool:
-    """Remove a temporary file if it is this user's and no living process is writing it."""
-    found = temporary.lstat()
-    if not stat.S_ISREG(found.st_mode) or found.st_uid != os.geteuid():
+def _remove_abandoned(temporary: Path, file_type: int = stat.S_IFREG) -> bool:
+    """Remove a temporary file or directory if it is this user's and no live process uses it."""
+    found, is_directory = temporary.lstat(), file_type == stat.S_IFDIR
+    if stat.S_IFMT(found.st_mode) != file_type or found.st_uid != os.geteuid():
         return False
-    descriptor = os.open(temporary, os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW)
+    access = os.O_RDONLY if is_directory else os.O_RDWR
+    descriptor = os.open(temporary, access | os.O_CLOEXEC | os.O_NOFOLLOW)
     try:
         if not _lock(descriptor, wait=False):
             return False
-        temporary.unlink(missing_ok=True)
+        if is_directory:
+            import shutil
+
+            shutil.rmtree(temporary)
+        else:
+            temporary.unlink(missing_ok=True)
         return True
     finally:
         os.close(descriptor)

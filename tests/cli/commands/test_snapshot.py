@@ -1,15 +1,25 @@
 """`gossamer snapshot`, with the data directory of a running peer."""
 
+import json
 import os
 import sqlite3
+import subprocess
+import sys
 import tarfile
+import time
+from base64 import b64decode
 from contextlib import closing
+from random import Random
 
 import pytest
 from real.command_line import gossamer
 from real.processes import eventually, peers_in
 
+from gossamer.peers.system.files import scratch_directory
+
 pytestmark = pytest.mark.processes
+
+LARGE = Random(1).randbytes(512 * 1024)
 
 
 def snapshot(action, file, directory):
@@ -31,6 +41,11 @@ def saved(tmp_path_factory):
         eventually(lambda: b.info()["joined"], 30)
         a.register("db", "db-1")
         gossamer("kv", "put", "color", "written-at-b", "--replicas", "1", http=b.http)
+        (root / "large").write_bytes(LARGE)
+        for key in ("large/1", "large/2"):
+            gossamer("kv", "put", key, "--file", str(root / "large"), http=a.http)
+        gossamer("register", "pg", "--id", "pg-1", "--port", "1", "--permanent", http=a.http)
+        gossamer("maintenance", "on", "--zone", "q", "--force", http=a.http)
         result = snapshot("save", file, data)
         assert (result.code, result.err) == (0, "")
         assert "keys/bridges, mesh.key" in result.out
@@ -89,3 +104,85 @@ def test_damaged_data_does_not_replace_a_good_snapshot(saved, tmp_path):
     assert "registry.db is damaged" in snapshot("save", file, data).err
     assert file.read_bytes() == good
     assert "inside the data directory" in snapshot("save", data / "peer.json", data).err
+
+
+def test_a_snapshot_is_read_without_a_peer(saved):
+    summary = json.loads(gossamer("snapshot", "inspect", str(saved), "--json").out)
+    counts = [
+        summary[name] for name in ("keys", "permanent_instances", "other_instances", "drains")
+    ]
+    assert (summary["peer"], len(summary["mesh"]), counts) == ("a", 16, [3, 1, 1, 1])
+    assert summary["data_at"] in gossamer("snapshot", "inspect", str(saved)).out
+    export = json.loads(gossamer("kv", "export", "--snapshot", str(saved)).out)
+    values = {item["key"]: item["value"] for item in export["items"]}
+    assert [*values] == ["color", "large/1", "large/2"]
+    assert (values["color"], b64decode(values["large/1"])) == ("written-at-b", LARGE)
+
+
+def test_a_snapshot_is_merged_into_a_running_mesh(saved, tmp_path):
+    old = tmp_path / "old"
+    snapshot("restore", saved, old)
+    (old / "lock").write_text(f"{time.time() - 49 * 3600:020.3f}")
+    with peers_in(tmp_path) as peers:
+        peer = peers.start("c", "--audit-log", str(tmp_path / "audit"))
+
+        def merge(source, *flags):
+            return gossamer("snapshot", "restore", str(source), "--merge", *flags, http=peer.http)
+
+        gossamer("kv", "put", "color", "newer", http=peer.http)
+        refused = merge(old)
+        assert (refused.code, "--force" in refused.err) == (2, True)
+        assert "add (may have been deleted)  key large/1" in refused.out
+        plan = json.loads(merge(saved, "--dry-run", "--json").out)
+        assert plan["added"] == {"keys": ["large/1", "large/2"], "instances": ["pg/pg-1"]}
+        assert (plan["superseded"]["keys"], plan["applied"]) == (["color"], False)
+        assert not peer.lookup("pg")
+        assert peer.ask("POST", "/v1/restore", {"entries": [{"kind": "key"}]})[0] == 400
+
+        merged = merge(old, "--force")
+        assert "Restored 2 keys and 1 permanent instance; 0 deleted, 1 newer" in merged.out
+        assert (peer.lookup("pg"), peer.info()["drains"]) == ({"pg-1"}, [])
+        assert merge(saved, "--drains").code == 0
+        assert [drain["name"] for drain in peer.info()["drains"]] == ["q"]
+        eventually(lambda: (tmp_path / "audit").read_text().count('"restore"') == 4, 30)
+
+
+def test_flags_of_a_merge_never_restore_a_directory(saved, tmp_path):
+    for flag in ("--dry-run", "--merge"):
+        result = gossamer("snapshot", "restore", str(saved), "--data-dir", str(tmp_path), flag)
+        assert (result.code, [*tmp_path.iterdir()]) == (2, [])
+
+
+# Ends the process without cleanup at the given call that creates or renames a file.
+KILLED = """
+import os, sys
+from pathlib import Path
+from gossamer.peers.runtime.storage import snapshots
+action, first, second = getattr(snapshots, sys.argv[1]), Path(sys.argv[2]), Path(sys.argv[3])
+def kill(event, arguments):
+    if event == sys.argv[4] and str(arguments[0]).endswith(sys.argv[5]):
+        os._exit(9)
+sys.addaudithook(kill)
+action(first, second)
+"""
+
+
+@pytest.mark.parametrize("moment", [("shutil.copyfile", "peer.json"), ("os.rename", "partial")])
+def test_a_save_removes_what_a_killed_one_left(saved, tmp_path, moment):
+    data, backups = tmp_path / "data", tmp_path / "backups"
+    snapshot("restore", saved, data)
+    backups.mkdir()
+    killed = [sys.executable, "-c", KILLED, "save_snapshot", data, backups / "monday", *moment]
+    assert subprocess.run(killed, check=False).returncode == 9
+    assert [*backups.iterdir()]
+    with scratch_directory(backups, ".snapshot-") as of_running_save:
+        assert snapshot("save", backups / "tuesday", data).code == 0
+        assert {*backups.iterdir()} == {backups / "tuesday", of_running_save}
+
+
+def test_a_killed_restore_can_be_repeated(saved, tmp_path):
+    data, expected = tmp_path / "data", tmp_path / "expected"
+    killed = [sys.executable, "-c", KILLED, "restore_snapshot", saved, data, "os.link", "peer.json"]
+    assert subprocess.run(killed, check=False).returncode == 9
+    assert [snapshot("restore", saved, path).code for path in (data, expected)] == [0, 0]
+    assert sorted(os.listdir(data)) == sorted(os.listdir(expected))  # noqa: PTH208

@@ -201,6 +201,7 @@ def _native(port: str, route: Route, naming: Naming) -> Iterator[Http]:
         "addresses": [["10.0.0.2:7940"]],
         "members": [["nobody"]],
         "plain": [True],
+        "entries": [[{"kind": "key", "name": "k", "record": "", "data": ""}]],
         "add": [
             [f"service:{service}", f"namespace:{service.rpartition('/')[0]}", "namespace:*"]
             + [f"service:{service}\n*", "namespace:*\n*", "regions:"]

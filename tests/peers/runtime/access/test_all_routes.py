@@ -86,7 +86,7 @@ _CONSTANT = re.compile(
 )
 """Routes whose answers have nothing of the peer or its registry, whoever asks."""
 _OF_OPERATORS = re.compile(
-    r"http (POST|DELETE) /v1/(.*accept-loss|maintenance|members.*|join|part|leave|keys/.*)"
+    r"http (POST|DELETE) /v1/(.*accept-loss|maintenance|members.*|join|part|leave|restore|keys/.*)"
     r"|consul PUT /v1/agent/reload|http POST /v1/reload|http GET /v1/settings"
 )
 """Changes for which this peer has nothing, or which would end it; they are judged by the status."""

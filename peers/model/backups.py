@@ -1,0 +1,39 @@
+"""The keys and permanent instances of a backup, and what a merge does with each."""
+
+from collections.abc import Mapping
+from typing import Literal, NamedTuple, Protocol
+
+Kind = Literal["key", "instance"]
+Outcome = Literal[
+    "added", "replaced", "deleted", "remembered", "unchanged", "superseded", "full", "unreadable"
+]
+"""`remembered`: a deletion of something that the mesh lacks; it wins over an older backup.
+`superseded`: the mesh has a newer value or deletion. `full`: the peer has no capacity for it."""
+
+VISIBLE_CHANGES: tuple[Outcome, ...] = ("added", "replaced", "deleted")
+
+
+class BackupEntry(NamedTuple):
+    """The last write or the deletion of one key or permanent instance, as it was stored."""
+
+    kind: Kind
+    name: str
+    """The key, or SERVICE/ID."""
+    record: str
+    data: bytes
+    chunks: Mapping[str, bytes] = {}
+    """The further records that the write of a key needs."""
+    owner: str = ""
+    """The peer that owned an instance."""
+
+
+class Restorer(Protocol):
+    """Merges backups into the mesh of a running peer; original timestamps decide."""
+
+    def may_have_missed_deletions(self, data_at: float | None) -> bool:
+        """Whether the mesh may have forgotten a deletion since this Unix time; None is unknown."""
+        ...
+
+    def merge(self, entry: BackupEntry, *, dry_run: bool) -> Outcome:
+        """Merge one entry; raises `Unavailable` until the peer has the state of its mesh."""
+        ...

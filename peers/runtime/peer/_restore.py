@@ -1,0 +1,72 @@
+"""Merges backups into a running peer, and compares data that was set aside with the mesh."""
+
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from gossamer.peers.model import Effect, TooLarge, Unavailable, with_effect
+from gossamer.peers.model.backups import VISIBLE_CHANGES, BackupEntry, Outcome
+from gossamer.peers.runtime.storage import DiskWriter, read_copy
+from gossamer.peers.state.backups import Backup
+from gossamer.peers.state.records import RecordRefused, RecordUnknown
+
+from ._peer import Peer
+
+# In seconds. A backup from further in the future has an unknown age.
+_CLOCK_TOLERANCE = 60.0
+_CHECK_INTERVAL = 1.0
+_SLICE = 50
+
+
+class PeerRestorer:
+    """The `Restorer` of a peer."""
+
+    def __init__(self, peer: Peer) -> None:
+        self._peer, self._life = peer, peer._life
+        self._keys = peer._kv.start().merger()
+        self._instances = peer._registry.merger()
+
+    def may_have_missed_deletions(self, data_at: float | None) -> bool:
+        """As `Restorer.may_have_missed_deletions`."""
+        time = self._peer.condition().time
+        since = max(
+            self._keys.remembers_since_ms(self._life.now) / 1000,
+            time - self._peer._registry.config.override_kept_for,
+        )
+        return data_at is None or not since < data_at < time + _CLOCK_TOLERANCE
+
+    def merge(self, entry: BackupEntry, *, dry_run: bool) -> Outcome:
+        """As `Restorer.merge`."""
+        if reasons := with_effect(self._peer._reasons, Effect.NOT_JOINED | Effect.KEYS_INCOMPLETE):
+            raise Unavailable(f"{reasons[0].text}: try again when 'gossamer ready' succeeds")
+        merger = self._keys if entry.kind == "key" else self._instances
+        with self._life.acting(publishes=not dry_run) as now:
+            try:
+                return merger.merge(entry, now, dry_run=dry_run)
+            except (RecordRefused, RecordUnknown):
+                return "unreadable"
+            except (TooLarge, Unavailable):
+                return "full"
+
+
+async def await_merge(peer: Peer, disk: DiskWriter, place: Path) -> None:
+    """Return when the mesh has the data that was set aside, or an operator has deleted it.
+
+    It compares the data with the mesh, so a merge of any snapshot at any peer counts.
+    """
+    restorer = PeerRestorer(peer)
+    pending = await disk.worker.do(partial(_read_entries, place))
+    while pending and place.exists():  # noqa: ASYNC240 - a worker would cost more
+        with suppress(Unavailable):
+            while pending and restorer.merge(pending[-1], dry_run=True) not in VISIBLE_CHANGES:
+                pending.pop()
+                if len(pending) % _SLICE == 0:
+                    await trio.lowlevel.checkpoint()
+        await trio.sleep(_CHECK_INTERVAL if pending else 0)
+
+
+def _read_entries(place: Path) -> list[BackupEntry]:
+    entries = Backup(read_copy(place), None).entries()
+    return [entry._replace(chunks={}) for entry in entries]  # a dry run needs no large values

@@ -1,0 +1,99 @@
+"""Reads the keys of a backup, and merges them into a running store.
+
+A value is published as the record that it was, so the usual last-writer-wins rule decides at every
+peer. A deletion or an expired value gets a new tombstone just above its timestamp, which peers
+remember for two days from now. So backups of different ages can be merged in any order.
+"""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from gossamer.peers.model import KeyValue, one_name
+from gossamer.peers.model.backups import BackupEntry, Outcome
+from gossamer.peers.state.records import RecordRefused, SharedClock
+
+from ._chunks import check_chunk, chunk_key
+from ._keyspace import Keyspace
+from ._last_writer_wins import END_REMEMBERED_MS
+from ._noop_deletions import NoopDeletions
+from ._record_format import Write, read_write, record_key, split_record_key, with_content
+from ._recovery import OUTAGE, latest_writes
+from ._writer import Writer
+
+
+class StoredKey(NamedTuple):
+    """The latest write of a key in a backup."""
+
+    entry: BackupEntry
+    write: Write
+
+    def value(self) -> KeyValue:
+        """Return it as users see it."""
+        content = (self.entry.chunks[chunk_key(digest)] for digest in self.write.chunks)
+        return with_content(self.write, content).show(self.entry.name)
+
+
+def stored_keys(records: Mapping[str, bytes]) -> list[StoredKey]:
+    """Return all keys in these records by name, including deleted ones."""
+    keys = []
+    for key, write in sorted(latest_writes(records).items()):
+        if key != OUTAGE:
+            chunks = {record: records[record] for record in map(chunk_key, write.needs)}
+            entry = BackupEntry("key", key, record_key(key, write.id), write.data, chunks)
+            keys.append(StoredKey(entry, write))
+    return keys
+
+
+class KeyMerger(NamedTuple):
+    """Merges keys into one store."""
+
+    clock: SharedClock
+    keyspace: Keyspace
+    writer: Writer
+    noops: NoopDeletions | None
+
+    def remembers_since_ms(self, now: float) -> int:
+        """Return the time since which the mesh remembers every deletion."""
+        return max(self.clock.time(now) - END_REMEMBERED_MS, self.keyspace.forgotten_ms)
+
+    def merge(self, entry: BackupEntry, now: float, *, dry_run: bool) -> Outcome:
+        """Raise the errors of `read_write`, and `TooLarge` or `Unavailable` if the peer is full."""
+        key, write_id = split_record_key(entry.record)
+        write = read_write(write_id, entry.data)
+        if key != entry.name:
+            raise RecordRefused("the record belongs to another key")
+        has_ended = write.over_since(self.clock.time(now)) is not None
+        outcome = self._compare(key, write, has_ended, now)
+        if outcome == "superseded" and self.noops is not None and not dry_run:
+            self.noops.check(key, write, now)  # other peers may not know this deletion
+        if dry_run or outcome in ("unchanged", "superseded"):
+            return outcome
+        if has_ended:
+            self.writer.end(key, write, now)
+            return outcome
+        digests = {check_chunk(record, data) for record, data in entry.chunks.items()}
+        if digests != set(write.needs):
+            raise RecordRefused("a write lacks its chunks")
+        self.writer.restore(key, write, entry.chunks, now)
+        return outcome
+
+    def _compare(self, key: str, write: Write, has_ended: bool, now: float) -> Outcome:
+        has_value = bool(self.keyspace.stamp(key))
+        latest = max(
+            (
+                known.id
+                for spelling in {key, *self.keyspace.spellings(key)}
+                for known in self.keyspace.history(spelling)[:1]
+                if spelling == key or known.is_deletion
+            ),
+            default="",
+        )
+        if latest == write.id or (latest > write.id and has_ended and not has_value):
+            return "unchanged"
+        if latest > write.id:
+            return "superseded"
+        if has_ended:
+            return "deleted" if has_value else "remembered"
+        if self.noops is not None and self.noops.after(one_name(key), write.stamp, now):
+            return "superseded"
+        return "replaced" if has_value else "added"

@@ -1,0 +1,31 @@
+"""Snapshots of peers on a virtual clock, where the command's waits would block the event loop."""
+
+import shutil
+from pathlib import Path
+
+from gossamer.peers import Peer
+from gossamer.peers.runtime.peer._restore import PeerRestorer
+from gossamer.peers.runtime.storage.snapshots import read_snapshot, save_snapshot
+from gossamer.peers.state.backups import Backup
+from virtual.whole_peers import until
+
+
+async def save(peer: Peer, file: Path) -> Path:
+    """Save a snapshot of a running peer; a copy of its directory stays as `FILE.copy`."""
+    directory, copy = Path(peer.config.data_dir), file.with_suffix(".copy")
+    (directory / "flush").touch()
+    await until(lambda: not (directory / "flush").exists(), 30)
+    shutil.copytree(directory, copy)
+    save_snapshot(copy, file)
+    return file
+
+
+def merge(peer: Peer, source: Path, *, dry_run=False, force=False, drains=False):
+    """Merge as the command does; return the outcomes by name, or None if it needs `force`."""
+    snapshot = read_snapshot(source)
+    backup, restorer = Backup(snapshot.state, snapshot.data_at), PeerRestorer(peer)
+    entries = backup.entries(drains=drains)
+    needs_force = restorer.may_have_missed_deletions(backup.oldest_at) and not (force or dry_run)
+    if needs_force and any(restorer.merge(entry, dry_run=True) == "added" for entry in entries):
+        return None
+    return {entry.name: restorer.merge(entry, dry_run=dry_run) for entry in entries}

@@ -330,8 +330,9 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
     gc.set_threshold(30_000)
 
     from gossamer.peers import GossamerError, take_descriptors
-    from gossamer.peers.system.process import check_system
+    from gossamer.peers.system.process import check_system, installation
 
+    installation.guard()
     try:
         check_system()
         default_names: dict[str, str] = {}

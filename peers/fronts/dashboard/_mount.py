@@ -25,6 +25,7 @@ from gossamer.peers.system.http import (
     json_response,
     on_condition,
 )
+from gossamer.peers.system.process import installation
 
 _TYPES = {
     ".css": b"text/css; charset=utf-8",
@@ -99,6 +100,7 @@ def _files() -> dict[str, tuple[bytes, bytes, bytes]]:
     """Return each file by its path, with its type and its tag."""
     from importlib.resources import files
 
+    installation.require("the dashboard")
     found = {}
     root = files(__package__) / "pages"
     waiting = [("", root)]

@@ -38,7 +38,6 @@ from ._runner import (
     gravest as gravest,
 )
 from ._scheduler import (
-    CHECKS as CHECKS,
     CheckScheduler as CheckScheduler,
     KeptDefinitions as KeptDefinitions,
 )

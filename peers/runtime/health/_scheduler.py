@@ -9,7 +9,7 @@ from typing import NamedTuple, Protocol
 
 import trio
 
-from gossamer.gossip import Kind, Metric, Statistic, family, gauge, measured
+from gossamer.gossip import Metric, measured
 from gossamer.peers.model import (
     CHECK_COUNT,
     UNNAMED,
@@ -34,6 +34,7 @@ from gossamer.peers.model import (
     shorten,
     split_name,
 )
+from gossamer.peers.runtime.check_statistics import CHECKS
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import Supervisor
 
@@ -72,20 +73,6 @@ class KeptDefinitions(Protocol):
         Call this after the registration; documents for other instances are ignored.
         """
         ...
-
-
-CHECKS: tuple[Statistic, ...] = (
-    gauge("checks", "checks", "Health checks run by this peer."),
-    gauge("checks_critical", "checks", "Failing health checks run by this peer."),
-    *family(
-        "gossamer_check_runs_total",
-        Kind.COUNTER,
-        "runs",
-        "Health check runs, by result.",
-        "result",
-        {"checks_passed": "passed", "checks_warned": "warned", "checks_failed": "failed"},
-    ),
-)
 
 
 # The number of checks that run at the same time. Most wait for an answer, and each may have a file

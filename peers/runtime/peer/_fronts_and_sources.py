@@ -3,6 +3,7 @@
 The module of a front or source is imported only if the peer has it.
 """
 
+import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -25,7 +26,7 @@ from gossamer.peers.model.api import Catalog, Front, Source
 from gossamer.peers.runtime.network import SocketNetwork
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.system.log import logger
-from gossamer.peers.system.process import open_listeners
+from gossamer.peers.system.process import installation, open_listeners
 
 from ._bind_errors import bind_error
 from ._peer import Fronts, Peer
@@ -188,9 +189,13 @@ class LazyHttp:
                     # Imports take 50 ms and more, in which the peer must answer pings.
                     self._front = await trio.to_thread.run_sync(http_front, self._peer)
             server = self._front.server(catalog)
-        except BaseException:
-            for each in listeners:
-                each.socket.close()
+        except BaseException as error:
+            try:
+                if reason := installation.explain(error):
+                    await trio.serve_listeners(partial(_refuse, reason), listeners)
+            finally:
+                for each in listeners:
+                    each.socket.close()
             raise
         await server.accept(listeners)
 
@@ -202,6 +207,16 @@ class LazyHttp:
         from gossamer.peers.system.http import HttpFront
 
         return (self._front or HttpFront(())).metrics()
+
+
+async def _refuse(reason: str, stream: trio.SocketStream) -> None:
+    """Respond with 503 although the HTTP server cannot be loaded, so that clients fail over."""
+    body = json.dumps({"error": reason})
+    head = f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\nConnection: close"
+    with trio.move_on_after(1), suppress(trio.BrokenResourceError):
+        await stream.send_all(f"HTTP/1.1 503 Service Unavailable\r\n{head}\r\n\r\n{body}".encode())
+        while await stream.receive_some():
+            pass  # closing with unread input would reset the connection
 
 
 async def _wait_for_client(listeners: Sequence[trio.SocketListener]) -> None:

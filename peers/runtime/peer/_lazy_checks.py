@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from gossamer.gossip import Metric, measured
+from gossamer.peers.runtime.check_statistics import CHECKS
 
 if TYPE_CHECKING:
     from gossamer.peers.runtime.health import CheckScheduler
@@ -77,6 +78,4 @@ class LazyChecks:
         """As `CheckScheduler.metrics`; any thread may call it."""
         if self.started is not None:
             return self.started.metrics()
-        from gossamer.peers.runtime.health import CHECKS
-
         return measured(CHECKS, dict.fromkeys((each.key for each in CHECKS), 0))

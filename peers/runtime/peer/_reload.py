@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import fields
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 import trio
 
@@ -20,9 +20,12 @@ from gossamer.peers.model import ConfigError, FailingComponent
 from gossamer.peers.model.api import ReloadJson
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.system.log import logger
-from gossamer.peers.system.process import name_some
+from gossamer.peers.system.process import installation, name_some
 
 from ._peer import Peer
+
+if TYPE_CHECKING:
+    from gossamer.peers.runtime.sources.files import FileSource
 
 _LIVE_SETTINGS = ("log_level", "log_format")
 
@@ -62,8 +65,13 @@ class Reloader:
                 self._latest = self.reread()
             except ConfigError as error:
                 errors.append(error)
+            except ImportError as error:
+                errors.append(_not_loaded("the settings were not read", error))
             self._peer.reload()
-            errors += await self._validate()
+            try:
+                errors += await self._validate()
+            except ImportError as error:
+                errors.append(_not_loaded("the files were not validated", error))
             refused = list(dict.fromkeys(map(str, errors)))
             restart = self._restart_required()
             self._report(restart, refused)
@@ -87,11 +95,9 @@ class Reloader:
         return errors
 
     async def _service_problems(self) -> list[str]:
-        from gossamer.peers.runtime.sources.files import FileSource
-
         for source in self._peer._fronts.sources:
-            if isinstance(source, FileSource):
-                return await source.apply()
+            if source.name == "file":
+                return await cast("FileSource", source).apply()
         return []
 
     def _restart_required(self) -> list[str]:
@@ -116,6 +122,10 @@ class Reloader:
 
     def _log(self, level: int, message: str) -> None:
         logger.log(level, "reload: %s", message, extra={"peer": self._peer.name, "always": True})
+
+
+def _not_loaded(consequence: str, error: ImportError) -> ConfigError:
+    return ConfigError("config", f"{consequence}: {installation.explain(error) or error}")
 
 
 def _changed(old: PeerConfig, new: PeerConfig) -> list[str]:

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 
 from gossamer.peers.model import Changed, IdTaken, Instance, format_address, missing, one_name
+from gossamer.peers.model.keepers import server_of
 from gossamer.peers.state.records import InstanceKey
 
 from ._entry import OwnerStatus
@@ -125,8 +126,6 @@ class InstanceFinder:
         prefix = service.rpartition("/")[2] + "-"
         if not id.startswith(prefix):
             return id
-        from gossamer.peers.model.keepers import server_of
-
         server = id.removeprefix(prefix)
         keepers = [name for name in members if server in name and server_of(name) == server]
         subjects = {key for owner in (server, *keepers) for key in self._view.instances_of(owner)}

@@ -11,7 +11,7 @@ import trio
 
 from gossamer.peers.model import ConfigError
 from gossamer.peers.system.http import CHANGES, AccessControl, FairScheduler, HttpError
-from gossamer.peers.system.process import open_listeners
+from gossamer.peers.system.process import installation, open_listeners
 
 from ._calls import GrpcCall, GrpcStream, Refused
 from ._limits import GrpcLimits
@@ -154,8 +154,10 @@ class GrpcHost:
             # The error is in a cycle, and would keep the message until a rare collection.
             clear_frames(error.__traceback__)
             raise Refused(_STATUSES.get(error.status, "INVALID_ARGUMENT"), str(error)) from None
-        except Exception:  # noqa: BLE001 - one client must not end a peer, whatever it sends
+        except Exception as error:  # noqa: BLE001 - one client must not end a peer
             self.counts["calls_failed"] += 1
+            if reason := installation.explain(error):
+                raise Refused("UNAVAILABLE", reason) from None
             _log.exception("a call of %s failed", name)
             sentence = "The peer failed to handle this call; see its log for the reason."
             raise Refused("INTERNAL", sentence) from None

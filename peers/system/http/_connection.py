@@ -20,6 +20,7 @@ of the input.
 
 import logging
 import socket
+import sys
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from math import inf
@@ -29,7 +30,7 @@ import h11
 import trio
 
 from gossamer.peers.model import Unavailable
-from gossamer.peers.system.process import GroupCommit, at_once
+from gossamer.peers.system.process import GroupCommit, at_once, installation
 
 from ._access_control import AccessControl, RemoteEnd
 from ._fast_path import PlainRequest, read_plain
@@ -324,6 +325,8 @@ class Connection:
             return self._failed(request.method)
 
     def _failed(self, what: str) -> Response:
+        if reason := installation.explain(sys.exception()):
+            return self._refusals.answer(HttpError(503, reason))
         _log.exception("a %s request failed", what)
         return self._refusals.answer(
             HttpError(500, "The peer failed to handle this request; see its log for the reason.")

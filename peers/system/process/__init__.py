@@ -1,6 +1,7 @@
 """The process of a peer: its components, its file descriptors, its forks and its system."""
 
 from ._group_commit import GroupCommit as GroupCommit
+from ._installation import installation as installation
 from ._process import (
     SYSTEMS as SYSTEMS,
     check_system as check_system,

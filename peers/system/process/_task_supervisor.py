@@ -23,6 +23,8 @@ import trio
 from gossamer.gossip import Backoff, Metric, counter, describe_error, gauge
 from gossamer.peers.model import FailingComponent
 
+from ._installation import installation
+
 _log = logging.getLogger("gossamer")
 
 FAILING = gauge(
@@ -70,7 +72,7 @@ class Supervisor:
         self._extra = {"peer": peer, "event": "Component"}
         self._wall = wall
         self._components: dict[str, _Component] = {}
-        self._troubled: list[ReportsProblems] = []
+        self._troubled: list[ReportsProblems] = [installation]
 
     @property
     def failing(self) -> tuple[FailingComponent, ...]:
@@ -96,7 +98,7 @@ class Supervisor:
     def note(self, name: str, error: BaseException) -> None:
         """Note an error after which the component went on without a restart."""
         component = self._components.setdefault(name, _Component(self._wall))
-        component.fail(describe_error(error))
+        component.fail(installation.explain(error) or describe_error(error))
 
     def metrics(self) -> Iterator[Metric]:
         """Return the number of failures of each component."""
@@ -139,7 +141,7 @@ class Supervisor:
             if trio.current_time() - began >= _WELL_AFTER:
                 backoff.reset()
             pause = backoff.next_delay()
-            component.fail(describe_fault(fault), start)
+            component.fail(installation.explain(fault) or describe_fault(fault), start)
             _log.error(
                 "%s has failed and restarts in %g s: %s",
                 *(name, pause, component.reason),

@@ -186,14 +186,14 @@ class DemoMesh:
         self, true: Callable[[], bool], within: float, since: float | None = None
     ) -> float | None:
         """Return the seconds until `true()`, from now or `since`; None after `within`."""
-        began = perf_counter() if since is None else since
+        began = trio.current_time() if since is None else since
         self.quiet_until = began + HUSH
         try:
             while not true():
-                if perf_counter() - began > within:
+                if trio.current_time() - began > within:
                     return None
                 await trio.sleep(GLANCE)
-            return perf_counter() - began
+            return trio.current_time() - began
         finally:
             self.quiet_until = 0.0
 

@@ -62,7 +62,7 @@ class DemoScreen:
             with Live(console=out, auto_refresh=False, redirect_stdout=False, screen=True) as live:
                 task_status.started()
                 while True:
-                    if perf_counter() >= self._mesh.quiet_until:
+                    if trio.current_time() >= self._mesh.quiet_until:
                         live.update(self.frame(out.width), refresh=True)
                         await trio.sleep(1 / FRAMES_A_SECOND)
                     else:

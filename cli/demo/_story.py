@@ -18,7 +18,7 @@ SERVICES = {
     "payments": ("bergen", "esbjerg", "hull"),
     "search": ("cadiz", "faro"),
 }
-# In seconds. A healthy mesh needs much less, even on a busy machine.
+# In seconds of the demo's own clock. A healthy mesh needs much less.
 PATIENCE = 10.0
 
 Phase = Callable[[], Awaitable[None]]
@@ -110,7 +110,7 @@ class Story:
 
     async def _start(self) -> None:
         mesh = self.mesh
-        began = perf_counter()
+        began = trio.current_time()
         await mesh.start_all()
         said = await self._measure("join", lambda: all_see(mesh.places, mesh.places), began)
         self._log(f"8 peers run; each one lists all 8 {said}")
@@ -152,7 +152,7 @@ class Story:
         )
         self._log(f"no peer lists orders-dover any more {gone}")
         await self._pause(0.2)
-        began = perf_counter()
+        began = trio.current_time()
         await mesh.start(victim)
         self._log("dover starts again, with the same name")
         back = await self._measure("restart", lambda: all_see(mesh.places, mesh.places), began)
@@ -163,7 +163,7 @@ class Story:
         mesh = self.mesh
         north, south = mesh.partition()
         self._log("the network is partitioned; both sides still answer lookups")
-        began = perf_counter()
+        began = trio.current_time()
         # Register once before any peer has noticed the partition, and once after all have.
         await self._register_one("payments", mesh.place("aarhus"), north, "on its side")
         said = await self._measure(
@@ -179,7 +179,7 @@ class Story:
 
     async def _heal(self) -> None:
         mesh = self.mesh
-        began = perf_counter()
+        began = trio.current_time()
         mesh.heal()
         self._log("the partition has healed")
         said = await self._measure(
@@ -201,7 +201,7 @@ class Story:
     async def _leave(self) -> None:
         mesh = self.mesh
         leaver = mesh.place("hull")
-        began = perf_counter()
+        began = trio.current_time()
         mesh.begin_to_leave(leaver)
         self._log("hull leaves")
         said = await self._measure(

@@ -93,6 +93,8 @@ def demo(
     # Crashes are part of the show, and warnings about them would garble the screen.
     configure_logging(level="critical")
     # Ctrl-C must end the demo, and not the task of the peer that happens to run.
+    from ._clock import OwnTime
+
     run = partial(
         trio.run, strict_exception_groups=True, restrict_keyboard_interrupt_to_checkpoints=True
     )
@@ -100,14 +102,12 @@ def demo(
         usual = HOSTS_IF_LARGE if (instances or services * 3) > LARGE else HOSTS
         run(_serve, seconds, hosts or usual, services, instances)
         return
-    summary, missed = run(_play, lasts, save_svg, as_json)
+    clock = OwnTime()
+    summary, missed = run(_play, lasts, save_svg, as_json, clock=clock, instruments=[clock])
     if as_json:
         print_json(summary)
     if missed:
-        raise NegativeAnswer(
-            f"Some steps took too long ({'; '.join(missed)});"
-            " try a longer --for, or a machine that is less busy."
-        )
+        raise NegativeAnswer(f"Some steps took too long ({'; '.join(missed)}); try a longer --for.")
 
 
 async def _serve(seconds: float | None, hosts: int, services: int, instances: int | None) -> None:

@@ -135,10 +135,13 @@ async def _open(peers: int, seed: int, settings: dict[str, Any]) -> AsyncIterato
 
 
 def _wall() -> Callable[[], float]:
-    """Return the real clock, or under `MockClock` one that starts at noon and runs with it."""
-    if isinstance(trio.lowlevel.current_clock(), MockClock):
-        return lambda: _WALL_AT_START + trio.current_time()
-    return time.time
+    """Return a wall clock that runs with trio's clock; under `MockClock` it starts at noon."""
+    clock = trio.lowlevel.current_clock()
+    if type(clock).__name__ == "SystemClock":  # trio does not export this class
+        return time.time
+    is_mock = isinstance(clock, MockClock)
+    start = _WALL_AT_START if is_mock else time.time() - clock.current_time()
+    return lambda: start + clock.current_time()
 
 
 # A `Cancelled` error must reach the scope that was cancelled, or that scope does not end.

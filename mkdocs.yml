@@ -87,6 +87,7 @@ nav:
       - Tested clients: reference/compatibility.md
   - Explanation:
       - How it works: explanation/how-it-works.md
+      - Core and integrations: explanation/core.md
       - Failure model: explanation/failure-model.md
       - Threat model: explanation/threat-model.md
       - Measurements: explanation/measurements.md

@@ -330,6 +330,7 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
     gc.set_threshold(30_000)
 
     from gossamer.peers import GossamerError, take_descriptors
+    from gossamer.peers.runtime.settings import overridden_values
     from gossamer.peers.system.process import check_system, installation
 
     installation.guard()
@@ -351,7 +352,8 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
 
     import trio
 
-    trio.run(_live, settings, reread, as_json, strict_exception_groups=True)
+    overridden = partial(overridden_values, path=config, options=given)
+    trio.run(_live, settings, reread, overridden, as_json, strict_exception_groups=True)
 
 
 # In seconds: the longest delay of a bridge's line `ready`.
@@ -424,7 +426,12 @@ def read_settings(
     return settings, log
 
 
-async def _live(settings: PeerConfig, reread: Callable[[], PeerConfig], as_json: bool) -> None:
+async def _live(
+    settings: PeerConfig,
+    reread: Callable[[], PeerConfig],
+    overridden: Callable[[PeerConfig], list[str]],
+    as_json: bool,
+) -> None:
     import trio
 
     from gossamer.peers import GossamerError, Unavailable, collect_rarely, open_peer
@@ -444,10 +451,12 @@ async def _live(settings: PeerConfig, reread: Callable[[], PeerConfig], as_json:
             # Cancelling `open_peer` makes the peer leave gracefully.
             try:
                 async with open_peer(settings) as peer, restart_grace(peer):
+                    reloader = follow_settings(peer, reread)
+                    reloader.overridden = overridden
                     nursery.start_soon(
                         _reload_on_hangup,
                         hangups,
-                        follow_settings(peer, reread),
+                        reloader,
                         nursery.cancel_scope,
                         ends_with_terminal,
                     )

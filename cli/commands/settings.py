@@ -45,7 +45,7 @@ def validate(file: str, data_dir: str | None, as_json: bool) -> None:
     import trio
 
     from gossamer.peers import ConfigError
-    from gossamer.peers.runtime.settings import export_warnings
+    from gossamer.peers.runtime.settings import export_warnings, overridden_values
 
     from .run import read_settings
 
@@ -56,6 +56,7 @@ def validate(file: str, data_dir: str | None, as_json: bool) -> None:
         errors = [error]
     else:
         warnings += export_warnings(config)
+        warnings += overridden_values(config, file, {"data_dir": data_dir})
         with _collecting(warnings):
             errors = trio.run(_find_errors, config)
     messages = list(dict.fromkeys(_with_line(error, file) for error in errors))
@@ -154,7 +155,7 @@ def reload(peer: PeerAt, as_json: bool) -> None:
     It needs the 'operate' scope.
 
     \b
-    Exit code 0   everything is applied
+    Exit code 0   everything is applied, except what warnings name
     Exit code 1   a change needs a restart
     Exit code 2   a file is invalid; its previous content stays in use
     """
@@ -169,6 +170,9 @@ def reload(peer: PeerAt, as_json: bool) -> None:
         print_json(result)
     elif applied:
         say(f"Applied {applied}.")
+    ignored = result.get("ignored", [])
+    for warning in () if as_json else ignored:
+        note(f"Warning: {tidy(warning)}")
     restart = f"Restart the peer to apply {pending}."
     if result["refused"] and pending:
         note(f"Fix the errors first. {restart}")
@@ -176,4 +180,4 @@ def reload(peer: PeerAt, as_json: bool) -> None:
     if pending:
         raise NegativeAnswer(restart)
     if not as_json:
-        say("Reloaded: all settings and files are in effect.")
+        say(f"Reloaded: all {'other ' if ignored else ''}settings and files are in effect.")

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from os import PathLike
-from typing import TYPE_CHECKING, Annotated, Any, Protocol, TypedDict
+from typing import TYPE_CHECKING, Annotated, Any, NotRequired, Protocol, TypedDict
 
 from gossamer.gossip import Address, Metric
 from gossamer.peers.model import (
@@ -176,6 +176,9 @@ class ReloadJson(TypedDict):
     applied: Annotated[list[str], "The settings that have changed."]
     restart_required: Annotated[list[str], "The settings that change only with a restart."]
     refused: Annotated[list[str], "The error of each file that keeps its earlier content."]
+    ignored: NotRequired[
+        Annotated[list[str], "Overridden settings and ignored files, if there are any."]
+    ]
 
 
 class Settings(Protocol):

@@ -42,6 +42,8 @@ class Reloader:
 
         The settings of an embedded peer belong to its program, and never change.
         """
+        self.overridden: Callable[[PeerConfig], list[str]] = lambda _: []
+        """Names the values of the settings file that do not count; raises `ConfigError`."""
         self.trouble: FailingComponent | None = None
         """What the last reload could not apply; service files report their own problems."""
         peer.supervisor.ask(self)
@@ -79,9 +81,19 @@ class Reloader:
             applied = [name for name in _changed(previous, self._latest) if name in _LIVE_SETTINGS]
             if applied:
                 self._log(logging.INFO, f"applied {', '.join(applied)}")
-            if not restart and not refused:
+            ignored = self._ignored()
+            for sentence in ignored:
+                self._log(logging.WARNING, sentence)
+            if not (restart or refused or ignored):
                 self._log(logging.INFO, "all settings and files are in effect")
-            return {"applied": applied, "restart_required": restart, "refused": refused}
+            result: ReloadJson = {
+                "applied": applied,
+                "restart_required": restart,
+                "refused": refused,
+            }
+            if ignored:
+                result["ignored"] = ignored
+            return result
 
     async def _validate(self) -> list[ConfigError]:
         from .validation import file_errors, service_errors
@@ -94,11 +106,19 @@ class Reloader:
             errors += await service_errors(latest)
         return errors
 
+    def _file_source(self) -> "FileSource | None":
+        sources = (source for source in self._peer._fronts.sources if source.name == "file")
+        return cast("FileSource | None", next(sources, None))
+
     async def _service_problems(self) -> list[str]:
-        for source in self._peer._fronts.sources:
-            if source.name == "file":
-                return await cast("FileSource", source).apply()
-        return []
+        source = self._file_source()
+        return [] if source is None else await source.apply()
+
+    def _ignored(self) -> list[str]:
+        overridden, source = [], self._file_source()
+        with suppress(ConfigError):  # `reread` has raised it too
+            overridden = self.overridden(self._latest)
+        return overridden + ([] if source is None else source.ignored())
 
     def _restart_required(self) -> list[str]:
         config, keys = self._peer.config, self._peer._keys

@@ -15,6 +15,7 @@ from ._exposure import (
     exposed_apis as exposed_apis,
     is_local as is_local,
 )
+from ._overridden import overridden_values as overridden_values
 from ._toml import place_of as place_of
 from ._validation import (
     ADDRESS_LIMIT as ADDRESS_LIMIT,

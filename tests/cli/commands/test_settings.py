@@ -143,3 +143,24 @@ def test_debug_has_the_state_and_no_secrets(peers, tmp_path):
     assert [secret for secret in ("hunter2", OPS, key) if secret in text] == []
     partial = ops(peer, "debug out.tar.gz", READER)
     assert (partial.code, "lacks settings.json" in partial.err) == (1, True)
+
+
+@pytest.mark.processes
+def test_overridden_values_and_ignored_files_are_named(write, peers, tmp_path, monkeypatch):
+    monkeypatch.setenv("GOSSAMER_RESTART_GRACE", "30s")
+    monkeypatch.setenv("GOSSAMER_REGISTRY", "instances=50")
+    write("a.toml", SETTINGS + "restart-grace = 30\nregistry = {overrides = 9}")
+    peer = peers.start("", "--config", "a.toml", bind="127.0.0.1:0")
+    assert ops(peer, "reload").err == gossamer("validate", "a.toml").err == ""
+
+    write("a.toml", SETTINGS + 'restart-grace = "5m"\nregistry = {overrides = 9, instances = 9}')
+    write("services/web.hcl", "")
+    (tmp_path / "services/team").mkdir()
+    for result in (ops(peer, "reload"), gossamer("validate", "a.toml")):
+        assert result.code == 0
+        assert "all settings" not in result.out
+        grace, registry, files = result.err.splitlines()
+        assert "restart-grace in a.toml has no effect: GOSSAMER_RESTART_GRACE" in grace
+        assert "registry.instances in a.toml" in registry
+        assert "team" in files
+        assert "web.hcl" in files

@@ -124,12 +124,18 @@ class FileSource:
         """Read all files without registering anything, and return the problems."""
         await self._look(settled=True)
         list(self._services())  # finds the duplicates
+        for sentence in self.ignored():
+            self._complain_once(sentence)
         problems = list(self._troubles())
         for path, file in self._files.items():
             checks = (check for service in file.services or () for check in service.checks or ())
             if not allow_scripts and any("script" in check for check in checks):
                 problems.append(f"{path} has a script check, which needs the setting allow_scripts")
         return problems
+
+    def ignored(self) -> list[str]:
+        """Return a sentence that names the directory's entries that are not read, if it has any."""
+        return [self._describe_others(self._others)] if self._others else []
 
     def metrics(self) -> Iterable[Metric]:
         """Return the metrics of the files."""
@@ -234,10 +240,13 @@ class FileSource:
         new = present & self._others - self._named
         self._others, self._named = present, present & (self._named | new)
         if new:
-            self._complain_once(
-                f"{self._directory}: services are defined in files *.toml, or *.json as for"
-                f" Consul, so these are left out: {name_some(sorted(new))}"
-            )
+            self._complain_once(self._describe_others(new))
+
+    def _describe_others(self, names: Iterable[str]) -> str:
+        return (
+            f"{self._directory}: services are defined in files *.toml, or *.json as for"
+            f" Consul, so these are left out: {name_some(sorted(names))}"
+        )
 
     def _troubles(self) -> Iterator[str]:
         if self._left_out is not None:

@@ -28,7 +28,15 @@ _TROUBLES = (
     "reasons", "nearly_full", "failing", "maintenance", "conflict", "missing", "preserved",
     "set_aside", "paths", "seeds_unresolved", "other_meshes",
 )  # fmt: skip
-_SHOWN_APART = (*_TROUBLES, "counters", "name", "lost_services", "unreachable_services", "drains")
+_SHOWN_APART = (
+    *_TROUBLES,
+    "counters",
+    "name",
+    "lost_services",
+    "unreachable_services",
+    "deregistered_services",
+    "drains",
+)
 
 
 @click.command(cls=Command, short_help="Show the state of a peer.")

@@ -15,6 +15,8 @@ groups:
         expr: >-
           max by (job, namespace, service, exported_namespace, exported_service)
           (gossamer_service_instances{status="UP"}) == 0
+          unless on (job, namespace, service, exported_namespace, exported_service)
+          gossamer_service_deregistered
         for: 2m
         labels: {severity: critical}
         annotations:

@@ -372,6 +372,8 @@ class InfoJson(DoubtJson):
     lost_services: list[LostServiceJson]
     unreachable_services: list[str]
     drains: list[DrainJson]
+    deregistered_services: NotRequired[list[str]]
+    """Only while a member that has missed these deregistrations is cut off."""
 
 
 class QueryResultJson(TypedDict):

@@ -154,6 +154,8 @@ class PeerInfo(dict[str, Any]):
     """The services whose `UP` instances are all unverified, as behind a partition."""
     drains: tuple[Drain, ...] = ()
     """The hosts, zones and members that operators have taken out of service."""
+    deregistered_services: tuple[str, ...] = ()
+    """Those that ended on request while a member is cut off, which may report them as lost."""
 
     def __post_init__(self) -> None:
         self.update(self.to_json())
@@ -207,6 +209,7 @@ class PeerInfo(dict[str, Any]):
                 for lost in shown.get("lost_services", ())
             ),
             unreachable_services=tuple(shown.get("unreachable_services", ())),
+            deregistered_services=tuple(shown.get("deregistered_services", ())),
             drains=tuple(map(Drain.from_json, shown.get("drains", ()))),
             nearly_full=tuple(shown.get("nearly_full", ())),
             failing=tuple(
@@ -276,6 +279,8 @@ class PeerInfo(dict[str, Any]):
         }
         if self.region is not None:
             shown["region"] = self.region
+        if self.deregistered_services:
+            shown["deregistered_services"] = list(self.deregistered_services)
         if self.other_meshes:
             shown["other_meshes"] = list(self.other_meshes)
         if self.regions:

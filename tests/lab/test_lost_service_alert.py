@@ -1,7 +1,5 @@
 """A real Prometheus with the shipped rules alerts if and only if a service ends unasked."""
 
-import time
-
 import pytest
 from real.command_line import GOSSAMER
 from real.namespaces import needs_namespaces
@@ -60,18 +58,20 @@ def test_a_crash_fires_the_alert_until_the_service_returns(lab, mesh, prometheus
     throughout(lambda: not prometheus.has(ALERT), 5, pause=0.5)
 
 
-def test_a_clean_stop_during_a_partition_leaves_no_alert(lab, mesh, prometheus):
+def test_a_clean_stop_during_a_partition_fires_no_alert(lab, mesh, prometheus):
     host, (*connected, cut_off) = lab.host(), mesh
     with run_db(host, "--join", mesh[0].host.seed) as db:
         await_up(prometheus)
         lab.cut([cut_off.host], [host, *(peer.host for peer in connected)])
         db.terminate()
         db.communicate(timeout=LIMIT)
-    # The peer that is cut off cannot know better, so its series may start the alert's timer.
-    eventually(lambda: not cut_off.lookup("db") or cut_off.reasons(), LIMIT, pause=0.5)
-    time.sleep(15)
+    # The peer that is cut off cannot know better; it waits a minute before it accuses others.
+    is_missed = 'gossamer_service_instances{job="gossamer", service="db", status="UP"} == 0'
+    eventually(lambda: prometheus.has(is_missed), 3 * LIMIT, pause=0.5)
+    throughout(lambda: not prometheus.has(ALERT), 10, pause=0.5)
     lab.heal()
     everywhere(mesh, lambda peer: len(peer.members("alive")) == 3, LIMIT)
     eventually(lambda: not prometheus.has('gossamer_service_instances{service="db"}'), LIMIT)
-    eventually(lambda: not prometheus.has(ALERT), 5)
     throughout(lambda: not prometheus.has(ALERT), 5, pause=0.5)
+    # The test's rules have no delay, while the shipped ones wait for two minutes.
+    assert (prometheus.value(f"count_over_time({ALERT}[10m])") or 0) <= 5

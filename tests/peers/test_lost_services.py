@@ -166,12 +166,14 @@ async def test_peers_agree_on_an_end_that_one_has_missed(autojump_clock, cut_off
         owner.deregister("db", "1", failed=failed)
         await owner.leave()
         await trio.sleep(15)
+        assert peers[1].info().deregistered_services == (() if failed else ("db",))
         town._mesh.heal()
         await until(lambda: not peers[cut_off].knows("db"), 1000)
         await trio.sleep(10)
         peers.append(await town.start(7))
         await trio.sleep(5)
         assert [lost(peer) for peer in peers] == [{"db": "failed"} if failed else {}] * 6
+        assert peers[1].info().deregistered_services == ()
 
 
 @pytest.mark.long

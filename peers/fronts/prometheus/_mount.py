@@ -246,9 +246,11 @@ class PrometheusMount:
             if is_peer_only:
                 return response
             async with turn:
-                lost = () if self._operator is None else self._operator.info().lost_services
-                names = [service.service for service in lost]
-                series = await expose_services(catalog.each_service(ALL_NAMESPACES), names)
+                info = None if self._operator is None else self._operator.info()
+                lost = [loss.service for loss in info.lost_services] if info else []
+                deregistered = info.deregistered_services if info else ()
+                services = catalog.each_service(ALL_NAMESPACES)
+                series = await expose_services(services, lost, deregistered)
             return Response(200, series + response.body, response.content_type)
 
         return Pending(respond, abandoned=False)

@@ -4,7 +4,7 @@ The text is written by hand: it is the same in both formats, and may have 15,000
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 import trio
 
@@ -25,11 +25,17 @@ _FAILING_HEAD = """\
 # HELP gossamer_service_instances_failing Instances that are UP and marked as failing, by reason.
 # TYPE gossamer_service_instances_failing gauge
 """
+_DEREGISTERED_HEAD = """\
+# HELP gossamer_service_deregistered 1 if a service ended on request while a member is cut off.
+# TYPE gossamer_service_deregistered gauge
+"""
 # Users choose reasons, so the rarer ones of a service share the label "other".
 _MAX_REASONS = 4
 
 
-async def expose_services(services: Iterable[ServiceSummary], lost: Iterable[str]) -> bytes:
+async def expose_services(
+    services: Iterable[ServiceSummary], lost: Iterable[str], deregistered: Sequence[str] = ()
+) -> bytes:
     """Return the series; beyond the limit, available services are omitted first."""
     summaries = {name: ServiceSummary(name, 0, 0) for name in lost}
     for count, service in enumerate(services, 1):
@@ -45,7 +51,14 @@ async def expose_services(services: Iterable[ServiceSummary], lost: Iterable[str
             failing.append("".join(_failing_lines(service)).encode())
         if count % _SLICE == 0:
             await trio.lowlevel.checkpoint()
-    return b"".join(pieces + failing)
+    return b"".join([*pieces, *failing, "".join(_deregistered_lines(deregistered)).encode()])
+
+
+def _deregistered_lines(services: Sequence[str]) -> Iterator[str]:
+    yield _DEREGISTERED_HEAD
+    for service in services[:MAX_SERVICES]:
+        namespace, name = split_name(service.translate(_ESCAPES))
+        yield f'gossamer_service_deregistered{{namespace="{namespace}",service="{name}"}} 1\n'
 
 
 def _is_available(service: ServiceSummary) -> bool:

@@ -533,6 +533,7 @@ class GuardedOperator(Guarded):
             preserved=tuple(preserved),
             regions=tuple(regions),
             lost_services=tuple(lost for lost in found.lost_services if may_read(lost.service)),
+            deregistered_services=tuple(filter(may_read, found.deregistered_services)),
             unreachable_services=tuple(filter(may_read, found.unreachable_services)),
         )
         reads_default = scopes.allow("read")

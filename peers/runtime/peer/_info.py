@@ -251,6 +251,7 @@ def report(
         set_aside=tuple(set_aside),
         other_meshes=tuple(map(_other_mesh, gossip.other_meshes(now)[:_OTHER_MESHES_SHOWN])),
         lost_services=registry.lost_services.current(now),
+        deregistered_services=registry.lost_services.deregistered_unseen(now),
         unreachable_services=registry.unreachable_services(),
         drains=registry.drains.current(),
         nearly_full=nearly_full,

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator
 from math import inf
 from typing import NamedTuple
 
-from gossamer.gossip import BoundedMap, encode
+from gossamer.gossip import BoundedMap, Status, encode
 from gossamer.peers.model import MOMENT_MOST, Effect, LostService, has_effect, one_name
 from gossamer.peers.state.records import (
     FORM,
@@ -40,6 +40,8 @@ _MAX_ACCEPTANCES = 64
 _SLACK = 10.0
 # In seconds. Another peer's ending may arrive this long before the end of its instance.
 _AHEAD = 30.0
+# In seconds. A member that is cut off is declared dead within this time.
+_DETECTION = 60.0
 
 _DECISIONS = ("deregistered", "accepted")
 # A cause that a peer has stated beats one that is inferred from a silent or absent owner.
@@ -102,6 +104,24 @@ class LostServices:
         losses = sorted(self._current(now))
         return tuple(
             LostService(loss.service, loss.since / 1000, loss.why, loss.member) for loss in losses
+        )
+
+    def deregistered_unseen(self, now: float) -> tuple[str, ...]:
+        """Return the deregistered services that a member behind a partition may report as lost."""
+        silent_since = [
+            member.since
+            for member in (self._mesh.members.values() if self._decisions else ())
+            if member.status is Status.SUSPECT
+            or (member.status is Status.DEAD and not member.definite)
+        ]
+        if not silent_since:
+            return ()
+        cut_at = min(silent_since) - _DETECTION
+        oldest = self._mesh.clock.time(now) - min(now - cut_at, REPORT_FOR) * 1000
+        return tuple(
+            service
+            for service, known in sorted(self._decisions.items())
+            if known.ending.since > oldest and not self._is_listed(service)
         )
 
     def to_report(self, now: float, corrected_after: float) -> list[Ending]:

@@ -210,3 +210,14 @@ async def test_a_restart_keeps_all_losses(autojump_clock, tmp_path):
 )
 def test_which_exceptions_are_failures(error, expected):
     assert is_failure(error) is expected
+
+
+@pytest.mark.long
+async def test_all_learn_of_a_failure_that_only_its_owner_has_seen(autojump_clock):
+    async with open_town() as town:
+        *others, owner = await town.start_many(4)
+        await trio.sleep(61)
+        with owner._life.acting() as now:
+            owner._registry.register(Registration(service="db", id="1", port=80), now)
+            owner._registry.deregister("db", "1", now, failed=True)
+        await until(lambda: all(lost(peer) == {"db": "failed"} for peer in others), 5)

@@ -1,8 +1,8 @@
 """Loss reports: how peers come to agree on the lost services, after restarts and partitions.
 
 The first few members by name publish their losses, and the decisions that have recently refuted a
-loss. For a while after it has joined or was cut off, any peer also publishes those that no other
-peer has. A mesh without losses publishes nothing.
+loss. Any other peer adds what these reports lack: for its own instances, and for a while after it
+has joined or was cut off, for all. A mesh without losses publishes nothing.
 
 A report has pages, so that one change rewrites little. A page is `[FORM, timestamp, losses,
 decisions]`, and a row is `[service, since, why, member, order]`, with times in milliseconds.
@@ -39,7 +39,7 @@ _PAGES = 64
 _MAX_BYTES = 60 * 1024
 # In seconds. One report serves the changes that come together.
 _DELAY = 1.0
-# In seconds: how long a former reporter goes on, and how long a returning peer adds its own rows.
+# In seconds: how long a former reporter goes on, and how long a returning peer adds its rows.
 _HANDOVER = 60.0
 # In seconds: how long a decision is published after it has refuted a loss.
 _CORRECT_FOR = 600.0
@@ -93,12 +93,17 @@ class LossReports:
             self._reports_all_until = min(self._reports_all_until, now + _HANDOVER)
         self._has_rows = bool(known)
         if now >= self._reports_all_until:
-            known = self._unreported(known) if now < self._reports_own_until else []
+            is_back = now < self._reports_own_until
+            known = self._unreported(
+                [row for row in known if is_back or row.member == self._mesh.name]
+            )
         self._publish(_paginate(known), now)
         self._due = now + _HANDOVER if self._pages else inf
 
-    def _unreported(self, endings: Iterable[Ending]) -> list[Ending]:
+    def _unreported(self, endings: list[Ending]) -> list[Ending]:
         """Return the endings that no live member publishes."""
+        if not endings:
+            return []
         pages = (page for (owner, _), page in self._others.items() if self._is_live(owner))
         reported = {ending.verdict for page in pages for ending in page}
         return [ending for ending in endings if ending.verdict not in reported]
@@ -138,7 +143,7 @@ class LossReports:
         if owner == self._mesh.name:
             return
         self._others.pop((owner, key), None)
-        if now < self._reports_own_until:
+        if self._pages or now < self._reports_own_until:
             self.members_changed(now)
         if value is not None:
             self._others[owner, key] = self._read(value, now)
@@ -153,8 +158,6 @@ class LossReports:
             arrived_at = self._mesh.clock.time(min(self._first_contact, now))
             if _read_time(timestamp) < arrived_at - (_DELAY + _CLOCK_ERROR) * 1000:
                 return []
-            # Later losses this peer has judged itself.
-            endings = [loss for loss in endings if loss.since <= arrived_at + _CLOCK_ERROR * 1000]
         for ending in endings:
             self._lost.adopt(ending, now)
         return endings

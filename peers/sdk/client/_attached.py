@@ -22,10 +22,10 @@ from gossamer.peers.model import (
     Lookup,
     PartedMember,
     WaitTimeout,
-    is_exiting_by_failure,
 )
 from gossamer.peers.sdk.delegation import Delegation, delegated
 from gossamer.peers.sdk.loops import in_thread
+from gossamer.peers.sdk.program_exit import is_exiting_by_failure
 
 from . import _requests as requests
 from ._attached_kv import AttachedKeyValues, AwaitedKeyValues

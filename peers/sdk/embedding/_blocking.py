@@ -16,13 +16,13 @@ from gossamer.peers.model import (
     Lookup,
     ServiceFields,
     Unavailable,
-    is_exiting_by_failure,
     spelled_out,
 )
 from gossamer.peers.model.api import PutAllFields, PutFields
 from gossamer.peers.runtime.network import Network
 from gossamer.peers.runtime.peer import Peer, refuse_trio
 from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.sdk.program_exit import is_exiting_by_failure
 
 from ._peer_methods import EventWatchMethods, Found, PeerMethods, RemoteKeyValues, WatchMethods
 from ._proxies import BlockingProxy

@@ -33,6 +33,7 @@ from ._drain_routes import DrainRoutes
 from ._encryption_routes import KeyRoutes
 from ._event_summary import SummaryRoutes
 from ._events import EventRoutes
+from ._health_routes import HealthRoutes
 from ._instance_routes import InstanceRoutes
 from ._operator_routes import OperatorRoutes
 from ._overview import OverviewRoutes
@@ -91,6 +92,7 @@ class NativeMount:
             *(_only_here(each, catalog) for each in InstanceRoutes(catalog).routes()),
             *(_only_here(each, catalog) for each in Batch(catalog).routes()),
             *OperatorRoutes(catalog, operator).routes(),
+            *HealthRoutes(catalog.condition).routes(),
             *(settings_routes(self._settings) if self._settings else ()),
             *(() if self._kv is None else DrainRoutes(catalog, self._kv).routes()),
             query_route(operator),

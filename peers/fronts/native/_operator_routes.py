@@ -1,20 +1,18 @@
-"""Routes for operators of a peer, and probes for supervisors of its process."""
+"""Routes for operators of a peer."""
 
 from functools import partial
-from typing import Annotated, Literal, NotRequired, TypedDict
+from typing import Annotated, Literal, TypedDict
 
 from gossamer.peers.model import (
     REASON_LENGTH,
     BadInput,
     MaintenanceJson,
     PartedMemberJson,
-    ReasonJson,
     Selector,
     format_address,
     missing,
     one_name,
     selectors_of,
-    show_reasons,
 )
 from gossamer.peers.model.api import Catalog, Operator
 from gossamer.peers.system.http import (
@@ -85,23 +83,8 @@ class LeavingJson(TypedDict):
     leaving: Literal[True]
 
 
-class LiveJson(TypedDict):
-    """The peer answers."""
-
-    status: Literal["live"]
-
-
-class ReadyJson(TypedDict):
-    """The peer has joined; the other fields are present only while something is wrong."""
-
-    status: Literal["ready"]
-    degraded: NotRequired[bool]
-    reasons: NotRequired[list[ReasonJson]]
-    failing: NotRequired[list[str]]
-
-
 class OperatorRoutes:
-    """Joining, leaving, accepting a loss, forgetting members, and health."""
+    """Joining, leaving, accepting a loss, and forgetting members."""
 
     def __init__(self, catalog: Catalog, operator: Operator) -> None:
         self._catalog = catalog
@@ -168,20 +151,6 @@ class OperatorRoutes:
                 ),
             ),
             Route("POST", "/v1/leave", self._leave, Contract(answer=LeavingJson, statuses=(202,))),
-            Route(
-                "GET",
-                "/health/live",
-                self._live,
-                Contract(answer=LiveJson, is_strict=False),
-                is_open=True,
-            ),
-            Route(
-                "GET",
-                "/health/ready",
-                self._ready,
-                Contract(answer=ReadyJson, is_strict=False),
-                is_open=True,
-            ),
         ]
 
     def _accept_loss(self, request: Request) -> Response:
@@ -275,33 +244,3 @@ class OperatorRoutes:
         """Leave the mesh gracefully, and stop the peer; a program that embeds it continues."""
         # `then` runs after the answer is sent: the server stops with the peer.
         return Response(202, encode_json({"leaving": True}), then=self._operator.request_leave)
-
-    def _live(self, _: Request) -> Response:
-        """Return 200 while the peer runs."""
-        return json_response({"status": "live"})
-
-    def _ready(self, _: Request) -> Response:
-        """Return whether the peer has joined the mesh, is not leaving, and all its servers run.
-
-        A degraded peer is ready too: another peer would have no better data, and peers that
-        start in order wait for it.
-        """
-        condition = self._catalog.condition()
-        if condition.leaving:
-            raise HttpError(503, "The peer is leaving; use another one.")
-        if not condition.answers:
-            why = "; ".join(reason.text for reason in condition.reasons)
-            doubt = show_reasons(condition.reasons)
-            raise HttpError(503, why or "this peer has not joined the mesh yet", document=doubt)
-        found: ReadyJson = {"status": "ready"}
-        if condition.degraded:
-            found = {**found, **show_reasons(condition.reasons)}
-        if condition.failing:
-            found["failing"] = [each.name for each in condition.failing]
-        if condition.silent:
-            what = " and ".join(condition.silent)
-            shown = {name: value for name, value in found.items() if name != "status"}
-            raise HttpError(
-                503, f"{what} cannot respond: see 'failing' in this peer's info", document=shown
-            )
-        return json_response(found)

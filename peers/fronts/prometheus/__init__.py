@@ -1,3 +1,7 @@
 """Metrics of a peer for Prometheus, and the instances to scrape."""
 
-from ._mount import PrometheusMount as PrometheusMount, expose_metrics as expose_metrics
+from ._mount import (
+    MetricsMount as MetricsMount,
+    PrometheusMount as PrometheusMount,
+    expose_metrics as expose_metrics,
+)

@@ -210,36 +210,27 @@ METRICS = Contract(
 Expose = Callable[[Iterable[Metric], str], Awaitable[Response]]
 
 
-class PrometheusMount:
-    """The metrics of a peer, and the HTTP service discovery of Prometheus."""
+class MetricsMount:
+    """The metrics of a peer."""
 
     name = "prometheus"
-    prefixes = ("/metrics", "/v1/sd")
+    prefixes: Sequence[str] = ("/metrics",)
     skips_empty = False
-    remedies = Remedies(unknown_path="Prometheus reads /metrics and /v1/sd/prometheus")
+    remedies = Remedies(unknown_path="Prometheus reads /metrics")
 
-    def __init__(self, operator: Operator | None = None) -> None:
+    def __init__(self, operator: Operator | None = None, *, shows_services: bool = True) -> None:
         """`operator` names the lost services."""
         self._operator = operator
+        self._shows_services = shows_services
 
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes."""
-        return [
-            Route("GET", "/metrics", partial(self._metrics, catalog, trio.Lock()), METRICS),
-            Route(
-                "GET",
-                "/v1/sd/prometheus",
-                Discovery(catalog).answer,
-                DISCOVERY,
-                scope=_scope,
-                namespace=NamespaceNames(query=("namespace",), allows_all=True),
-            ),
-        ]
+        return [Route("GET", "/metrics", partial(self._metrics, catalog, trio.Lock()), METRICS)]
 
     def _metrics(self, catalog: Catalog, turn: trio.Lock, request: Request) -> Pending:
         """Return all metrics of the peer, in the requested format."""
         accepted = (request.header(b"accept") or b"").decode("latin-1")
-        is_peer_only = read_flag(request.arguments, "peer_only")
+        is_peer_only = read_flag(request.arguments, "peer_only") or not self._shows_services
 
         async def respond() -> Response:
             response = await expose_metrics(catalog, turn, accepted)
@@ -258,6 +249,25 @@ class PrometheusMount:
     def refuse(self, error: HttpError) -> Response:
         """Return an error in the shape of the native interface."""
         return json_response({"error": str(error), "field": error.field}, error.status)
+
+
+class PrometheusMount(MetricsMount):
+    """The metrics of a peer, and the HTTP service discovery of Prometheus."""
+
+    prefixes = ("/metrics", "/v1/sd")
+    remedies = Remedies(unknown_path="Prometheus reads /metrics and /v1/sd/prometheus")
+
+    def routes(self, catalog: Catalog) -> list[Route]:
+        """Return the routes."""
+        discovery = Route(
+            "GET",
+            "/v1/sd/prometheus",
+            Discovery(catalog).answer,
+            DISCOVERY,
+            scope=_scope,
+            namespace=NamespaceNames(query=("namespace",), allows_all=True),
+        )
+        return [*super().routes(catalog), discovery]
 
 
 def _scope(request: Request) -> tuple[str, str]:

@@ -1,0 +1,113 @@
+"""Probes for the supervisors of a peer's process, and the mount of a port that has only these."""
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Literal, NotRequired, TypedDict
+
+from gossamer.peers.model import ReasonJson, show_reasons
+from gossamer.peers.model.api import Catalog, Condition
+from gossamer.peers.system.http import (
+    Contract,
+    HttpError,
+    Parameter,
+    Remedies,
+    Request,
+    Response,
+    Route,
+    json_response,
+    read_flag,
+)
+
+from ._shared import error_document
+
+
+class LiveJson(TypedDict):
+    """The peer answers."""
+
+    status: Literal["live"]
+
+
+class ReadyJson(TypedDict):
+    """The peer has joined; the other fields are present only while something is wrong."""
+
+    status: Literal["ready"]
+    degraded: NotRequired[bool]
+    reasons: NotRequired[list[ReasonJson]]
+    failing: NotRequired[list[str]]
+
+
+_SOURCES = Parameter(
+    "sources", "Whether to wait also until each source has registered its first list.", bool
+)
+
+
+class HealthRoutes:
+    """Liveness and readiness; they need no token."""
+
+    def __init__(self, condition: Callable[[], Condition]) -> None:
+        self._condition = condition
+
+    def routes(self) -> list[Route]:
+        """Return the routes."""
+        live = Contract(answer=LiveJson, is_strict=False)
+        ready = Contract(query=(_SOURCES,), answer=ReadyJson, is_strict=False)
+        return [
+            Route("GET", "/health/live", self._live, live, is_open=True),
+            Route("GET", "/health/ready", self._ready, ready, is_open=True),
+        ]
+
+    def _live(self, _: Request) -> Response:
+        """Return 200 while the peer runs."""
+        return json_response({"status": "live"})
+
+    def _ready(self, request: Request) -> Response:
+        """Return whether the peer has joined the mesh, is not leaving, and all its servers run.
+
+        A degraded peer is ready too: another peer would have no better data, and peers that
+        start in order wait for it.
+        """
+        condition = self._condition()
+        if condition.leaving:
+            raise HttpError(503, "The peer is leaving; use another one.")
+        if not condition.answers:
+            why = "; ".join(reason.text for reason in condition.reasons)
+            doubt = show_reasons(condition.reasons)
+            raise HttpError(503, why or "this peer has not joined the mesh yet", document=doubt)
+        if condition.awaited_sources and read_flag(request.arguments, "sources"):
+            names = " and ".join(condition.awaited_sources)
+            raise HttpError(503, f"the source {names} has not registered its first list yet")
+        found: ReadyJson = {"status": "ready"}
+        if condition.degraded:
+            found = {**found, **show_reasons(condition.reasons)}
+        if condition.failing:
+            found["failing"] = [each.name for each in condition.failing]
+        if condition.silent:
+            what = " and ".join(condition.silent)
+            shown = {name: value for name, value in found.items() if name != "status"}
+            raise HttpError(
+                503, f"{what} cannot respond: see 'failing' in this peer's info", document=shown
+            )
+        return json_response(found)
+
+
+class ProbesMount:
+    """The health routes alone, for a port that anyone may reach."""
+
+    name = "probes"
+    prefixes = ("/health", "/")
+    skips_empty = False
+    remedies = Remedies(unknown_path="this port has only /health/live, /health/ready and /metrics")
+
+    def routes(self, catalog: Catalog) -> list[Route]:
+        """Return the routes."""
+        return HealthRoutes(lambda: _without_details(catalog.condition())).routes()
+
+    def refuse(self, error: HttpError) -> Response:
+        """Return an error in the form that all native errors have."""
+        return json_response(error_document(error), error.status)
+
+
+def _without_details(condition: Condition) -> Condition:
+    """Return a condition whose reasons have only their codes: texts name peers and addresses."""
+    reasons = tuple(reason._replace(text=reason.code) for reason in condition.reasons)
+    return replace(condition, reasons=reasons)

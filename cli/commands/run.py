@@ -42,9 +42,12 @@ _SECTIONS = {
     "Access to HTTP": (
         "http_token_file", "http_cert", "http_key", "http_client_ca", "allow_scripts",
     ),
-    "Service sources": ("services_dir", "containers", "kubernetes"),
+    "Service sources": (
+        "services_dir", "containers", "kubernetes", "kubernetes_cluster", "kubernetes_namespaces",
+    ),
     "Handlers": ("on", "on_timeout", "on_parallel", "on_json"),
     "DNS and other interfaces": ("dns", "dns_domain", "dns_recursor", "consul", "nacos", "xds"),
+    "Probes and metrics": ("probes", "probes_show_services"),
     "Output": ("log_level", "log_format", "audit_log", "as_json"),
 }  # fmt: skip
 
@@ -236,6 +239,30 @@ _SECTIONS = {
     " (docs/guides/run/sources.md).",
 )
 @click.option(
+    "--kubernetes-cluster",
+    metavar="NAME",
+    help="Begin each id with this name, to keep several clusters apart.",
+)
+@click.option(
+    "--kubernetes-namespaces",
+    multiple=True,
+    metavar="NAME[=OURS]",
+    help="Register only this namespace, in the mesh's namespace OURS; repeatable.  '*=*' keeps all"
+    " names.  [default: all, in the default namespace]",
+)
+@click.option(
+    "--probes",
+    multiple=True,
+    metavar="HOST:PORT",
+    help="Serve only /health and /metrics here, without tokens or TLS; repeatable.  [default: off]",
+)
+@click.option(
+    "--probes-show-services",
+    is_flag=True,
+    default=None,
+    help="Include the series of each service in the metrics of --probes.",
+)
+@click.option(
     "--on",
     multiple=True,
     metavar="EVENT=COMMAND",
@@ -271,7 +298,7 @@ _SECTIONS = {
     type=SECONDS,
     metavar="SECONDS",
     help="When a signal stops the peer, keep its instances listed, unverified, for this long.  It"
-    " needs --data-dir.  [default: off]",
+    " needs --data-dir, --containers or --kubernetes.  [default: off]",
 )
 @click.option(
     "--key-file",

@@ -261,6 +261,7 @@ from ._sidecar_ports import (
     program_ports as program_ports,
     show_program_ports as show_program_ports,
 )
+from ._source_state import SourceReplica as SourceReplica, SourceState as SourceState
 from ._toml import (
     TomlPath as TomlPath,
     find_lines as find_lines,

@@ -80,6 +80,7 @@ EFFECTS = {
     "keys-without-room": Effect.NONE,
     "path": Effect.NONE,
     "set-aside": Effect.NONE,
+    "source-stale": Effect.NONE,
     "stopped": Effect.NONE,
     "unreachable": Effect.NONE,
     "unverified": Effect.NONE,

@@ -38,6 +38,8 @@ from ._operating import (
     ReloadJson as ReloadJson,
     Settings as Settings,
     Source as Source,
+    SourceCatalog as SourceCatalog,
+    SourceLink as SourceLink,
 )
 from ._operation_rules import (
     DIFFERENCES as DIFFERENCES,

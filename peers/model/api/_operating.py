@@ -1,16 +1,19 @@
 """The protocols through which interfaces operate a peer, and those that they offer to it."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from os import PathLike
 from typing import TYPE_CHECKING, Annotated, Any, NotRequired, Protocol, TypedDict
 
 from gossamer.gossip import Address, Metric
 from gossamer.peers.model import (
     FailingComponent,
+    Instance,
     KeyName,
     KeysJson,
     PartedMember,
     PeerInfo,
+    SourceReplica,
+    SourceState,
 )
 
 from ._protocols import Catalog
@@ -227,6 +230,47 @@ class Front(Protocol):
         ...
 
 
+class SourceLink(Protocol):
+    """Connects one remote source with the mesh. A subject is a service and an id."""
+
+    @property
+    def address(self) -> str:
+        """The IP address of the peer."""
+
+    def follow(self, changed: Callable[[], object]) -> None:
+        """Call a function whenever the replicas may have changed."""
+
+    def publish(self, state: SourceState) -> None:
+        """Tell the mesh the state of the source; raises `GossamerError`."""
+
+    def replicas(self, group: str) -> Sequence[SourceReplica]:
+        """Return the other peers of a group, including departed ones whose records remain."""
+
+    def subjects(self, replica: str) -> Sequence[tuple[str, str]]:
+        """Return the instances of a replica and of this peer."""
+
+    def copy(self, replica: str, subject: tuple[str, str]) -> bool:
+        """Make this peer's record equal to a replica's, with an earlier timestamp, or withdraw it.
+
+        Returns False if the replica no longer has a list. Raises `GossamerError`.
+        """
+
+    def leftover(self, replica: str, subject: tuple[str, str]) -> Instance | None:
+        """Return a replica's instance that lookups may show, if this peer does not have it."""
+
+    async def joined(self) -> None:
+        """Return when the peer has joined its mesh."""
+
+    async def replicated(self) -> None:
+        """Return when all live members have the present records of this peer."""
+
+
+class SourceCatalog(Catalog, Protocol):
+    """The registry as sources use it."""
+
+    def _source_link(self, source: str) -> SourceLink: ...
+
+
 class Source(Protocol):
     """A list of services outside the peer, such as files or a container engine.
 
@@ -243,7 +287,12 @@ class Source(Protocol):
         """The `source` of the instances that are registered for it."""
         ...
 
-    async def serve(self, catalog: Catalog, *, task_status: "trio.TaskStatus[None]") -> None:
+    @property
+    def is_ready(self) -> bool:
+        """Whether it has registered its first list."""
+        ...
+
+    async def serve(self, catalog: SourceCatalog, *, task_status: "trio.TaskStatus[None]") -> None:
         """Keep the registry in step with the source, until cancelled.
 
         Report the start once the instances are registered that need no waiting for other systems.

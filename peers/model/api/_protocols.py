@@ -59,6 +59,8 @@ class Condition:
     """The fronts among them that do not answer now."""
     time: float = 0.0
     """Unix seconds in the mesh's time, which all hosts share."""
+    awaited_sources: tuple[str, ...] = ()
+    """Its sources that have not registered their first list yet."""
 
     @property
     def answers(self) -> bool:

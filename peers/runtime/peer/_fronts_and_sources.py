@@ -4,6 +4,7 @@ The module of a front or source is imported only if the peer has it.
 """
 
 import json
+import socket
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -137,6 +138,15 @@ def _xds(peer: Peer) -> Front:
     return XdsFront(_access(peer), peer.kv)
 
 
+def _probes(peer: Peer) -> Front:
+    from gossamer.peers.fronts.native import ProbesMount
+    from gossamer.peers.fronts.prometheus import MetricsMount
+    from gossamer.peers.system.http import HttpFront
+
+    metrics = MetricsMount(peer, shows_services=peer.config.probes_show_services)
+    return HttpFront([ProbesMount(), metrics], name="probes", supervisor=peer.supervisor)
+
+
 def _dns(peer: Peer) -> Front:
     from gossamer.peers.fronts.dns import DnsFront
 
@@ -243,6 +253,7 @@ FRONTS: Mapping[str, Callable[[Peer], Front]] = {
     "consul": _consul,
     "nacos": _nacos,
     "xds": _xds,
+    "probes": _probes,
 }
 """The function that creates each front, by the front's name in the configuration."""
 
@@ -275,12 +286,28 @@ async def serve_fronts(peer: Peer, fronts: Fronts, nursery: trio.Nursery) -> Non
     for name, texts in peer.config.fronts.items():
         front = FRONTS[name](peer)
         fronts.add(front)
-        for text in texts:
+        for text in _bindable(name, texts):
             fronts.bound(front, await _serve(peer, front, text, nursery))
     addresses = fronts.addresses
-    # DNS has no tokens, and its users know that.
-    reached = [each for name in addresses if name != "dns" for each in addresses[name]]
+    # DNS has no tokens, and its users know that; probes serve no registry data.
+    guarded = [name for name in addresses if name not in ("dns", "probes")]
+    reached = [address for name in guarded for address in addresses[name]]
     warn_of_strangers(peer.config, reached)
+
+
+def _bindable(front: str, texts: Sequence[str]) -> list[str]:
+    """Omit `[::]` beside `0.0.0.0` on a host without IPv6, so that one setting fits all hosts."""
+    addresses = {text: parse_address(text, front) for text in texts}
+    optional = {("::", port) for host, port in addresses.values() if host == "0.0.0.0"}
+    return [text for text in texts if addresses[text] not in optional or _has_ipv6()]
+
+
+def _has_ipv6() -> bool:
+    try:
+        socket.socket(socket.AF_INET6).close()
+    except OSError:
+        return False
+    return True
 
 
 def warn_of_strangers(config: PeerConfig, addresses: Iterable[Address]) -> None:
@@ -353,9 +380,10 @@ def _containers(config: PeerConfig) -> Source | None:
 def _kubernetes(config: PeerConfig) -> Source | None:
     if not config.kubernetes:
         return None
-    from gossamer.peers.runtime.sources.kubernetes import Cluster, KubernetesSource
+    from gossamer.peers.runtime.sources.kubernetes import Cluster, KubernetesSource, Naming
 
-    return KubernetesSource(Cluster.around(), peer=config.name)
+    naming = Naming(config.kubernetes_cluster or "", tuple(config.kubernetes_namespaces))
+    return KubernetesSource(Cluster.around(), peer=config.name, naming=naming)
 
 
 SOURCES: Mapping[str, Callable[[PeerConfig], Source | None]] = {
@@ -375,12 +403,9 @@ def make_sources(config: PeerConfig) -> Sequence[Source]:
     return [source for source in found if source is not None]
 
 
-async def serve_sources(
-    peer: Peer, sources: Sequence[Source], fronts: Fronts, nursery: trio.Nursery
-) -> None:
+async def serve_sources(peer: Peer, sources: Sequence[Source], nursery: trio.Nursery) -> None:
     """Start all sources of a peer; return when each has registered its known instances."""
     for source in sources:
-        fronts.add_source(source)
         peer.supervisor.ask(source)
         serve = partial(_serve_source, source, peer)
         await nursery.start(peer.supervisor.serve, source.name, serve)

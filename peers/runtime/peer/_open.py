@@ -8,7 +8,7 @@ import os
 import random
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import TYPE_CHECKING
@@ -22,7 +22,6 @@ from gossamer.peers.model import (
     format_address,
     is_failure,
 )
-from gossamer.peers.model.api import Source
 from gossamer.peers.runtime.network import Network, SocketNetwork
 from gossamer.peers.runtime.settings import PeerConfig, check_config
 from gossamer.peers.system.log import keep_log, logger
@@ -69,7 +68,9 @@ async def open_peer(
 
         await check_handlers(config)
     rng = rng or random.SystemRandom()
-    fronts, sources = Fronts(), make_sources(config)
+    fronts = Fronts()
+    for source in make_sources(config):  # before any front starts, so that probes wait for them
+        fronts.add_source(source)
     parts = await build_peer(
         config, network or SocketNetwork(), wall, rng, registry, fronts=fronts, brake=brake
     )
@@ -80,7 +81,7 @@ async def open_peer(
         async with trio.open_nursery(strict_exception_groups=True) as nursery:
             # Shielded: a start that is cancelled halfway would wait for the peer to end.
             with trio.CancelScope(shield=True):
-                await nursery.start(_serve, parts, fronts, sources)
+                await nursery.start(_serve, parts, fronts)
             try:
                 yield parts.peer
             except BaseException as error:
@@ -115,7 +116,6 @@ def _unwrap(
 async def _serve(
     parts: PeerComponents,
     fronts: Fronts,
-    sources: Sequence[Source],
     *,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -144,7 +144,7 @@ async def _serve(
                         from ._handlers import Handlers
 
                         await nursery.start(Handlers(peer).serve)
-                    await serve_sources(peer, sources, fronts, nursery)
+                    await serve_sources(peer, fronts.sources, nursery)
                 except BaseException:
                     await life.aclose()
                     raise

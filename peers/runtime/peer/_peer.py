@@ -19,7 +19,7 @@ from gossamer.peers.model import (
     Sample,
     format_address,
 )
-from gossamer.peers.model.api import Condition, Front, Settings, Source
+from gossamer.peers.model.api import Condition, Front, Settings, Source, SourceLink
 from gossamer.peers.runtime.network import SeedAddresses
 from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
 from gossamer.peers.state.assembly import PeerState
@@ -33,6 +33,7 @@ from ._key_values import KeyValues
 from ._lazy_checks import LazyChecks
 from ._lifecycle import Lifecycle
 from ._read_api import Lookups
+from ._source_link import PeerSourceLink
 from ._traffic_rules import TrafficRules
 from ._write_api import Actions
 
@@ -194,7 +195,13 @@ class Peer(Lookups, Actions, Broadcasting):
                 each.name for each in failing if not each.running and each.name in self.addresses
             ),
             time=gossip.clock.time(self._life.now) / 1000,
+            awaited_sources=tuple(
+                source.name for source in self._fronts.sources if not source.is_ready
+            ),
         )
+
+    def _source_link(self, source: str) -> SourceLink:
+        return PeerSourceLink(source, self._gossip, self._registry, self._life)
 
     def info(self) -> PeerInfo:
         return report(

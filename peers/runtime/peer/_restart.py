@@ -29,7 +29,8 @@ async def announce_failure(peer: Peer) -> None:
 async def restart_grace(peer: Peer) -> AsyncIterator[None]:
     """Announce the peer's `restart_grace` after the block, unless it is already leaving."""
     seconds, extra = peer.config.restart_grace, {"peer": peer.name}
-    if seconds and peer.config.data_dir is None:
+    has_remote_source = peer.config.kubernetes or peer.config.containers is not None
+    if seconds and peer.config.data_dir is None and not has_remote_source:
         logger.warning("the setting restart_grace has no effect without data_dir", extra=extra)
         seconds = 0
     try:

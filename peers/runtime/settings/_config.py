@@ -65,8 +65,11 @@ _UNNAMED = "\0"
 _TABLES = ("protocol", "registry", "dns_answers", "serve")
 # Settings of DNS that are fields of `PeerConfig`.
 _NOT_DNS_ANSWERS = ("domain", "recursors")
+_FLAGS = (
+    "allow_scripts", "kubernetes", "routed", "on_parallel", "on_json", "probes_show_services",
+)  # fmt: skip
 # Fronts that have a setting of their own, besides `serve`.
-_SHORT_FORMS = ("http", "dns", "consul", "nacos", "xds")
+_SHORT_FORMS = ("http", "dns", "consul", "nacos", "xds", "probes")
 
 
 class _DefaultBind(str):
@@ -232,13 +235,26 @@ class PeerConfig:
 
     restart_grace: float = 0.0
     """Seconds (up to 900) that instances stay listed, unverified, after a signal stops `gossamer
-    run`. Needs `data_dir`."""
+    run`. Needs `data_dir`, `containers` or `kubernetes`."""
 
     on_parallel: bool = False
     """Give each handler its own queue."""
 
     on_json: bool = False
     """Give `service:` handlers a JSON array instead of lines."""
+
+    kubernetes_cluster: str | None = None
+    """Name of the Kubernetes cluster, which begins each id; for several clusters in one mesh."""
+
+    kubernetes_namespaces: Sequence[str] = ()
+    """Allowed Kubernetes namespaces, as `NAME` or `NAME=OURS`; `*=*` keeps all names. Default:
+    all, in the default namespace."""
+
+    probes: str | Sequence[str] | None = None
+    """Addresses that serve only health probes and metrics, without tokens or TLS, or "off"."""
+
+    probes_show_services: bool = False
+    """Include the series of each service in the metrics of `probes`."""
 
     if not TYPE_CHECKING:  # type checkers find a wrong name themselves
 
@@ -421,6 +437,7 @@ class PeerConfig:
             self._check_bridge,
             self._check_handlers,
             self._check_restart_grace,
+            self._check_kubernetes,
             self._check_served,
             self._check_choices,
             partial(check_paths, self),
@@ -464,6 +481,15 @@ class PeerConfig:
     def _check_restart_grace(self) -> None:
         self._set("restart_grace", read_duration(self.restart_grace))
         check_seconds("restart_grace", self.restart_grace, 0, MAX_RESTART_GRACE)
+
+    def _check_kubernetes(self) -> None:
+        if self.kubernetes_cluster is not None or self.kubernetes_namespaces != ():
+            from ._kubernetes import check_cluster_name, read_namespace_rules
+
+            check_cluster_name(self.kubernetes_cluster)
+            rules = read_namespace_rules(self.kubernetes_namespaces).items()
+            entries = (f"{theirs}={ours}".removesuffix("=") for theirs, ours in rules)
+            self._set("kubernetes_namespaces", tuple(entries))
 
     def _check_bind(self) -> None:
         parse_bind(self.bind)
@@ -514,7 +540,7 @@ class PeerConfig:
             raise ConfigError(
                 "profile", f"profile must be one of {known}, not {show_value(self.profile)}"
             )
-        for name in ("allow_scripts", "kubernetes", "routed", "on_parallel", "on_json"):
+        for name in _FLAGS:
             value = getattr(self, name)
             # Text is refused, since "no" would mean yes.
             if value is not None and not isinstance(value, int):

@@ -11,3 +11,4 @@ from ._remote import (
     ApiUnavailable as ApiUnavailable,
     RemoteSource as RemoteSource,
 )
+from ._remote_reconciler import RemoteReconciler as RemoteReconciler

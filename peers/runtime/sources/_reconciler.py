@@ -83,11 +83,11 @@ def source_metrics(
 # In seconds: an instance that another peer has ended is back after this time at the latest.
 _AGAIN = 10.0
 # The numbers of instances that are read, and changed, before other tasks run.
-_LOOKED_AT = 64
-_CHANGED = 8
+LOOKED_AT = 64
+CHANGED = 8
 
 _Subject = tuple[str, str]
-_Key = tuple[str, str | None, int]
+OfferKey = tuple[str, str | None, int]
 
 
 class SourceInstance(NamedTuple):
@@ -102,18 +102,24 @@ class SourceInstance(NamedTuple):
     """Why the source cannot offer it; the log has the reason, and it counts as refused."""
 
     @property
-    def key(self) -> _Key:
+    def key(self) -> OfferKey:
         """Identifies it among the offers of its source."""
         wanted = self.registration
         return wanted.full_name, wanted.id, wanted.place[1] if wanted.id is None else 0
 
 
-class _Held(NamedTuple):
+class Held(NamedTuple):
     """An offer that was registered, with its instance."""
 
     offer: SourceInstance
     subject: _Subject
     said: tuple[object, ...]
+
+    def matches(self, instance: Instance | None) -> bool:
+        """Whether the registry has the instance as it was offered."""
+        if instance is None or _said(instance) != self.said:
+            return False
+        return self.offer.status in (None, instance.own_status)
 
 
 class Reconciler:
@@ -127,8 +133,8 @@ class Reconciler:
         self._is_complete = True
         self._news = trio.Event()
         self._next_pass = trio.Event()
-        self._held: dict[_Key, _Held] = {}
-        self._refused: dict[_Key, str] = {}
+        self._held: dict[OfferKey, Held] = {}
+        self._refused: dict[OfferKey, str] = {}
         self._unread: tuple[str, ...] = ()
         self._left_out: dict[str, str] = {}
         self._steps = 0
@@ -216,7 +222,7 @@ class Reconciler:
         present: dict[_Subject, Instance] = {}
         for each in self._catalog.own(self._source):
             present[each.service, each.id] = each
-            await self._take_turns(_LOOKED_AT)
+            await self._take_turns(LOOKED_AT)
         before, self._held = self._held, {}
         refused, self._refused = self._refused, {}
         spared: set[_Subject] = set()
@@ -240,7 +246,7 @@ class Reconciler:
                     self._complain(offer, why)
             if held is not None:
                 self._held[offer.key] = held
-            await self._take_turns(_LOOKED_AT)
+            await self._take_turns(LOOKED_AT)
         kept = {held.subject for held in self._held.values()} | spared
         # Unreadable parts may define instances of an earlier life, so these stay for now.
         mine = present.keys() if is_complete else {held.subject for held in before.values()}
@@ -249,25 +255,24 @@ class Reconciler:
         self._note_trouble()
 
     async def _reconcile_instance(
-        self, offer: SourceInstance, held: _Held | None, instance: Instance | None
-    ) -> _Held:
+        self, offer: SourceInstance, held: Held | None, instance: Instance | None
+    ) -> Held:
         if offer.problem is not None:
             raise offer.problem
-        is_as_said = instance is not None and held is not None and _said(instance) == held.said
-        if held is None or instance is None or not is_as_said:
+        if held is None or not held.matches(instance):
             return await self._register(offer, held, instance)
         if held.offer == offer:
             return held
         if held.offer.registration != offer.registration or offer.status is None:
             return await self._register(offer, held, instance)
-        await self._take_turns(_CHANGED)
+        await self._take_turns(CHANGED)
         self._catalog.report(*held.subject, offer.status, output=offer.output)
         return held._replace(offer=offer)
 
     async def _register(
-        self, offer: SourceInstance, held: _Held | None, present: Instance | None
-    ) -> _Held:
-        await self._take_turns(_CHANGED)
+        self, offer: SourceInstance, held: Held | None, present: Instance | None
+    ) -> Held:
+        await self._take_turns(CHANGED)
         wanted = replace(offer.registration, source=self._source)
         if offer.status is not None:
             wanted = replace(wanted, status=offer.status)
@@ -282,10 +287,10 @@ class Reconciler:
             )
         if is_new:
             self._log("registered", instance)
-        return _Held(offer, (instance.service, instance.id), _said(instance))
+        return Held(offer, (instance.service, instance.id), _said(instance))
 
     async def _end(self, instance: Instance) -> None:
-        await self._take_turns(_CHANGED)
+        await self._take_turns(CHANGED)
         try:
             self._catalog.deregister(instance.service, instance.id, owner=instance.owner)
         except NotFound:
@@ -298,8 +303,8 @@ class Reconciler:
             self._log("ended", instance)
 
     async def _take_turns(self, steps: int) -> None:
-        self._steps += _LOOKED_AT // steps
-        if self._steps >= _LOOKED_AT:
+        self._steps += LOOKED_AT // steps
+        if self._steps >= LOOKED_AT:
             self._steps = 0
             await trio.lowlevel.checkpoint()
 

@@ -3,8 +3,8 @@
 import json
 import ssl
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from email.utils import parsedate_to_datetime
 from time import time
 from typing import Any
@@ -15,11 +15,11 @@ import trio
 
 from gossamer.gossip import Backoff
 from gossamer.peers.model import FailingComponent, format_address
-from gossamer.peers.model.api import Catalog, Metric
+from gossamer.peers.model.api import Metric, SourceCatalog
 from gossamer.peers.system.http_client import HttpExchange, encode_request
 from gossamer.peers.system.log import logger
 
-from ._reconciler import Reconciler
+from ._remote_reconciler import RemoteReconciler
 
 # Reads JSON from the HTTP APIs of other systems: one document, or a stream of them.
 
@@ -144,6 +144,8 @@ class ApiStream:
 
     async def accepted(self) -> None:
         """Wait until the API has accepted the request; raises `ApiUnavailable`."""
+        with _reading():
+            await self._exchange.receive_head()
         while self._exchange.status != 200:
             await self._read()
 
@@ -179,12 +181,8 @@ class ApiStream:
 
     async def _read(self) -> None:
         exchange = self._exchange
-        try:
+        with _reading():
             piece = await exchange.receive()
-        except (h11.RemoteProtocolError, trio.BrokenResourceError) as error:
-            raise ApiUnavailable(
-                f"its response is truncated ({error.__cause__ or error})"
-            ) from error
         self._unread += piece
         if len(self._unread) > self._most:
             raise ApiUnavailable(f"a document has more than {self._most >> 20} MiB")
@@ -193,6 +191,14 @@ class ApiStream:
             if exchange.status != 200:
                 after = _read_after(exchange.header("retry-after"))
                 raise ApiRefusal(exchange.status, _message(bytes(self._unread)), after)
+
+
+@contextmanager
+def _reading() -> Iterator[None]:
+    try:
+        yield
+    except (h11.RemoteProtocolError, trio.BrokenResourceError) as error:
+        raise ApiUnavailable(f"its response is truncated ({error.__cause__ or error})") from error
 
 
 def _parse(data: bytes) -> Any:
@@ -240,8 +246,8 @@ _AGAIN_MOST = 30.0
 class RemoteSource(ABC):
     """A source behind an API.
 
-    While the API does not answer, the registered instances stay: services keep running without the
-    system that started them.
+    While the API does not answer, the registered instances stay, marked as stale: services keep
+    running without the system that started them.
     """
 
     name: str
@@ -250,25 +256,39 @@ class RemoteSource(ABC):
         """`where` is the name of the API in the log."""
         self._where = where
         self._peer = peer
-        self._reconciler: Reconciler | None = None
+        self._reconciler: RemoteReconciler | None = None
         self._trouble: str | None = None
         self._backoff = Backoff(_AGAIN_FIRST, _AGAIN_MOST)
         self._rested = 0.0
         self._hurry = trio.CancelScope()
 
     @abstractmethod
-    async def _follow(self, reconciler: Reconciler) -> None:
+    async def _follow(self, reconciler: RemoteReconciler) -> None:
         """Give the reconciler the list, and again after each change; call `_answered` on answers.
 
         The source calls it again when it returns, and after a pause if it raises `ApiUnavailable`.
         Wait within the scope `_hurry`, which `reload` cancels.
         """
 
+    @abstractmethod
+    def _relist(self) -> None:
+        """Read the whole list soon, but not during a pause after an error."""
+
+    def _group(self) -> str:
+        """Return the `SourceState.group`."""
+        return ""
+
     async def serve(
-        self, catalog: Catalog, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+        self,
+        catalog: SourceCatalog,
+        *,
+        task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Register the services until cancelled; it has started before the API has answered."""
-        self._reconciler = reconciler = Reconciler(catalog, self.name, peer=self._peer)
+        self._reconciler = reconciler = RemoteReconciler(
+            catalog, self.name, peer=self._peer, relist=self._relist
+        )
+        reconciler.group = self._group()
         async with trio.open_nursery() as nursery:
             await nursery.start(reconciler.serve)
             task_status.started()
@@ -276,8 +296,12 @@ class RemoteSource(ABC):
                 try:
                     await self._follow(reconciler)
                 except Exception as error:  # noqa: BLE001 - an odd answer must not end this peer
-                    self._note(str(error) if isinstance(error, ApiUnavailable) else repr(error))
-                    await self._rest(error.after if isinstance(error, ApiUnavailable) else 0.0)
+                    await self._back_off(error)
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether it has registered its first list, and the mesh has it."""
+        return self._reconciler is not None and self._reconciler.is_ready
 
     def reload(self) -> None:
         """Read everything again."""
@@ -291,6 +315,11 @@ class RemoteSource(ABC):
     def trouble(self) -> FailingComponent | None:
         """The entries that cannot be read or registered now; None if there are none."""
         return None if self._reconciler is None else self._reconciler.trouble
+
+    async def _back_off(self, error: Exception) -> None:
+        """Report an error, and wait before the next attempt."""
+        self._note(str(error) if isinstance(error, ApiUnavailable) else repr(error))
+        await self._rest(error.after if isinstance(error, ApiUnavailable) else 0.0)
 
     async def _rest(self, least: float = 0.0) -> None:
         """Wait before the next attempt: longer each time, until the API has worked for a while.
@@ -307,10 +336,13 @@ class RemoteSource(ABC):
         """Record that the API answers."""
         self._note(None)
 
-    def _note(self, trouble: str | None, so: str = "its services are unchanged") -> None:
+    def _note(self, trouble: str | None, *, workaround: str = "") -> None:
+        """Record why the API cannot be followed; with a `workaround`, the source stays current."""
         before, self._trouble = self._trouble, trouble
         if self._reconciler is not None:
             self._reconciler.lack(() if trouble is None else (f"{self._where}: {trouble}",))
+            self._reconciler.set_readable(trouble is None or bool(workaround))
+        so = workaround or "its services are unchanged"
         extra = {"peer": self._peer, "about": self._where, "topic": self.name}
         if trouble is not None and trouble != before:
             logger.warning("%s: %s; %s", self._where, trouble, so, extra=extra)

@@ -36,6 +36,7 @@ When other things change:
     _self_preservation    keeps the instances of lost peers after a mass loss; _mass_loss ends that
     _recovery             restores this peer's instances after a restart
     _readiness            says whether lookups show all records that have arrived
+    _source_states        marks the instances of sources that are not current
     _tombstones           remembers removals, for other peers that restart with ended instances
     _expiry_grace         keeps showing a lease that expired elsewhere, until its owner responds
     _standbys             keeps showing the latest values, until the next owner has copied them

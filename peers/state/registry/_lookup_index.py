@@ -9,6 +9,7 @@ from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from itertools import islice
 
 from gossamer.gossip import STRICT, BoundedMap, Doubt, Quarantine, Reason
 from gossamer.peers.model import (
@@ -231,6 +232,9 @@ class LookupIndex:
         self._dirty: dict[str, None] = {}
         # By service: the number of records that were set aside.
         self._left_out: dict[str, int] = {}
+        self.stale_sources: Mapping[tuple[str, str], Reason] = {}
+        """The sources that are not current, by owner and name; call `recheck` after a change."""
+        self.stale_services: dict[str, Reason] = {}
         self._snapshots: dict[str, Snapshot] = {}
         # The services whose last snapshot was made with packed instances.
         self._packed: set[str] = set()
@@ -321,6 +325,10 @@ class LookupIndex:
             if service is not None and self.suspects.update(name, service.up.freeze()):
                 self._dirty[name] = None
 
+    def recheck(self, instances: Iterable[InstanceKey]) -> None:
+        """Have the next commit compute the reasons of these instances' services again."""
+        self._dirty.update((one_name(service), None) for service, _ in instances)
+
     def counts(self, name: str) -> tuple[int, int, int]:
         """Return how many instances of a service are `UP`, unverified of these, and there."""
         service = self._services.get(name)
@@ -360,6 +368,8 @@ class LookupIndex:
     def reasons(self) -> tuple[Reason, ...]:
         """The reasons why some answers are degraded; empty if none is."""
         reasons = self._reasons_if_unverified if self.unverified else self._reasons
+        if self.stale_services:
+            reasons += tuple(islice(self.stale_services.values(), 1))
         return (*reasons, left_out(sum(self._left_out.values()))) if self._left_out else reasons
 
     def set_reasons(self, reasons: tuple[Reason, ...]) -> bool:
@@ -418,11 +428,17 @@ class LookupIndex:
 
     def _reasons_of(self, service: str, unverified: int) -> tuple[Reason, ...]:
         reasons = self._reasons_if_unverified if unverified else self._reasons
+        if (stale := self.stale_services.get(service)) is not None:
+            reasons += (stale,)
         records = self._left_out.get(service)
         return (*reasons, left_out(records)) if records else reasons
 
     def _freeze(self, name: str) -> None:
         service = self._services.get(name)
+        if service is not None and (stale := self._stale_reason(service)) is not None:
+            self.stale_services[name] = stale
+        else:
+            self.stale_services.pop(name, None)
         if service is not None and service.shown:
             self._emptied.pop(name, None)
             if name not in self._snapshots:
@@ -440,6 +456,17 @@ class LookupIndex:
             forgotten = self._emptied.keep(name, self.index)
             if forgotten is not None:
                 self._unknown_index = forgotten[1]
+
+    def _stale_reason(self, service: _ServiceInstances) -> Reason | None:
+        if not self.stale_sources:
+            return None
+        owners = {owner for owner, _ in self.stale_sources}
+        for shown in service.shown.values():
+            if shown.owner in owners:
+                source = (shown.record if isinstance(shown, PackedInstance) else shown).source
+                if (reason := self.stale_sources.get((shown.owner, source))) is not None:
+                    return reason
+        return None
 
     def _make_snapshot(self, name: str, service: _ServiceInstances) -> Snapshot:
         reasons = self._reasons_of(name, service.unverified)

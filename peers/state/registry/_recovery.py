@@ -6,6 +6,7 @@ They keep their old stamps, so decisions that were made meanwhile win, even if t
 If this peer's disk has an earlier life, it also restores instances without a lease that other
 programs registered through it, such as over HTTP; those with checks only from the disk, since the
 mesh lacks their definitions. A peer with an empty disk is a new host.
+After a restart grace, the instances of a remote source return without a disk, until its first list.
 Permanent instances return in any case, as new copies.
 All others ended with the earlier life; their overrides are kept for the next registration.
 """
@@ -20,6 +21,7 @@ from gossamer.peers.state.records import (
     INSTANCES,
     REMOTE_OPS,
     REPORTS,
+    RESTART_GRACE,
     InstanceKey,
     Record,
     RecordRefused,
@@ -62,7 +64,10 @@ class InstanceRecovery:
         reports: RemoteOpQueue,
         quarantine: Quarantine,
         notify: Notify,
+        awaits_list: Callable[[str], bool],
     ) -> None:
+        """`awaits_list` says whether this peer has a source of a name, still without a list."""
+        self._awaits_list = awaits_list
         self._notify = notify
         self._quarantine = quarantine
         self._own = own
@@ -71,7 +76,7 @@ class InstanceRecovery:
         self._tombstones = tombstones
         self._config = config
         self._age = 0.0
-        self._is_kept = self._is_from_disk = False
+        self._is_kept = self._is_from_disk = self._had_grace = False
         # Records that return unchanged. They are published together, since a peer may have 20,000
         # of them, and answers no request before that.
         self._returning: dict[InstanceKey, bytes] = {}
@@ -98,6 +103,7 @@ class InstanceRecovery:
         `kept` means that this peer's disk has an earlier life, so that instances can outlive it.
         """
         self._age, self._is_kept, self._is_from_disk = age, kept, is_from_disk
+        self._had_grace = RESTART_GRACE in records
         self._withdraw_ended(records, now)
         for key, value in records.items():
             resume = self._families.get(family_of(key))
@@ -186,6 +192,8 @@ class InstanceRecovery:
     def _returns(self, record: Record) -> bool:
         if record.checks and not self._is_from_disk:
             return False
+        if self._had_grace and self._awaits_list(record.source):
+            return not record.lives_with
         return self._is_kept and record.source != "process" and not record.lives_with
 
     def _publish(self, subject: InstanceKey, record: Record, now: float, age: float) -> None:

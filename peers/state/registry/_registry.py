@@ -23,6 +23,7 @@ from gossamer.peers.model import (
     Registration,
     RegistryConfig,
     ServiceSummary,
+    SourceState,
     check_namespace,
     check_override_status,
     check_subject,
@@ -115,6 +116,7 @@ class Registry:
         self.suspects = inside.view.services.suspects
         self.drains = inside.view.drains
         self.permanents = inside.permanents
+        self.sources = inside.sources
         self.follow = inside.changes.follow
         self.ended = inside.changes.ended
         self.noops = inside.tombstones.noops
@@ -557,6 +559,21 @@ class Registry:
         with raising_unavailable():
             self._mesh.publish(FAILURE, encode([FORM]), now)
 
+    def publish_source(self, source: str, state: SourceState, now: float) -> None:
+        """Publish the state of a remote source of this peer."""
+        with raising_unavailable():
+            self.sources.publish(source, state, now)
+        self._commit(now)
+
+    def copy_from_replica(
+        self, source: str, replica: str, subject: InstanceKey, now: float
+    ) -> bool:
+        """As `Sources.copy`."""
+        with raising_unavailable():
+            has_list = self.sources.copy(source, replica, subject, now)
+        self._commit(now)
+        return has_list
+
     def refresh(self, subjects: Iterable[InstanceKey], now: float) -> None:
         """Update these instances in lookups."""
         self._advance_leases(now)
@@ -668,6 +685,7 @@ class Registry:
         changed = self.maintenances.changed() + self._view.outdated_owners()
         for name in (*judged, *changed, *self._view.returns.release(now)):
             self._view.refresh(name, now)
+        self.sources.update()
 
     # An action may come before a tick that is due. Without this, it could find an instance whose
     # time is over, which would be gone after the action.

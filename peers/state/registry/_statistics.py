@@ -15,6 +15,11 @@ REGISTRY: tuple[Statistic, ...] = (
         "Instances whose owner does not respond to this peer, so that they may be out of date.",
     ),
     gauge("services", "services", "Services that have an instance."),
+    gauge(
+        "services_stale",
+        "services",
+        "Services with instances from a source that no peer can read at present.",
+    ),
     gauge("leases", "leases", "This peer's own instances that need heartbeats."),
     counter("leases_expired", "leases", "Leases that expired without a heartbeat."),
     counter(

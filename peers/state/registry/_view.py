@@ -189,6 +189,7 @@ class RegistryView:
             "instances": self.services.instances,
             "instances_unverified": self.services.unverified,
             "services": len(self.services.snapshots),
+            "services_stale": len(self.services.stale_services),
             "refused_records": self._reading.refused,
             "unknown_records": self._reading.unknown,
             "refused_owners": self._instances.waiting,

@@ -43,6 +43,7 @@ from gossamer.peers.state.records import (
     NOOPS,
     REMOTE_OPS,
     REPORTS,
+    SOURCE_STATES,
     Family,
     Ignored,
     MemberFromDisk,
@@ -72,6 +73,7 @@ from ._record_reader import PropagationDelays
 from ._recovery import InstanceRecovery
 from ._remote_op_queue import RemoteOpQueue
 from ._self_preservation import SelfPreservation
+from ._source_states import Sources, SourceStates
 from ._statistics import HasCounters
 from ._tombstones import InstanceTombstones
 from ._view import RegistryView
@@ -112,6 +114,7 @@ class RegistryObjects:
         self.loss_reports = LossReports(mesh, self.lost_services)
         self.maintenances = Maintenances(mesh)
         self.arrivals = PropagationDelays(mesh.clock, round(wall() * 1000))
+        source_states = SourceStates()
         self.view = view = RegistryView(
             mesh,
             wall=wall,
@@ -129,6 +132,7 @@ class RegistryObjects:
                 LOSS_REPORT: self.loss_reports,
                 LOST_SERVICES: self.lost_services,
                 NOOPS: tombstones.noops,
+                SOURCE_STATES: source_states,
             },
             quarantine=quarantine,
         )
@@ -141,6 +145,7 @@ class RegistryObjects:
         self.own = OwnRecords(mesh, view, config, self.readiness, zone)
         view.followed = self.own.provenance
         self.marks = FailingMarks(mesh.name, self.own, notify)
+        self.sources = Sources(mesh, view, self.own, source_states)
         remote_ops = RemoteOpQueue(mesh, view, remote_op_record_key, config=config)
         reports = RemoteOpQueue(mesh, view, report_key, config=config)
         self.remote_ops, self.queues = remote_ops, (remote_ops, reports)
@@ -166,6 +171,7 @@ class RegistryObjects:
         self.recovery = InstanceRecovery(
             self.own, self.reconciler, mesh.clock, tombstones, config,
             remote_ops=remote_ops, reports=reports, quarantine=quarantine, notify=notify,
+            awaits_list=partial(source_states.awaits_list, mesh.name),
         )  # fmt: skip
         self.home = DefaultAddress(default_address, self.own)
         self.subscriptions = ServiceSubscribers(view.services, quarantine)
@@ -251,6 +257,7 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
                 inside.quarantine.attempt("registry", _update_losses, inside, event, name, now)
                 inside.view.member_changed(name, now)
                 inside.own.zones.member_changed(name)
+                inside.sources.member_changed(name)
                 inside.reconciler.review(name, now)
 
 

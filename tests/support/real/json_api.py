@@ -63,14 +63,17 @@ class JsonApi:
     async def serve(self, listeners: Any, *, task_status: Any = trio.TASK_STATUS_IGNORED) -> None:
         """Serve until `stop`; it can be called again after that."""
         with trio.CancelScope() as self._serving:
-            await trio.serve_listeners(self._handle, listeners, task_status=task_status)
+            await trio.serve_listeners(self.handle, listeners, task_status=task_status)
 
-    async def _handle(self, stream: trio.abc.Stream) -> None:
+    async def handle(self, stream: trio.abc.Stream) -> None:
+        """Serve one connection."""
         with suppress(trio.BrokenResourceError, trio.ClosedResourceError, h11.RemoteProtocolError):
             async with stream:
                 connection = h11.Connection(h11.SERVER)
                 while type(request := connection.next_event()) is not h11.Request:
-                    connection.receive_data(bytes(await stream.receive_some(65_536)))
+                    if not (data := await stream.receive_some(65_536)):
+                        return
+                    connection.receive_data(bytes(data))
                 target = request.target.decode()
                 self.asked.append(target)
                 self.headers.append({k.decode(): v.decode() for k, v in request.headers})

@@ -3,42 +3,45 @@
 The source subscribes to events before it lists the containers, so it misses no change in between.
 After an event it lists all containers again, and reads the details of new and changed ones.
 It also lists them once a minute, since events can be lost.
+A stop applies at once, without a list: dockerd removes its socket before it stops its containers.
 Some engines, such as Podman 4.3, send no event when the result of a health check changes. So, if a
 container has such a check, the source lists the healthy ones every few seconds.
 """
 
 import signal
 import socket
-from collections.abc import Mapping
-from typing import Any, cast
-from urllib.parse import quote, urlsplit
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple, cast
+from urllib.parse import quote
 
 import trio
 
-from gossamer.peers.inputs import at_home
-from gossamer.peers.model import BadInput, ConfigError, Registration, parse_address
+from gossamer.peers.model import BadInput, Registration, is_loopback
 from gossamer.peers.runtime.sources import (
     Api,
     ApiRefusal,
-    ApiStream,
     ApiUnavailable,
-    Reconciler,
+    RemoteReconciler,
     RemoteSource,
     SourceInstance,
 )
 from gossamer.peers.system.log import logger
 
+from ._options import read_engine
 from ._registrator_variables import (
     Unclaimed,
+    has_address,
+    name_of,
     network_of,
     offers_of,
     share_ports,
+    unregistered_names,
     withheld_variables,
 )
 
 # The oldest version with the fields used here, as in Docker 19.03 and Podman 3.
 _VERSION = 1, 40
-_EVENTS = "/events?filters=" + quote('{"type":["container"]}')
+_EVENTS = "/events?filters=" + quote('{"type":["container","network"]}')
 # Podman lists paused containers only on request.
 _RUNNING = "/containers/json?filters=" + quote('{"status":["running","paused"]}')
 _HEALTHY = "/containers/json?filters=" + quote('{"health":["healthy"]}')
@@ -50,32 +53,19 @@ _LOOK_EVERY = 60.0
 _ASK_HEALTH_EVERY = 5.0
 # The start of a container causes several events.
 _GATHER = 0.1
-_GATHER_MOST = 1.0
 # A container that still runs this long after its stop signal has ignored it.
 _STOP_TIMEOUT = 120.0
 # Events that do not change a container, such as those of each health check.
 _IDLE = ("exec", "top", "attach", "detach", "resize", "copy", "archive", "export", "commit")
 
 
-def read_engine(text: str) -> tuple[str | tuple[str, int], bool]:
-    """Return the address of an engine, or the path of its socket; and whether it is `explicit`.
+class _Stop(NamedTuple):
+    """A stop signal or an exit, which only an event reveals."""
 
-    Raises `ConfigError`.
-    """
-    url = urlsplit(text)
-    try:
-        if url.query in {"", "explicit"}:
-            if url.scheme == "unix" and url.path and url.netloc in {"", "~"}:
-                return at_home(url.netloc + url.path), bool(url.query)
-            if url.scheme in {"tcp", "http"} and url.path in {"", "/"}:
-                return parse_address(url.netloc, "containers"), bool(url.query)
-    except BadInput:
-        pass
-    raise ConfigError(
-        "containers",
-        "containers must be the URL of an engine, such as unix:///run/podman/podman.sock or"
-        f" tcp://127.0.0.1:2375, not {text!r}",
-    )
+    started_at: object
+    """The `StartedAt` of the run that it ends; None if the container was not known yet."""
+    expires_at: float
+    has_exited: bool
 
 
 class ContainerSource(RemoteSource):
@@ -86,30 +76,62 @@ class ContainerSource(RemoteSource):
     def __init__(self, engine: str, *, peer: str) -> None:
         """Raises `ConfigError` if `engine` is not the URL of one."""
         super().__init__(f"the engine {engine}", peer=peer)
-        place, self._is_explicit = read_engine(engine)
+        place, self._options = read_engine(engine)
         self._api = Api(place)
         self._version = ""
         self._host = socket.gethostname()
-        # By the containers' ids; missing details are read with the next list.
-        self._known: dict[str, Mapping[str, Any]] = {}
+        # By the containers' ids: the last list, and the details that need not be read again.
+        self._containers: dict[str, Mapping[str, Any]] = {}
+        self._unchanged: set[str] = set()
         self._offers: dict[str, tuple[SourceInstance, ...]] = {}
         # Whether a container only keeps the network of others.
         self._keeps: dict[str, bool] = {}
-        # Until when each container counts as stopping; only an event reveals that.
-        self._stopping: dict[str, float] = {}
-        self._warned: set[str] = set()
+        self._stops: dict[str, _Stop] = {}
+        self._changed = trio.Event()
+        self._warnings: set[str] = set()
 
-    async def _follow(self, reconciler: Reconciler) -> None:
-        """Follow the containers until there was no change for a minute."""
-        self._known.clear()
+    def reload(self) -> None:
+        """Read all containers again."""
+        self._relist()
+        super().reload()
+
+    def _relist(self) -> None:
+        self._unchanged.clear()
+        self._changed.set()
+
+    async def _follow(self, reconciler: RemoteReconciler) -> None:
+        """Follow the containers until the stream of events fails."""
+        self._unchanged.clear()
         self._keeps.clear()
+        # The start of another run may have been missed.
+        self._stops = {name: stop for name, stop in self._stops.items() if stop.started_at}
         self._version = await self._agree()
         async with self._api.stream(self._version + _EVENTS) as events:
+            failure: Exception = ApiUnavailable("the event stream was closed")
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._keep_listing, reconciler)
+                try:
+                    while (event := await events.next()) is not None:
+                        self._handle(event, reconciler)
+                except Exception as error:  # noqa: BLE001 - raised below, outside a group
+                    failure = error
+                nursery.cancel_scope.cancel()
+        if isinstance(failure, ApiRefusal):  # it may refuse only the events
             await self._look(reconciler)
-            await self._await_change(events, _LOOK_FIRST)
-            await self._look(reconciler)
-            while await self._await_change(events, _LOOK_EVERY):
+        raise failure
+
+    async def _keep_listing(self, reconciler: RemoteReconciler) -> None:
+        patience = _LOOK_FIRST
+        while True:
+            try:
+                self._changed = trio.Event()
                 await self._look(reconciler)
+                self._answered()
+                await self._await_change(patience)
+                patience = _LOOK_EVERY
+            except Exception as error:  # noqa: BLE001 - events must still be read
+                self._unchanged.clear()
+                await self._back_off(error)
 
     async def _agree(self) -> str:
         """Return the version of the API to use: the oldest one that both sides support."""
@@ -120,50 +142,78 @@ class ContainerSource(RemoteSource):
             raise ApiUnavailable(f"its version has an unexpected format ({error!r})") from None
         return "/v" + ".".join(map(str, max(oldest, _VERSION)))
 
-    async def _look(self, reconciler: Reconciler) -> None:
+    async def _look(self, reconciler: RemoteReconciler) -> None:
         """Give the reconciler the services of the running containers."""
-        running = await self._list(_RUNNING)
-        known, self._known = self._known, {}
-        for name in running:
-            found = known.get(name)
-            self._known[name] = await self._inspect(name) if found is None else found
-        containers = {name: each for name, each in self._known.items() if each}
-        owners = {owner for each in containers.values() if (owner := network_of(each))}
-        keepers = [name for name in owners if await self._is_keeper(name)]
+        with reconciler.listing():
+            await self._read_containers()
+            self._offer_all(reconciler)
+
+    async def _read_containers(self) -> None:
+        containers = {}
+        for name in await self._list(_RUNNING):
+            known = self._containers.get(name) if name in self._unchanged else None
+            self._unchanged.add(name)  # first, since an event may arrive during the request
+            if container := known or await self._inspect(name):
+                containers[name] = container
+        for owner in {owner for each in containers.values() if (owner := network_of(each))}:
+            await self._ask_if_keeper(owner)
+        self._containers = containers
+        self._unchanged &= containers.keys()
+        owners = set(map(network_of, containers.values()))
+        self._keeps = {name: keeps for name, keeps in self._keeps.items() if name in owners}
+        self._stops = {name: stop for name, stop in self._stops.items() if self._holds(name, stop)}
+
+    def _holds(self, name: str, stop: _Stop) -> bool:
+        """Whether a stop still applies, according to the list that was just read."""
+        if trio.current_time() >= stop.expires_at:
+            return False
+        container = self._containers.get(name)
+        return container is None or stop.started_at in (None, _started_at(container))
+
+    def _offer_all(self, reconciler: RemoteReconciler) -> None:
+        exited = {name for name, stop in self._stops.items() if stop.has_exited}
+        containers = {name: each for name, each in self._containers.items() if name not in exited}
+        keepers = [name for name, is_keeper in self._keeps.items() if is_keeper]
         ports, unclaimed = share_ports(containers, keepers)
-        now = trio.current_time()
-        self._stopping = {
-            name: end for name, end in self._stopping.items() if name in containers and now < end
-        }
-        self._offers = {
-            name: tuple(
+        self._offers, left_out = {}, {}
+        for name, container in containers.items():
+            only, stopping = ports.get(name), name in self._stops
+            self._offers[name] = tuple(
                 offers_of(
-                    each,
-                    self._host,
-                    only=ports.get(name),
-                    explicit=self._is_explicit,
-                    stopping=name in self._stopping,
+                    container, self._host, only=only, options=self._options, stopping=stopping
                 )
             )
-            for name, each in containers.items()
-        }
-        self._answered()
-        self._warn_of_secrets()
+            left_out |= unregistered_names(container, only, self._options)
         offers = [offer for each in self._offers.values() for offer in each]
         reconciler.want([*offers, *map(_unclaimed, unclaimed)])
+        reconciler.leave_out(left_out)
+        warnings = set(self._find_warnings(reconciler.default_address))
+        for warning in sorted(warnings - self._warnings):
+            extra = {"peer": self._peer, "about": warning, "topic": "containers"}
+            logger.warning("%s", warning, extra=extra)
+        self._warnings = warnings
 
-    def _warn_of_secrets(self) -> None:
-        registered = {name for name, offers in self._offers.items() if offers}
-        for name in sorted(registered - self._warned):
-            if variables := withheld_variables(self._known[name]):
-                logger.warning(
-                    "container %s: not publishing variables named like secrets: %s; to publish one"
-                    " as metadata, make it a label",
-                    self._known[name]["Name"].removeprefix("/"),
-                    ", ".join(variables),
-                    extra={"peer": self._peer, "about": name, "topic": "secrets"},
+    def _find_warnings(self, home: str) -> Iterator[str]:
+        is_bridged = any(has_address(container, home) for container in self._containers.values())
+        for name, offers in self._offers.items():
+            container = self._containers[name]
+            if offers and (variables := withheld_variables(container, self._options)):
+                yield (
+                    f"container {name_of(container)}: not publishing variables that look like"
+                    f" secrets: {', '.join(variables)}; to publish one as metadata, make it a label"
                 )
-        self._warned = registered
+            for offer in offers:
+                address, port = offer.registration.address, offer.registration.port
+                if address is None and is_bridged:
+                    yield (
+                        f"published ports are registered at {home}, which is this peer's container"
+                        " and not the host: add the option address=HOST to the engine's URL"
+                    )
+                elif address is not None and is_loopback(address):
+                    yield (
+                        f"container {name_of(container)}: port {port} is bound to {address}, so"
+                        " only lookups on this host return it"
+                    )
 
     async def _list(self, path: str) -> list[str]:
         """Return the ids of the containers at a path of the API."""
@@ -182,10 +232,13 @@ class ContainerSource(RemoteSource):
                 return {}  # it has just ended, or not fully started; an event will follow
             raise
         try:
-            if found["HostConfig"].get("NetworkMode") == "host" and found.get("Image"):
+            is_on_host = found["HostConfig"].get("NetworkMode") == "host"
+            if (is_on_host or self._options.network is not None) and found.get("Image"):
                 found["Config"]["ExposedPorts"] = await self._exposed(found)
             network_of(found)
-            list(offers_of(found, self._host))
+            list(offers_of(found, self._host, options=self._options))
+            unregistered_names(found, None, self._options)
+            has_address(found, "")
         except (AttributeError, KeyError, TypeError, ValueError) as error:
             extra = {"peer": self._peer, "about": name, "topic": "containers"}
             logger.error("cannot read container %.12s: %r", name, error, extra=extra)
@@ -203,63 +256,72 @@ class ContainerSource(RemoteSource):
             return exposed
         return (image.get("Config") or {}).get("ExposedPorts")
 
-    async def _is_keeper(self, name: str) -> bool:
+    async def _ask_if_keeper(self, name: str) -> None:
         if name not in self._keeps:
             try:
                 said = await self._api.get(f"{_PODMAN}/containers/{quote(name)}/json")
             except ApiRefusal:
                 said = {}
             self._keeps[name] = isinstance(said, dict) and said.get("IsInfra") is True
-        return self._keeps[name]
 
-    async def _await_change(self, events: ApiStream, patience: float) -> bool:
-        """Return after a change; False means that all details must be read again."""
-        with trio.move_on_after(patience) as self._hurry:
-            is_news = False
-            while not is_news:
+    async def _await_change(self, patience: float) -> None:
+        """Return after a change, or when all details must be read again."""
+        with trio.move_on_after(patience) as timeout:
+            while not self._changed.is_set():
                 with trio.move_on_after(_ASK_HEALTH_EVERY) as pause:
-                    is_news = self._concerns(await events.next())
-                if pause.cancelled_caught:
-                    is_news = await self._has_turned()
-        if self._hurry.cancelled_caught:
-            self._known.clear()
-            return False
-        with trio.move_on_after(_GATHER_MOST):
-            is_quiet = False
-            while not is_quiet:
-                with trio.move_on_after(_GATHER) as pause:
-                    self._concerns(await events.next())
-                is_quiet = pause.cancelled_caught
-        return True
+                    await self._changed.wait()
+                if pause.cancelled_caught and await self._has_turned():
+                    return
+        if timeout.cancelled_caught:
+            self._unchanged.clear()
+        await trio.sleep(_GATHER)
 
     async def _has_turned(self) -> bool:
         """Whether the result of a health check has changed; its container is then read again."""
-        said = {name: offers[0].status for name, offers in self._offers.items() if offers}
+        said = {
+            name: offers[0].status
+            for name, offers in self._offers.items()
+            if offers and name not in self._stops
+        }
         checked = {name: status == "UP" for name, status in said.items() if status is not None}
         if not checked:
             return False
         healthy = set(await self._list(_HEALTHY))
         turned = [name for name, was_healthy in checked.items() if was_healthy != (name in healthy)]
-        for name in turned:
-            self._known.pop(name, None)
+        self._unchanged.difference_update(turned)
         return bool(turned)
 
-    def _concerns(self, event: Any) -> bool:
-        """Whether an event changes a container, which is then read again."""
-        if event is None:
-            raise ApiUnavailable("the event stream was closed")
+    def _handle(self, event: Any, reconciler: RemoteReconciler) -> None:
+        """Apply a stop, and have the container of an event read again."""
         try:
-            action, name = str(event["Action"]), event["Actor"]["ID"]
-        except (KeyError, TypeError):
-            return False
+            action, attributes = str(event["Action"]), event["Actor"].get("Attributes")
+            is_network = event.get("Type") == "network"
+            name = str(attributes["container"] if is_network else event["Actor"]["ID"])
+        except (AttributeError, KeyError, TypeError):
+            return
         if action.startswith(_IDLE):
-            return False
-        container = self._known.pop(name, {})
-        if action == "kill" and _is_stop_signal(event["Actor"].get("Attributes"), container):
-            self._stopping[name] = trio.current_time() + _STOP_TIMEOUT
-        elif action in ("start", "restart"):
-            self._stopping.pop(name, None)
-        return True
+            return
+        self._unchanged.discard(name)
+        has_exited = action in ("die", "died")
+        container = self._containers.get(name, {})
+        if has_exited or (action == "kill" and _is_stop_signal(attributes, container)):
+            self._stop(name, reconciler, has_exited=has_exited)
+        elif action in ("start", "restart") and self._stops.pop(name, None) is not None:
+            self._containers.pop(name, None)  # these are the details of the run that has stopped
+        if not has_exited:
+            self._changed.set()
+
+    def _stop(self, name: str, reconciler: RemoteReconciler, *, has_exited: bool) -> None:
+        started_at = _started_at(self._containers.get(name, {}))
+        self._stops[name] = _Stop(started_at, trio.current_time() + _STOP_TIMEOUT, has_exited)
+        if name in self._containers:
+            self._offer_all(reconciler)
+        if has_exited:
+            self._containers.pop(name, None)
+
+
+def _started_at(container: Mapping[str, Any]) -> object:
+    return container.get("State", {}).get("StartedAt")
 
 
 def _is_stop_signal(attributes: object, container: Mapping[str, Any]) -> bool:

@@ -11,8 +11,8 @@ The variables stand in the environment or in the labels of the container, and la
     SERVICE_80_NAME     the name for port 80 of the container alone; the others work likewise
 
 Each published port is one instance, and so is each port of a container in the host's network that
-its image exposes or its variables name.
-Metadata reaches every peer and disk, so environment variables named like secrets are withheld.
+its image exposes or its variables name. The option `network` does the same for other networks.
+Metadata reaches every peer and disk, so environment variables that look like secrets are withheld.
 """
 
 import re
@@ -27,8 +27,12 @@ from gossamer.peers.model import (
     InstanceStatus,
     KnownStatus,
     Registration,
+    is_loopback,
 )
 from gossamer.peers.runtime.sources import SourceInstance
+
+from ._credentials import is_secret_name, is_secret_value
+from ._options import DEFAULT_OPTIONS, EngineOptions
 
 _PREFIX = "SERVICE_"
 _OF_PORT = re.compile(r"(\d{1,5})_(.+)")
@@ -43,12 +47,8 @@ _CHECKED = {
     "http_method", "https_method", "grpc_use_tls", "tls_skip_verify", "interval", "timeout",
     "deregister_after", "initial_status",
 }  # fmt: skip
-# `APIKEY` and `KEY_2` match; `KEYSPACE`, `BYPASS` and `AUTHOR` do not.
-_SECRET = re.compile(
-    r"secret|passw|passphrase|credential|base64|connection_?string"
-    r"|(key|token|pwd)s?(?![a-z])"
-    r"|(?<![a-z])((db)?pass|pw|psk|auth|authorization|bearer|jwt|dsn|salt|creds?)(?![a-z])"
-)
+_IMAGE_ID = re.compile(r"sha256:[0-9a-f]+|[0-9a-f]{12,64}")
+_SHORTEST_ID = 4
 _EVERYWHERE = {"", "0.0.0.0", "::"}
 # By the result of the engine's health check.
 _STATUSES: Mapping[str, KnownStatus] = {
@@ -72,17 +72,20 @@ def offers_of(
     host: str,
     *,
     only: frozenset[int] | None = None,
-    explicit: bool = False,
+    options: EngineOptions = DEFAULT_OPTIONS,
     stopping: bool = False,
 ) -> Iterator[SourceInstance]:
     """Yield the services of a container, as the engine describes it: all, or of these ports.
 
-    With `explicit`, ports without a variable for the name are left out.
     `stopping` says that the container has received its stop signal.
     Raises `KeyError`, `TypeError` or the like for a description of another shape.
     """
-    variables = _variables(container["Config"])
-    ports = [each for each in _ports(container, variables) if only is None or each.exposed in only]
+    variables = _variables(container["Config"], options)
+    ports = [
+        port
+        for port in _ports(container, variables, options)
+        if only is None or port.exposed in only
+    ]
     status, output = _status(container["State"])
     if stopping:
         status, output = "DOWN", "the container is stopping"
@@ -91,12 +94,12 @@ def offers_of(
     for port in ports:
         own = variables.get(port.exposed, {})
         said = {**variables.get(None, {}), **own}
-        if said.get("ignore") or (explicit and not said.get("name")):
+        if said.get("ignore") or (options.explicit and not said.get("name")):
             continue
-        name = said.get("name") or _image(container["Config"]["Image"])
+        name = said.get("name") or _default_name(container)
         if len(ports) > 1 and "name" not in own:
             name += f"-{port.exposed}"
-        made = f"{host}:{container['Name'].removeprefix('/')}:{port.exposed}"
+        made = f"{host}:{name_of(container)}:{port.exposed}"
         tags = [each.strip().replace("\\,", ",") for each in _COMMA.split(said.get("tags", ""))]
         tags = [each for each in tags if each]
         if port.protocol != "tcp":
@@ -105,7 +108,7 @@ def offers_of(
         wanted = Registration(
             service=name,
             id=said.get("id") or made,
-            address=port.address,
+            address=port.address or options.address,
             port=port.outside,
             tags=tuple(tags),
             metadata={key: value for key, value in said.items() if not _is_field(key)},
@@ -122,14 +125,65 @@ def offers_of(
                 yield SourceInstance(wanted, status, output)
 
 
-def withheld_variables(container: Mapping[str, Any]) -> list[str]:
-    """Return the names of the environment variables that are not published as metadata."""
-    names = (entry.partition("=")[0] for entry in container["Config"].get("Env") or ())
-    return sorted(filter(_is_secret, names))
+def name_of(container: Mapping[str, Any]) -> str:
+    """Return the name of a container."""
+    return str(container["Name"]).removeprefix("/")
 
 
-def _is_secret(name: str) -> bool:
-    return name.startswith(_PREFIX) and _SECRET.search(name.lower()) is not None
+def unregistered_names(
+    container: Mapping[str, Any], only: frozenset[int] | None, options: EngineOptions
+) -> dict[str, str]:
+    """Return the variables that name a service without a port to register, with the cause."""
+    variables = _variables(container["Config"], options)
+    ports = {port.exposed for port in _ports(container, variables, options)}
+    ports &= ports if only is None else only
+    is_ignored = variables.get(None, {}).get("ignore")
+    return {
+        f"{own['name']} of container {name_of(container)}": _why_no_port(container, port, options)
+        for port, own in variables.items()
+        if own.get("name") and not own.get("ignore", is_ignored)
+        if (not ports if port is None else port not in ports)
+    }
+
+
+def _why_no_port(container: Mapping[str, Any], port: int | None, options: EngineOptions) -> str:
+    if network_of(container):
+        return (
+            "it shares another container's network: publish its port there, and name it with"
+            " SERVICE_PORT_NAME"
+        )
+    if container["HostConfig"].get("NetworkMode") == "host" or _own_address(container, options):
+        return "it exposes no port: name one with SERVICE_PORT_NAME, as in SERVICE_80_NAME"
+    what = "it publishes no port" if port is None else f"its port {port} is not published"
+    networks = " or ".join(sorted(_addresses(container))) or "NAME"
+    return f"{what}: publish it, or add the option network={networks} to the engine's URL"
+
+
+def withheld_variables(container: Mapping[str, Any], options: EngineOptions) -> list[str]:
+    """Return the names of the environment variables that are withheld as credentials."""
+    if options.no_env_metadata:
+        return []
+    return sorted(
+        name for name, value in _environment(container["Config"]) if _is_secret(name, value)
+    )
+
+
+def _environment(config: Mapping[str, Any]) -> list[tuple[str, str]]:
+    pairs = (entry.partition("=")[::2] for entry in config.get("Env") or ())
+    return [(name, value) for name, value in pairs if name.startswith(_PREFIX)]
+
+
+def _is_secret(name: str, value: str) -> bool:
+    key = _split(name)[1]
+    is_published = key == "tags" or not _is_field(key)
+    return is_secret_name(name) or (is_published and is_secret_value(value))
+
+
+def _split(name: str) -> tuple[int | None, str]:
+    """Return the port of a variable, if it has one, and its key."""
+    key = name.removeprefix(_PREFIX).lower()
+    of_port = _OF_PORT.fullmatch(key)
+    return (None, key) if of_port is None else (int(of_port[1]), of_port[2])
 
 
 def _is_field(key: str) -> bool:
@@ -186,19 +240,22 @@ def _first_status(said: Mapping[str, str]) -> InstanceStatus | None:
     return "UP" if first in {"passing", "warning"} else None
 
 
-def _variables(config: Mapping[str, Any]) -> dict[int | None, dict[str, str]]:
+def _variables(
+    config: Mapping[str, Any], options: EngineOptions = DEFAULT_OPTIONS
+) -> dict[int | None, dict[str, str]]:
     """Return the variables of each port; the ones for all ports are under None."""
-    pairs = [each.partition("=")[::2] for each in config.get("Env") or ()]
-    pairs = [(name, value) for name, value in pairs if not _is_secret(name)]
+    pairs = [
+        (name, value)
+        for name, value in _environment(config)
+        if not _is_secret(name, value)
+        if _is_field(_split(name)[1]) or not options.no_env_metadata
+    ]
     pairs += (config.get("Labels") or {}).items()
     found: dict[int | None, dict[str, str]] = {}
     for name, value in pairs:
-        if not name.startswith(_PREFIX):
-            continue
-        key = name.removeprefix(_PREFIX)
-        of_port = _OF_PORT.fullmatch(key)
-        port, key = (None, key) if of_port is None else (int(of_port[1]), of_port[2])
-        found.setdefault(port, {})[key.lower()] = value
+        if name.startswith(_PREFIX):
+            port, key = _split(name)
+            found.setdefault(port, {})[key] = value
     return found
 
 
@@ -209,27 +266,57 @@ def named_ports(container: Mapping[str, Any]) -> Iterator[int]:
 
 def published_ports(container: Mapping[str, Any]) -> Iterator[int]:
     """Yield the published ports, as the container has them."""
-    return (each.exposed for each in _ports(container, {}))
+    return (each.exposed for each in _ports(container, {}, DEFAULT_OPTIONS))
+
+
+def _addresses(container: Mapping[str, Any]) -> dict[str, str]:
+    """Return the addresses of a container by network; Swarm's `ingress` is not for callers."""
+    networks = container["NetworkSettings"].get("Networks") or {}
+    return {
+        name: address
+        for name, network in networks.items()
+        if (address := network.get("IPAddress") or network.get("GlobalIPv6Address"))
+        if name != "ingress"
+    }
+
+
+def has_address(container: Mapping[str, Any], address: str) -> bool:
+    """Whether a container has this address in one of its networks."""
+    return address in _addresses(container).values()
+
+
+def _own_address(container: Mapping[str, Any], options: EngineOptions) -> str | None:
+    """Return the address of a container in the network that the options choose."""
+    if options.network is None:
+        return None
+    addresses = _addresses(container)
+    if not options.network and len(addresses) == 1:
+        return next(iter(addresses.values()))
+    return addresses.get(options.network)
 
 
 def _ports(
-    container: Mapping[str, Any], variables: Mapping[int | None, Mapping[str, str]]
+    container: Mapping[str, Any],
+    variables: Mapping[int | None, Mapping[str, str]],
+    options: EngineOptions,
 ) -> Iterator[_ContainerPort]:
-    if container["HostConfig"].get("NetworkMode") == "host":
+    own_address = _own_address(container, options)
+    if own_address or container["HostConfig"].get("NetworkMode") == "host":
         exposed = dict.fromkeys(container["Config"].get("ExposedPorts") or ())
         known = {text.partition("/")[0] for text in exposed}
         exposed |= {f"{port}/tcp": None for port in variables if port and str(port) not in known}
         for text in exposed:
             number, _, protocol = text.partition("/")
-            yield _ContainerPort(int(number), protocol or "tcp", None, int(number))
+            yield _ContainerPort(int(number), protocol or "tcp", own_address, int(number))
         return
     for text, bindings in (container["NetworkSettings"].get("Ports") or {}).items():
         if bindings:  # else only other containers reach it
-            # The others are for the same port in the other version of IP.
-            first = min(bindings, key=lambda each: ":" in each["HostIp"])
-            address = None if first["HostIp"] in _EVERYWHERE else first["HostIp"]
+            best = min(
+                bindings, key=lambda each: (is_loopback(each["HostIp"]), ":" in each["HostIp"])
+            )
+            address = None if best["HostIp"] in _EVERYWHERE else best["HostIp"]
             number, _, protocol = text.partition("/")
-            yield _ContainerPort(int(number), protocol or "tcp", address, int(first["HostPort"]))
+            yield _ContainerPort(int(number), protocol or "tcp", address, int(best["HostPort"]))
 
 
 def _status(state: Mapping[str, Any]) -> tuple[KnownStatus | None, str]:
@@ -244,9 +331,13 @@ def _status(state: Mapping[str, Any]) -> tuple[KnownStatus | None, str]:
     return status, "" if status == "UP" else str(log[-1].get("Output") or "").strip()
 
 
-def _image(name: str) -> str:
-    """Return the base name of an image: `redis` for `docker.io/library/redis:7@sha256:…`."""
-    return name.partition("@")[0].rpartition("/")[2].partition(":")[0]
+def _default_name(container: Mapping[str, Any]) -> str:
+    """Return the image's base name, such as `redis`; the container's if it names an image by id."""
+    image = str(container["Config"]["Image"])
+    image_id = str(container.get("Image")).removeprefix("sha256:")
+    if _IMAGE_ID.fullmatch(image) or (len(image) >= _SHORTEST_ID and image_id.startswith(image)):
+        return name_of(container)
+    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
 # Finds the container of each published port of a pod, whose containers share one network.
@@ -293,7 +384,7 @@ def share_ports(
         if members[0] == owner or len(members) == 1:
             named[members[0]] |= free
         else:
-            called = tuple(str(containers[name]["Name"]).removeprefix("/") for name in members)
+            called = tuple(name_of(containers[name]) for name in members)
             unclaimed += [Unclaimed(port, called) for port in sorted(free)]
         found |= named
     return found, unclaimed

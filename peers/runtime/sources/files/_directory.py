@@ -58,6 +58,7 @@ class FileSource:
     """The services in the peer's configuration file, and in all files of a directory."""
 
     name = "file"
+    is_ready = False
 
     def __init__(self, file: Path | None, directory: Path | None, *, peer: str) -> None:
         """Raises `ConfigError` if the directory cannot be read, or the file has a mistake."""
@@ -95,6 +96,7 @@ class FileSource:
             self._offer_all(reconciler)
             reconciler.lack(self._troubles())
             await nursery.start(reconciler.serve)
+            self.is_ready = True
             task_status.started()
             while True:
                 with trio.move_on_after(_LOOK_EVERY):

@@ -1,7 +1,9 @@
 """The Kubernetes API of the cluster in which the peer runs, and its service account."""
 
+import json
 import os
 import ssl
+from base64 import urlsafe_b64decode
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -55,6 +57,18 @@ class Cluster:
     def namespace(self) -> str:
         """The namespace of this pod."""
         return self._read("namespace")
+
+    def identity(self) -> str:
+        """Return a text that is the same at all replicas, and differs between clusters.
+
+        It is the UID of the service account, or the CA if the token has none. The address would
+        not do: most clusters have the same one.
+        """
+        try:
+            claims = json.loads(urlsafe_b64decode(self._read("token").split(".")[1] + "=="))
+            return str(claims["kubernetes.io"]["serviceaccount"]["uid"])
+        except (LookupError, TypeError, ValueError):
+            return self._read("ca.crt")
 
     def _read(self, name: str) -> str:
         try:

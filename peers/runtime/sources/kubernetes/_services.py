@@ -28,6 +28,31 @@ _REGION_HOST, _REGION_PORT = "gossamer/region-host", "gossamer/region-port"
 _NAME = "kubernetes.io/service-name"
 
 
+# The schemes of URLs by `appProtocol`; a service may declare any other protocol.
+_SCHEMES = {
+    "http": "http", "kubernetes.io/h2c": "http", "kubernetes.io/ws": "http",
+    "https": "https", "kubernetes.io/wss": "https",
+}  # fmt: skip
+
+
+class Naming(NamedTuple):
+    """How the Services of a cluster are named in the mesh."""
+
+    cluster: str = ""
+    """The first part of each id."""
+    namespaces: tuple[str, ...] = ()
+    """As `PeerConfig.kubernetes_namespaces`."""
+
+    def namespace_for(self, namespace: str) -> str | None:
+        """Return the mesh's namespace for one of Kubernetes; None if that is not allowed."""
+        rules = dict(rule.partition("=")[::2] for rule in self.namespaces or ("*",))
+        ours = rules.get(namespace, rules.get("*"))
+        return namespace if ours == "*" else ours
+
+
+DEFAULT_NAMING = Naming()
+
+
 class SliceEndpoint(NamedTuple):
     """An address of a service, as one slice lists it."""
 
@@ -54,6 +79,9 @@ class Slice:
     endpoints: tuple[SliceEndpoint, ...]
     region_host: str = ""
     region_port: str = ""
+    protocols: Mapping[str, str] = field(default_factory=dict)
+    """The `appProtocol` of each port."""
+    naming: Naming = DEFAULT_NAMING
     _offers: dict[str, tuple[SourceInstance, ...]] = field(default_factory=dict)
 
     def offers(self, port: str) -> tuple[SourceInstance, ...]:
@@ -62,49 +90,54 @@ class Slice:
         They are cached: of a large service, most slices stay the same.
         """
         if port not in self._offers:
-            self._offers[port] = tuple(self._offer(each, port) for each in self.endpoints)
+            namespace = self.naming.namespace_for(self.namespace) or None
+            self._offers[port] = tuple(
+                self._offer(endpoint, port, namespace) for endpoint in self.endpoints
+            )
         return self._offers[port]
 
     def id(self, endpoint: SliceEndpoint) -> str:
         """Return the id of an instance, unique within its service."""
-        return f"{self.namespace}.{endpoint.name}"
+        return ".".join(filter(None, (self.naming.cluster, self.namespace, endpoint.name)))
 
-    def _offer(self, endpoint: SliceEndpoint, port: str) -> SourceInstance:
+    def _offer(self, endpoint: SliceEndpoint, port: str, namespace: str | None) -> SourceInstance:
         node = {} if endpoint.node is None else {"node": endpoint.node}
+        cluster = {"cluster": self.naming.cluster} if self.naming.cluster else {}
         region_address = f"{self.region_host}:{self.region_port or self.ports[port]}"
         wanted = Registration(
             service=self.label or self.service,
+            namespace=namespace,
             id=self.id(endpoint),
             address=endpoint.address,
             port=self.ports[port],
             ports={name: number for name, number in self.ports.items() if name},
             zone=endpoint.zone,
-            metadata={"namespace": self.namespace, **node},
+            metadata={"namespace": self.namespace, **node, **cluster},
+            scheme=_SCHEMES.get(self.protocols.get(port, "").lower()),
             region_address=region_address if self.region_host else None,
         )
         return SourceInstance(wanted, endpoint.status, endpoint.why)
 
 
-def read_slice(piece: Mapping[str, Any]) -> Slice:
+def read_slice(piece: Mapping[str, Any], naming: Naming = DEFAULT_NAMING) -> Slice:
     """Return the content of one EndpointSlice.
 
     Raises `KeyError`, `TypeError` or the like if it has another shape.
     """
     about = piece["metadata"]
     labels = about["labels"]
+    ports = {port.get("name") or "": port for port in piece.get("ports") or () if port.get("port")}
     return Slice(
         about["namespace"],
         labels.get(_NAME) or labels[LABEL] or about["name"],
         labels[LABEL],
         labels.get(PORT_LABEL, ""),
-        {
-            each.get("name") or "": each["port"]
-            for each in piece.get("ports") or ()
-            if each.get("port")
-        },
+        {name: port["port"] for name, port in ports.items()},
         tuple(map(_read_endpoint, piece.get("endpoints") or ())),
         labels.get(_REGION_HOST, ""),
         labels.get(_REGION_PORT, ""),
+        {name: str(port.get("appProtocol") or "") for name, port in ports.items()},
+        naming,
     )
 
 
@@ -169,6 +202,8 @@ def assemble(slices: Sequence[Slice]) -> Service:
     if not slices:
         return Service()
     name = f"Service {slices[0].namespace}/{slices[0].service}"
+    if slices[0].naming.namespace_for(slices[0].namespace) is None:
+        return Service(left_out={name: "the setting kubernetes_namespaces lacks its namespace"})
     ports = sorted({port for each in slices for port in each.ports})
     if not ports:
         return Service(left_out={name: "it has no ports, or none that its pods have"})
@@ -196,14 +231,16 @@ def assemble(slices: Sequence[Slice]) -> Service:
 
 def name_clashes(slices: Iterable[Slice]) -> set[str]:
     """Return a warning for each name that Services of several namespaces share by default."""
-    namespaces: defaultdict[str, set[str]] = defaultdict(set)
+    namespaces: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
     for piece in slices:
-        if not piece.label:
-            namespaces[piece.service].add(piece.namespace)
+        ours = piece.naming.namespace_for(piece.namespace)
+        if not piece.label and ours is not None:
+            namespaces[ours, piece.service].add(piece.namespace)
     return {
         f"the Services {name} of the namespaces {', '.join(sorted(sharing))} are one service in the"
-        f" mesh; to keep them apart, give each its own name with the label {LABEL}=NAME"
-        for name, sharing in namespaces.items()
+        f" mesh; to keep them apart, give each its own name with the label {LABEL}=NAME, or"
+        " use the setting kubernetes_namespaces"
+        for (_, name), sharing in namespaces.items()
         if len(sharing) > 1
     }
 

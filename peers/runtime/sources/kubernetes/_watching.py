@@ -4,9 +4,11 @@ The source lists all slices, and watches for changes from the version of that li
 A watch ends after half a minute, and the next one continues from the last reported version;
 bookmarks report versions without a change. So a dead connection is noticed, although no change may
 come for hours.
-If the cluster no longer has that version, the source lists all slices again.
+After a watch has failed, the source lists all slices again.
 """
 
+from contextlib import suppress
+from hashlib import sha256
 from typing import Any
 from urllib.parse import urlencode
 
@@ -17,13 +19,23 @@ from gossamer.peers.runtime.sources import (
     ApiRefusal,
     ApiStream,
     ApiUnavailable,
-    Reconciler,
+    RemoteReconciler,
     RemoteSource,
 )
 from gossamer.peers.system.log import logger
 
 from ._cluster import Cluster
-from ._services import LABEL, Slice, assemble_all, find_unlabelled, merge, name_clashes, read_slice
+from ._services import (
+    DEFAULT_NAMING,
+    LABEL,
+    Naming,
+    Slice,
+    assemble_all,
+    find_unlabelled,
+    merge,
+    name_clashes,
+    read_slice,
+)
 
 _SLICES = "/apis/discovery.k8s.io/v1{scope}/endpointslices"
 _SERVICES = "/api/v1{scope}/services"
@@ -40,8 +52,11 @@ _GATHER = 0.1
 _GATHER_MOST = 1.0
 # For Services without labelled slices, which no watch reports.
 _LOOK_EVERY = 25.0
+_LOOK_WITHIN = 3.0
+_MAX_DIGITS = 18
 _FORBIDDEN = 403
 _GONE = 410
+_BUSY = 429
 
 
 class KubernetesSource(RemoteSource):
@@ -49,9 +64,12 @@ class KubernetesSource(RemoteSource):
 
     name = "kubernetes"
 
-    def __init__(self, cluster: Cluster, *, peer: str) -> None:
+    def __init__(self, cluster: Cluster, *, peer: str, naming: Naming = DEFAULT_NAMING) -> None:
         super().__init__("the Kubernetes API", peer=peer)
         self._cluster = cluster
+        self._naming = naming
+        self._identity = ""
+        self._watching = trio.CancelScope()
         self._api = Api(cluster.address, tls=cluster.tls, headers=cluster.headers)
         self._scope = ""
         self._sees_all = False
@@ -68,26 +86,38 @@ class KubernetesSource(RemoteSource):
 
     def reload(self) -> None:
         """List everything again, with the rights that the account has now."""
-        self._is_stale, self._sees_all = True, False
-        self._looks_at = 0.0
+        self._sees_all, self._looks_at = False, 0.0
+        self._relist()
         super().reload()
 
-    async def _follow(self, reconciler: Reconciler) -> None:
+    def _relist(self) -> None:
+        self._is_stale = True
+        self._watching.cancel()
+
+    def _group(self) -> str:
+        with suppress(ApiUnavailable):  # the next request reports it
+            self._identity = self._identity or self._cluster.identity()
+        parts = self._identity, self._scope, self._naming.cluster, *sorted(self._naming.namespaces)
+        return sha256("\0".join(parts).encode()).hexdigest()[:16]
+
+    async def _follow(self, reconciler: RemoteReconciler) -> None:
         try:
             if self._is_stale:
-                await self._list()
-                self._offer_all(reconciler)
+                with reconciler.listing():
+                    await self._list()
+                    reconciler.group = self._group()
+                    self._offer_all(reconciler)
             else:
                 await self._watch(reconciler)
-                with trio.move_on_after(_BREATH) as self._hurry:
-                    await trio.sleep_forever()
-        except ApiRefusal as error:
-            if error.status == _FORBIDDEN and not self._is_stale:
-                self._note(str(error), "changes are noticed up to 30 s late")
-            elif error.status != _GONE:
+        except Exception as error:
+            status = error.status if isinstance(error, ApiRefusal) else None
+            was_watching = not self._is_stale
+            self._is_stale |= status != _BUSY  # a list would add to the load
+            if status == _FORBIDDEN and was_watching:
+                self._note(str(error), workaround="changes are noticed up to 30 s late")
+            elif status != _GONE:
                 raise
-            self._is_stale = True
-            await self._rest(error.after)
+            await self._rest(getattr(error, "after", 0.0))
         else:
             await self._look_for_unlabelled(reconciler)
 
@@ -124,7 +154,7 @@ class KubernetesSource(RemoteSource):
             rest = {"continue": more}
         self._slices, self._is_stale, self._has_changed = found, False, True
 
-    async def _watch(self, reconciler: Reconciler) -> None:
+    async def _watch(self, reconciler: RemoteReconciler) -> None:
         """Follow the changes until the cluster ends the watch."""
         target = self._target(
             _SLICES,
@@ -133,15 +163,19 @@ class KubernetesSource(RemoteSource):
             allowWatchBookmarks="true",
             timeoutSeconds=_WATCH_FOR,
         )
-        with trio.move_on_after(_WATCH_FOR + _LATE) as self._hurry:
-            async with self._api.stream(target) as changes:
-                await changes.accepted()
-                self._answered()
-                self._offer_all(reconciler)
-                while await self._await_change(changes):
-                    self._offer_all(reconciler)
-        if self._hurry.cancelled_caught and not self._is_stale:
-            raise ApiUnavailable("its connection is dead")
+        with trio.CancelScope() as self._watching:
+            with trio.move_on_after(_WATCH_FOR + _LATE) as silence:
+                try:
+                    async with self._api.stream(target) as changes:
+                        await changes.accepted()
+                        self._answered()
+                        while await self._await_change(changes):
+                            self._offer_all(reconciler)
+                finally:
+                    self._offer_all(reconciler)  # the changes just before an error
+            if silence.cancelled_caught:
+                raise ApiUnavailable("its connection is dead")
+            await trio.sleep(_BREATH)
 
     async def _await_change(self, changes: ApiStream) -> bool:
         """Apply the next change, and those that follow closely; return whether there was one."""
@@ -178,19 +212,22 @@ class KubernetesSource(RemoteSource):
     def _read(self, piece: Any, slices: dict[str, Slice]) -> None:
         name = _name(piece)
         try:
-            slices[name] = read_slice(piece)
+            slices[name] = read_slice(piece, self._naming)
         except (AttributeError, IndexError, KeyError, TypeError) as error:
             extra = {"peer": self._peer, "about": name, "topic": self.name}
             logger.error("cannot read the slice %s: %r", name, error, extra=extra)
 
-    def _offer_all(self, reconciler: Reconciler) -> None:
+    def _offer_all(self, reconciler: RemoteReconciler) -> None:
         """Give the reconciler the list of instances, if the slices have changed."""
         if not self._has_changed:
             return
         self._has_changed = False
         # In a fixed order, so that all peers choose the same of two slices with one pod.
         services = assemble_all(self._slices[name] for name in sorted(self._slices))
-        reconciler.want(merge(offer for each in services for offer in each.offers))
+        offers = merge(offer for each in services for offer in each.offers)
+        # Versions are revisions of the cluster's database, so they compare as numbers.
+        is_number = self._version.isdecimal() and len(self._version) <= _MAX_DIGITS
+        reconciler.want(offers, version=int(self._version) if is_number else 0)
         self._lacking = {name: why for each in services for name, why in each.left_out.items()}
         reconciler.leave_out(self._unlabelled | self._lacking)
         guesses = {each.guess for each in services if each.guess}
@@ -199,13 +236,14 @@ class KubernetesSource(RemoteSource):
             logger.warning("%s", guess, extra={"peer": self._peer, "topic": self.name})
         self._guesses = guesses
 
-    async def _look_for_unlabelled(self, reconciler: Reconciler) -> None:
+    async def _look_for_unlabelled(self, reconciler: RemoteReconciler) -> None:
         """Find labelled Services whose slices lack the label, so that no watch reports them."""
-        if trio.current_time() < self._looks_at:
+        if trio.current_time() < self._looks_at or self._is_stale:
             return
         self._looks_at = trio.current_time() + _LOOK_EVERY
         try:
-            listed = await self._api.get(self._target(_SERVICES, resourceVersion=0))
+            with trio.fail_after(_LOOK_WITHIN):  # no watch runs meanwhile
+                listed = await self._api.get(self._target(_SERVICES, resourceVersion=0))
             known = {(each.namespace, each.service) for each in self._slices.values()}
             self._unlabelled = find_unlabelled(listed, known)
         except ApiRefusal as error:
@@ -218,7 +256,7 @@ class KubernetesSource(RemoteSource):
                     extra=extra,
                 )
             return
-        except (AttributeError, KeyError, TypeError, ApiUnavailable):
+        except (AttributeError, KeyError, TypeError, ApiUnavailable, trio.TooSlowError):
             return  # the next watch reports the same error
         reconciler.leave_out(self._unlabelled | self._lacking)
 

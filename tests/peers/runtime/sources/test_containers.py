@@ -1,47 +1,23 @@
 """Containers as services, with documents of Podman 4.3 and Docker 20.10."""
 
-import os
-import socket
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
-from real.json_api import JsonApi, Said, Told
+from real.json_api import Said, Told
 from trio.testing import MockClock
+from vendors.container_engine import Engine, container
 from virtual.whole_peers import ids, open_town, until
 
 from gossamer.peers import ConfigError
 from gossamer.peers.runtime.health import GrpcCheck, HttpCheck, read_checks
-from gossamer.peers.runtime.sources.containers import offers_of, read_engine, share_ports
-
-
-def container(
-    name: str = "b1",
-    *,
-    env: tuple[str, ...] = ("PATH=/bin", "SERVICE_NAME=orders"),
-    labels: dict[str, str] | None = None,
-    ports: dict[str, Any] | None = None,
-    exposed: tuple[str, ...] | None = ("80/tcp",),
-    network: str = "bridge",
-    image: str = "localhost/web:1",
-    **state: Any,
-) -> dict[str, Any]:
-    """Return the response to `GET /containers/NAME/json`."""
-    bound = {"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": "8080"}]} if ports is None else ports
-    return {
-        "Id": f"{name}-id",
-        "Name": f"/{name}",
-        "State": {"Status": "running", "Running": True, "Paused": False, **state},
-        "Config": {
-            "Env": list(env),
-            "Labels": labels or {},
-            "Image": image,
-            "ExposedPorts": None if exposed is None else {each: {} for each in exposed},
-        },
-        "HostConfig": {"NetworkMode": network},
-        "NetworkSettings": {"Ports": {} if network == "host" else bound},
-    }
+from gossamer.peers.runtime.sources.containers import (
+    EngineOptions,
+    offers_of,
+    read_engine,
+    share_ports,
+)
 
 
 def summary(description: dict[str, Any]) -> list[tuple[object, ...]]:
@@ -235,61 +211,12 @@ def test_what_is_no_engine_is_refused(url: str) -> None:
     """The error shows a valid address."""
     with pytest.raises(ConfigError, match="such as unix:///run/podman"):
         read_engine(url)
-    assert read_engine("tcp://127.0.0.1:2375") == (("127.0.0.1", 2375), False)
-    assert read_engine("unix:///run/docker.sock?explicit") == ("/run/docker.sock", True)
-    assert read_engine("unix://~/docker.sock") == (str(Path("~/docker.sock").expanduser()), False)
-
-
-class Engine:
-    """A container engine at the socket `path`."""
-
-    def __init__(self, path: Path, nursery: trio.Nursery) -> None:
-        self.path = path
-        self.running: dict[str, dict[str, Any]] = {}
-        self.images: dict[str, dict[str, Any]] = {}
-        self.versions = {"ApiVersion": "1.41", "MinAPIVersion": "1.24"}
-        self.events = Told()
-        self.api = JsonApi(self._answer)
-        self._nursery = nursery
-
-    async def start(self) -> None:
-        self.path.unlink(missing_ok=True)
-        bound = trio.socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        await bound.bind(os.fspath(self.path))
-        bound.listen()
-        await self._nursery.start(self.api.serve, [trio.SocketListener(bound)])
-
-    def tell(self, action: str, name: str = "b1") -> None:
-        """Send an event."""
-        self.events.tell({"Type": "container", "Action": action, "Actor": {"ID": f"{name}-id"}})
-
-    def _answer(self, target: str) -> Said | Told:
-        if target == "/version":
-            return Said(self.versions)
-        asked = tuple(map(int, target.split("/")[1].removeprefix("v").split(".")[:2]))
-        oldest = self.versions["MinAPIVersion"]
-        if asked < tuple(map(int, oldest.split("."))):
-            return Said({"message": f"client version is too old; {oldest} is the oldest"}, 400)
-        if "/events" in target:
-            self.events = Told()
-            return self.events
-        if "/containers/json" in target:
-            listed = list(self.running.values())
-            if "health" in target:
-                listed = [each for each in listed if _is_healthy(each)]
-            return Said([{"Id": each["Id"]} for each in listed])
-        if "/images/" in target and (image := self.images.get(target.split("/")[3])):
-            return Said(image)
-        name = target.split("/")[3].removesuffix("-id")
-        found = self.running.get(name)
-        if found is None or "State" not in found:
-            return Said({"message": f"no such container {name}"}, 404)
-        return Said(found)
-
-
-def _is_healthy(described: dict[str, Any]) -> bool:
-    health = described.get("State", {}).get("Health") or {}
-    return bool(health.get("Status") == "healthy")
+    assert read_engine("tcp://127.0.0.1:2375") == (("127.0.0.1", 2375), EngineOptions())
+    assert read_engine("unix:///run/docker.sock?explicit") == (
+        "/run/docker.sock",
+        EngineOptions(explicit=True),
+    )
+    assert read_engine("unix://~/docker.sock")[0] == str(Path("~/docker.sock").expanduser())
 
 
 @pytest.fixture

@@ -1,0 +1,51 @@
+"""Connects a remote source with the states and the instances of its replicas."""
+
+from collections.abc import Callable, Sequence
+
+from gossamer.gossip import Gossip
+from gossamer.peers.model import Instance, SourceReplica, SourceState
+from gossamer.peers.state.registry import Registry
+
+from ._durability import wait_for_all
+from ._lifecycle import Lifecycle
+
+
+class PeerSourceLink:
+    """The `SourceLink` of one source."""
+
+    def __init__(self, source: str, gossip: Gossip, registry: Registry, life: Lifecycle) -> None:
+        self._source = source
+        self._gossip = gossip
+        self._registry = registry
+        self._life = life
+
+    @property
+    def address(self) -> str:
+        return self._gossip.address[0]
+
+    def follow(self, changed: Callable[[], object]) -> None:
+        self._registry.sources.followers[self._source] = changed
+
+    def publish(self, state: SourceState) -> None:
+        with self._life.acting() as now:
+            self._registry.publish_source(self._source, state, now)
+
+    def replicas(self, group: str) -> Sequence[SourceReplica]:
+        return self._registry.sources.replicas(self._source, group)
+
+    def subjects(self, replica: str) -> Sequence[tuple[str, str]]:
+        return self._registry.sources.subjects(replica)
+
+    def copy(self, replica: str, subject: tuple[str, str]) -> bool:
+        with self._life.acting() as now:
+            return self._registry.copy_from_replica(self._source, replica, subject, now)
+
+    def leftover(self, replica: str, subject: tuple[str, str]) -> Instance | None:
+        return self._registry.sources.leftover(self._source, replica, subject, self._life.now)
+
+    async def joined(self) -> None:
+        while not self._registry.readiness.joined:
+            await self._life.changed()
+
+    async def replicated(self) -> None:
+        await wait_for_all(self._gossip, self._life)

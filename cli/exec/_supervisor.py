@@ -25,6 +25,14 @@ from contextlib import suppress
 from threading import Thread
 from typing import Any, NamedTuple, NoReturn
 
+from gossamer.cli.common.children import (
+    BLOCKED,
+    ENDING,
+    ChildExit,
+    ProcessSignal,
+    reap_children,
+    wait_for_signal,
+)
 from gossamer.cli.common.daemon import notify_address
 from gossamer.cli.common.failures import (
     CannotStart,
@@ -38,50 +46,6 @@ from gossamer.cli.common.standard_streams import finish_streams
 
 from ._companion import JsonLines, accompany, write
 from ._specs import CommandSpec
-
-# SI_KERNEL: Linux sets this code for signals that come from a key of the terminal.
-_FROM_KERNEL = 0x80
-# Seconds between two looks on systems without `sigtimedwait`.
-_LOOK = 0.02
-
-
-class ProcessSignal(NamedTuple):
-    """A signal to this process."""
-
-    number: int
-    from_terminal: bool
-    """Whether it comes from a key of the terminal, which sends it to the command too."""
-
-
-def wait_for_signal(
-    wanted: frozenset[signal.Signals], ends_at: float | None
-) -> ProcessSignal | None:
-    """Wait for one of these signals; return None if none arrives before `ends_at`."""
-    if not hasattr(signal, "sigtimedwait"):
-        return _look(wanted, ends_at)
-    if ends_at is None:
-        got = signal.sigwaitinfo(wanted)
-    else:
-        soon = signal.sigtimedwait(wanted, max(0.0, ends_at - time.monotonic()))
-        if soon is None:
-            return None
-        got = soon
-    return ProcessSignal(got.si_signo, got.si_code == _FROM_KERNEL)
-
-
-# macOS does not report the sender of a signal. For a foreground process, a key is the likely one.
-def _look(wanted: frozenset[signal.Signals], ends_at: float | None) -> ProcessSignal | None:
-    while not signal.sigpending() & wanted:
-        if ends_at is not None and time.monotonic() >= ends_at:
-            return None
-        time.sleep(_LOOK)
-    number = signal.sigwait(wanted)
-    try:
-        is_in_front = os.tcgetpgrp(0) == os.getpgrp()
-    except OSError:
-        is_in_front = False
-    return ProcessSignal(number, is_in_front and number in {signal.SIGINT, signal.SIGQUIT})
-
 
 # Support for systemd units that start their service through `gossamer exec`.
 #
@@ -245,12 +209,8 @@ def _become(
 
 # Supervising.
 
-# Signals that end most commands.
-_ENDING = frozenset({signal.SIGINT, signal.SIGTERM})
 # A command that one of these kills was asked to stop.
-_STOPPING = frozenset({*_ENDING, signal.SIGHUP})
-_PASSED_ON = frozenset({*_ENDING, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2})
-_BLOCKED = frozenset({*_PASSED_ON, signal.SIGCHLD})
+_STOPPING = frozenset({*ENDING, signal.SIGHUP})
 # Seconds beyond the grace of a drain, after which the command ends even if the companion hangs.
 _SLACK = 1.0
 # Seconds that the companion may take to leave the mesh.
@@ -260,19 +220,11 @@ _STOP_MOST = 10.0
 _PIECE = 65_536
 
 
-class _Ended(NamedTuple):
-    """A child process has ended, with this exit code, or 128 plus the number of a signal."""
-
-    pid: int
-    code: int
-    signal: int = 0
-
-
 class _Late(NamedTuple):
     """The deadline has passed without an event."""
 
 
-_News = ProcessSignal | _Ended | _Late | dict[str, Any]
+_News = ProcessSignal | ChildExit | _Late | dict[str, Any]
 
 
 def supervise(spec: CommandSpec) -> int:
@@ -281,7 +233,7 @@ def supervise(spec: CommandSpec) -> int:
     Raises an error of `_failures` if the command cannot start or cannot be registered.
     """
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    signal.pthread_sigmask(signal.SIG_BLOCK, _BLOCKED)
+    signal.pthread_sigmask(signal.SIG_BLOCK, BLOCKED)
     passed = PassedSockets()
     ours, theirs = socket.socketpair()
     pid = os.fork()
@@ -297,7 +249,7 @@ def supervise(spec: CommandSpec) -> int:
 def _be_companion(spec: CommandSpec, end: socket.socket) -> NoReturn:
     code = 1
     try:
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, _BLOCKED)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, BLOCKED)
         code = accompany(spec, end)
     except BaseException as error:  # noqa: BLE001 - users get a sentence, never a traceback
         from gossamer.cli.entry_point import end as report
@@ -361,23 +313,23 @@ class _CommandSupervisor:
                     self._dismiss()
                     kinds = {1: NegativeAnswer, 3: NoPeer}
                     raise kinds.get(code, UserError)(said)
-                case _Ended(pid, code) if pid == self._companion:
+                case ChildExit(pid, code) if pid == self._companion:
                     self._companion = None
                     raise NegativeAnswer(
                         f"The peer of {self._spec.service} stopped before it was ready (exit code"
                         f" {code}), so {self._spec.command[0]} was not started."
                     )
 
-    def _accompany(self, command: int) -> _Ended:
+    def _accompany(self, command: int) -> ChildExit:
         """Wait for the end of the command, and return it."""
         # The signal that the command gets after the drain, and when it gets it at the latest.
         held: int | None = None
         ends_at: float | None = None
         while True:
             match self._next(ends_at):
-                case _Ended(pid) as end if pid == command:
+                case ChildExit(pid) as end if pid == command:
                     return end
-                case _Ended(pid, code) if pid == self._companion:
+                case ChildExit(pid, code) if pid == self._companion:
                     self._companion = None
                     if self._spec.proxy is not None and not self._is_stopping:
                         self._give_up(command, code)
@@ -386,11 +338,11 @@ class _CommandSupervisor:
                         f" {self._spec.command[0]} continues, but is not registered any more."
                     )
                 case ProcessSignal(number, from_terminal) if (
-                    number not in _ENDING or self._is_stopping
+                    number not in ENDING or self._is_stopping
                 ):
                     if not from_terminal:
                         os.kill(command, number)
-                    if number not in _ENDING:
+                    if number not in ENDING:
                         continue
                     held = None
                 case ProcessSignal(number, from_terminal):
@@ -419,12 +371,12 @@ class _CommandSupervisor:
             f" it; {name} gets SIGTERM."
         )
         # It may have been reaped together with the companion, and its id be another's by now.
-        if not any(isinstance(each, _Ended) and each.pid == command for each in self._waiting):
+        if not any(isinstance(each, ChildExit) and each.pid == command for each in self._waiting):
             os.kill(command, signal.SIGTERM)
         ends_at: float | None = time.monotonic() + _STOP_MOST
         while True:
             match self._next(ends_at):
-                case _Ended(pid) if pid == command:
+                case ChildExit(pid) if pid == command:
                     raise NegativeAnswer(f"{name} was stopped without its peer; start it again.")
                 case ProcessSignal(number, False):
                     os.kill(command, number)
@@ -440,9 +392,9 @@ class _CommandSupervisor:
         ends_at = time.monotonic() + self._spec.grace + self._spec.proxy.drain_timeout + _SLACK
         while self._companion is not None:
             match self._next(ends_at):
-                case _Ended(pid) if pid == self._companion:
+                case ChildExit(pid) if pid == self._companion:
                     self._companion = None
-                case ProcessSignal(number) if number in _ENDING:
+                case ProcessSignal(number) if number in ENDING:
                     return
                 case {"finished": _} | _Late():
                     return
@@ -453,11 +405,11 @@ class _CommandSupervisor:
         ends_at = time.monotonic() + _FAREWELL
         while self._companion is not None:
             match self._next(ends_at):
-                case _Ended(pid) if pid == self._companion:
+                case ChildExit(pid) if pid == self._companion:
                     self._companion = None
                 case _Late():
                     os.kill(self._companion, signal.SIGKILL)
-                case ProcessSignal(number) if number in _ENDING:
+                case ProcessSignal(number) if number in ENDING:
                     os.kill(self._companion, signal.SIGKILL)
 
     def _order(self, what: str) -> None:
@@ -474,7 +426,7 @@ class _CommandSupervisor:
             self._look()
             if self._waiting:
                 return self._waiting.popleft()
-            got = wait_for_signal(_BLOCKED, ends_at)
+            got = wait_for_signal(BLOCKED, ends_at)
             if got is None:
                 return _Late()
             if got.number != signal.SIGCHLD:
@@ -482,16 +434,7 @@ class _CommandSupervisor:
 
     def _look(self) -> None:
         """Collect the messages of the companion, and the children that have ended."""
-        ended = []
-        while True:
-            try:
-                pid, status = os.waitpid(-1, os.WNOHANG)
-            except ChildProcessError:
-                break
-            if pid == 0:
-                break
-            code = os.waitstatus_to_exitcode(status)
-            ended.append(_Ended(pid, code) if code >= 0 else _Ended(pid, 128 - code, -code))
+        ended = reap_children()
         # The companion's last messages come before its end.
         try:
             while data := self._socket.recv(_PIECE):

@@ -252,7 +252,7 @@ class SecretFiles:
             raise self.wrong(path, "is not a file")
         mode = stat.S_IMODE(found.st_mode)
         for_group = 0o040 if found.st_uid == 0 != os.geteuid() else 0
-        if mode & 0o077 & ~for_group:
+        if mode & 0o077 & ~for_group and not _is_of_fs_group(found):
             raise ConfigError(
                 self.field,
                 f"{self.name} {path} is accessible to other users (mode {mode:04o}): chmod 600"
@@ -264,3 +264,26 @@ class SecretFiles:
                 f"{self.name} {path} belongs to another user (uid {found.st_uid}):"
                 f" chown it to the peer's user (uid {os.geteuid()})",
             )
+
+
+def _is_of_fs_group(status: os.stat_result) -> bool:
+    """Whether this user's file has mode 0660, with a group of this user and of no other one.
+
+    Kubernetes gives the files on a volume this mode and the pod's `fsGroup`.
+    """
+    import grp
+    import pwd
+
+    user, group = os.geteuid(), status.st_gid
+    is_own = status.st_uid == user and group in (os.getegid(), *os.getgroups())
+    if not is_own or stat.S_IMODE(status.st_mode) != 0o660:
+        return False
+    try:
+        members = grp.getgrgid(group).gr_mem
+    except KeyError:
+        members = []
+    return not any(
+        account.pw_gid == group or account.pw_name in members
+        for account in pwd.getpwall()
+        if account.pw_uid not in (0, user)
+    )

@@ -4,7 +4,7 @@ import os
 import stat
 import tomllib
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -143,6 +143,18 @@ def test_digest_may_let_a_group_read_its_file() -> None:
             path.chmod(mode)
             with another_user(12345), pytest.raises(ConfigError, match=f"mode {mode:04o}"):
                 read_key_file(path)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+@pytest.mark.parametrize(("group", "is_accepted"), [(12345, True), (12346, False)])
+def test_the_peers_own_group_may_write_as_after_fs_group(group, is_accepted):
+    with TemporaryDirectory() as place:
+        Path(place).chmod(0o755)
+        path = write(Path(place, "mesh.key"), GOOD, 0o660)
+        os.chown(path, 12345, group)
+        expectation = nullcontext() if is_accepted else pytest.raises(ConfigError, match="0660")
+        with another_user(12345), expectation:
+            assert read_key_file(path).use == 1
 
 
 @pytest.mark.parametrize(

@@ -44,6 +44,8 @@ class Exclusion(Enum):
     """It is an edit of another peer's instance, and that instance or the editor is gone."""
     AMBIGUOUS = auto()
     """Its service may have moved to another address; see _address_contests.py."""
+    OTHER_HOST = auto()
+    """Its address is valid only on its owner's host."""
     SYNCING = auto()
     OWNER_GONE = auto()
     """Its owner is dead, has left or has restarted, and `shown_until` has passed."""
@@ -102,6 +104,8 @@ def exclusion(
         return Exclusion.PROCESS_ENDED
     if (standing := record.standing_at(name)) and (standing is Standing.STANDBY or not is_here):
         return Exclusion.AMBIGUOUS
+    if not owners[name].offers_here(record):
+        return Exclusion.OTHER_HOST
     if name in remembered.syncing:
         return Exclusion.SYNCING
     if now >= shown_until(owners[process], record) and process not in remembered.preserved:

@@ -11,7 +11,7 @@ from math import inf
 from typing import Protocol, TypeVar
 
 from gossamer.gossip import Member, Status, frozen, slotted
-from gossamer.peers.model import Instance, Override, one_name
+from gossamer.peers.model import Instance, Override, is_loopback, one_name
 from gossamer.peers.state.records import InstanceKey, MemberFromDisk, Place, Record, StatusReport
 
 from ._remote_op_format import RemoteOp, RemoteOpKind
@@ -45,6 +45,7 @@ class Owner:
     """The epoch of the records in `values` and `stamps`; differs from `epoch` while they change."""
     is_remembered: bool = False
     """Whether only this peer's disk says that the owner is here."""
+    is_on_this_host: bool = True
     nonce: int | None = None
     """The nonce of the process that writes the part, once the member table has it."""
     values: dict[str, bytes] = field(default_factory=dict)
@@ -74,6 +75,12 @@ class Owner:
             judged = member is not None and not member.status.living and member.epoch == epoch
             self.gone_at = min(member.since, now) if member is not None and judged else now
         return before != (self.status, self.gone_at, self.is_remembered)
+
+    def offers_here(self, record: Record) -> bool:
+        """Whether a record is valid at this peer: a container's loopback port is for its host."""
+        if self.is_on_this_host or not record.address.startswith(("127.", "::")):
+            return True  # the usual case
+        return record.source != "container" or not is_loopback(record.address)
 
     @property
     def is_verified(self) -> bool:

@@ -184,6 +184,8 @@ class PackedRecords:
         """Pack an instance if it is plain; `record` is its only one, and has the small `key`."""
         if not self._may_pack(subject, owner) or record.override or not key.isascii():
             return None
+        if not owner.offers_here(record):
+            return None
         if self._drains and self._drains.cover(owner.name, record):
             return None
         tail = read_tail(record.tail)

@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from math import inf
 from types import MappingProxyType
 
-from gossamer.gossip import STRICT, Quarantine
-from gossamer.peers.model import Instance
+from gossamer.gossip import STRICT, Address, Quarantine
+from gossamer.peers.model import Instance, is_loopback
 from gossamer.peers.state.records import (
     INSTANCES,
     MAINTENANCE,
@@ -484,7 +484,12 @@ class RegistryView:
         departed_at = self._mesh.parts[owner.name].departed_at
         if owner.gone_at == inf:
             owner.unix_offset = self._mesh.clock.time(now) / 1000 - now
-        return owner.update_status(self._mesh.members.get(owner.name), departed_at, now)
+        member, was_on_this_host = self._mesh.members.get(owner.name), owner.is_on_this_host
+        owner.is_on_this_host = member is not None and _same_host(
+            member.address, self._mesh.address
+        )
+        has_changed = owner.update_status(member, departed_at, now)
+        return has_changed or owner.is_on_this_host != was_on_this_host
 
     def _refresh_all(self, owner: Owner, now: float) -> None:
         count = len(owner.stamps) + owner.packed
@@ -571,7 +576,7 @@ class RegistryView:
             name, record = alone
             only = self._owners[name]
             is_plain = not (record.override or record.lives_with or record.standing_at(name))
-            if only.status is OwnerStatus.HERE and is_plain:
+            if only.status is OwnerStatus.HERE and is_plain and only.offers_here(record):
                 self._expiries.forget(subject)
                 decision = Decision(record.override_stamp, None)
                 decision = self._maintenances.decide(name, entry, decision, self._owners)
@@ -659,3 +664,8 @@ class RegistryView:
 
     def _keeps(self, owner: Owner, service: str) -> bool:
         return owner.status is OwnerStatus.LOST and self._is_preserved(owner.name, service)
+
+
+def _same_host(one: Address, other: Address) -> bool:
+    """Whether two members share a host; only that host reaches a member at a loopback address."""
+    return one[0] == other[0] or is_loopback(one[0]) or is_loopback(other[0])

@@ -193,10 +193,14 @@ class Peers:
         self._directory = directory
         self._stack = stack
 
-    def start(self, name: str, *flags: str, bind: str = "", http: str = "") -> RunningPeer:
+    def start(
+        self, name: str, *flags: str, bind: str = "", http: str = "", prefix: Sequence[str] = ()
+    ) -> RunningPeer:
         """Start one peer and wait until it serves; its addresses stay free for a restart."""
         bind, http = bind or free_address(), http or free_address()
-        peer = RunningPeer(self._directory, name, "--bind", bind, "--http", http, *flags)
+        peer = RunningPeer(
+            self._directory, name, "--bind", bind, "--http", http, *flags, prefix=prefix
+        )
         self._stack.callback(peer.kill)
         return peer
 

@@ -148,8 +148,13 @@ def _show(found: list[Json]) -> None:
 
 
 @click.command(cls=Command, short_help="Check whether the peer is ready, for scripts.")
+@click.option(
+    "--sources",
+    is_flag=True,
+    help="Also require that --containers and --kubernetes have registered their first list.",
+)
 @peer_options
-def ready(peer: PeerAt, as_json: bool) -> None:
+def ready(sources: bool, peer: PeerAt, as_json: bool) -> None:
     """Exit with 0 if the peer is ready, or with 1 and the reason.
 
     Ready means that it has joined or started a mesh; serving data from disk is not enough. It needs
@@ -161,7 +166,7 @@ def ready(peer: PeerAt, as_json: bool) -> None:
     from .run import name_flags
 
     client = PeerClient(peer)
-    readiness = read_readiness(client)
+    readiness = read_readiness(client, sources=sources)
     name = ""
     with suppress(click.ClickException):  # only the name needs a token
         name = client.ask(routes.INFO)["name"]

@@ -21,10 +21,11 @@ class Readiness(NamedTuple):
     """The components that report a problem."""
 
 
-def read_readiness(client: PeerClient) -> Readiness:
-    """Return the state of a peer; raises `NoPeer` if none responds."""
+def read_readiness(client: PeerClient, *, sources: bool = False) -> Readiness:
+    """Return the state of a peer, with that of its `sources`; raises `NoPeer` if none responds."""
+    request = routes.READY.with_query(sources="true") if sources else routes.READY
     try:
-        response = client.ask(routes.READY)
+        response = client.ask(request)
     except NegativeAnswer as error:
         return Readiness(error.message, error.document.get("reasons", []))
     except NoPeer as error:

@@ -54,12 +54,20 @@ groups:
           action: Restart them ("gossamer members" lists them), or remove them with "gossamer forget NAME".
 
       - alert: GossamerDegraded
-        expr: gossamer_degraded > 0
+        expr: gossamer_degraded{code!="source-stale"} > 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "Lookups at {{ $labels.instance }} may be out of date or incomplete: {{ $labels.code }}."
           action: Run "gossamer info" at this peer for the full reason, and look up its code in docs/explanation/failure-model.md.
+
+      - alert: GossamerSourceStale
+        expr: max by (job) (gossamer_services_stale) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} services may be out of date, since no peer can read their container engine or Kubernetes API."
+          action: Run "gossamer info" at any peer to find the peer with this source, and then at that one for the error.
 
       - alert: GossamerRegionLost
         expr: min by (job, region) (gossamer_region_up) == 0

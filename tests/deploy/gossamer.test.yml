@@ -59,6 +59,7 @@ tests:
       - {series: 'gossamer_tls_expiring{instance="renewed"}', values: "1x9 0x20"}
       - {series: 'gossamer_disk_unmerged{instance="restored"}', values: "1x30"}
       - {series: 'process_open_fds{job="gossamer", instance="full"}', values: "1000x30"}
+      - {series: 'gossamer_services_stale{job="gossamer", instance="full"}', values: "2x30"}
       - {series: 'process_max_fds{job="gossamer", instance="full"}', values: "1024x30"}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -68,6 +69,7 @@ tests:
           - {labels: '{alertname="GossamerMembersDiffer"}', value: 1}
           - {labels: '{alertname="GossamerMemberDead"}', value: 1}
           - {labels: '{alertname="GossamerDegraded"}', value: 1}
+          - {labels: '{alertname="GossamerSourceStale"}', value: 1}
           - {labels: '{alertname="GossamerRegionLost"}', value: 1}
           - {labels: '{alertname="GossamerRegionProblem"}', value: 1}
           - {labels: '{alertname="GossamerCertificateExpiring"}', value: 1}

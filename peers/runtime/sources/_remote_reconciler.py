@@ -46,7 +46,7 @@ class RemoteReconciler(Reconciler):
         self.is_ready = False
         """Whether the first list is registered, and the mesh has it."""
         self._is_readable = True
-        self._is_pending = False
+        self._lists = self._applied_lists = 0
         self._first_pass = trio.Event()
         self._index, self._next_check = -1, 0.0
         self._read_version = 0
@@ -73,7 +73,8 @@ class RemoteReconciler(Reconciler):
         """Replace the list with one that the API has just reported; `version` 0 means none."""
         before = self._offers
         super().want(offers, complete=complete)
-        self._is_pending, self._read_version = True, version
+        self._lists += 1
+        self._read_version = version
         if self._offers != before:
             self._changed_version = version
 
@@ -151,12 +152,13 @@ class RemoteReconciler(Reconciler):
 
     async def _copy(self, replica: SourceReplica) -> None:
         self._offers, self._held, self._disputed = None, {}, {}
+        lists = self._lists
         for subject in self._link.subjects(replica.peer):
             with suppress(GossamerError):  # this peer is full; the replica still has the instance
                 if not self._link.copy(replica.peer, subject):
                     return
             await self._take_turns(CHANGED)
-            if self._offers is not None:
+            if self._lists != lists:
                 return  # the API has answered meanwhile
         self._read_version = self._registered_version = replica.version
         self._swept = None
@@ -166,9 +168,9 @@ class RemoteReconciler(Reconciler):
         offers, version, index = self._offers, self._changed_version, self._catalog.index(None)
         may_differ = self._refused or self._disputed or index != self._index
         is_due = trio.current_time() >= self._next_check and may_differ and self._is_readable
-        if offers is None or not (self._is_pending or is_due):
+        if offers is None or not (self._lists > self._applied_lists or is_due):
             return
-        self._is_pending, self._index = False, index
+        self._applied_lists, self._index = self._lists, index
         self._next_check = trio.current_time() + _CHECK_EVERY
         await self._reconcile(offers, self._is_complete)
         self._disputed = {key: since for key, since in self._disputed.items() if key in self._held}

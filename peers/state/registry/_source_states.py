@@ -25,6 +25,7 @@ from gossamer.peers.state.records import (
 
 from ._conflict_resolution import shown_until
 from ._own_records import OwnRecords
+from ._reconcile import Contested, Notify, OwnChange
 from ._record_builder import with_report
 from ._view import RegistryView
 from ._write_api import with_owner
@@ -140,6 +141,23 @@ class Sources:
         if is_preserved or (owner is not None and now < shown_until(owner, theirs)):
             return self._view.find_at(subject, replica)
         return None
+
+    def hide_replica_conflicts(self, notify: Notify) -> Notify:
+        """Return `notify` without the conflicts of ids between replicas.
+
+        When a pod gets another address, one of them always learns it first.
+        """
+
+        def filtered(change: OwnChange, now: float) -> None:
+            if isinstance(change, Contested) and (
+                mine := self._own.get((change.service, change.id))
+            ):
+                group = self._states.get((self._mesh.name, mine.source), SourceState()).group
+                if any(replica.peer == change.by for replica in self.replicas(mine.source, group)):
+                    return
+            notify(change, now)
+
+        return filtered
 
     def _record(self, subject: InstanceKey, owner: str, source: str) -> Record | None:
         entry = self._view.entry(subject)

@@ -164,8 +164,9 @@ class RegistryObjects:
         self.reconciler = OwnRecordReconciler(
             mesh, view, self.own,
             remote_ops=remote_ops, reports=reports, tombstones=tombstones, quarantine=quarantine,
-            notify=self.changes.wrap(notify), place=self.permanents.instance_changed,
             contests=self.contests,
+            notify=self.sources.hide_replica_conflicts(self.changes.wrap(notify)),
+            place=self.permanents.instance_changed,
         )  # fmt: skip
         self.finding = InstanceFinder(mesh.name, view, self.reconciler.rivals)
         self.recovery = InstanceRecovery(

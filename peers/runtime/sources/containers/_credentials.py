@@ -2,6 +2,8 @@
 
 import re
 
+from gossamer.peers.model import METADATA_VALUE_LENGTH
+
 # `APIKEY` and `KEY_2` match; `KEYSPACE`, `BYPASS` and `AUTHOR` do not.
 _NAME = re.compile(
     r"secret|passw|passphrase|credential|base64|connection_?string"
@@ -10,11 +12,12 @@ _NAME = re.compile(
 )
 _VALUE = re.compile(
     r"""
-      :[^\s@]*(?<!/)@(?!sha256:)            # user:password@host, but not an image's digest
+      (?<!mailto):[^\s@]{0,256}(?<!/)@(?!sha256:)  # user:password@host; not an image's digest
     | ://[^\s/@]{16,}@                      # a token as the user of a URL
     | jdbc:oracle:\w+:\w+/
     | -----BEGIN[ ][A-Z ]*PRIVATE
-    | (?i:\b(?:bearer|basic)[ ][\w+/.~-]{12})
+    | \b[Bb]earer[ ](?!auth)[\w+/.~-]{12}
+    | \bBasic[ ](?![A-Z]?[a-z]+\b)[\w+/]{8}
     | \beyJ[\w-]{8}                         # JSON in Base64, as in a JWT
     | \b(?:AKIA|ASIA)[A-Z0-9]{16}
     | \b(?:gh[pousr]_|github_pat_|glpat-|xox[a-z]-|[sr]k_(?:live|test)_|hv[sb]\.|AIza)[\w-]{8}
@@ -26,12 +29,10 @@ _VALUE = re.compile(
 # The name of a field in JSON, YAML, a query or a connection string.
 _FIELD = re.compile(r"""(?<![\w.-])(?<!//)([\w.-]+)["']?\s*[:=](?!//|\d{1,5}(?:[/,]|$))""")
 _SIGNATURES = {"sig", "signature", "x-amz-signature"}
-_WORD = re.compile(r"[A-Za-z0-9+/_-]{24,}")
-# Random text changes between capitals, small letters and digits at about 60 % of its characters.
-_CLASS_RUN = re.compile(r"[A-Z]?[a-z]+|[A-Z]+|[0-9]+")
-_RANDOM_SHARE = 0.36
-# Metadata has far shorter values, so the rest cannot be published anyway.
-_MAX_EXAMINED = 16_384
+_TOKEN = re.compile(r"[A-Za-z0-9+/_-]{24,}")
+_READABLE = re.compile(r"[0-9a-f]{7,}|[A-Z][a-z]{3,}|[a-z]{4,}|[/_-]")
+# Of random Base64, about two thirds are letters outside words, in both cases.
+_MIN_SHARE_OF_EACH_CASE = 0.15
 
 
 def is_secret_name(name: str) -> bool:
@@ -44,16 +45,17 @@ def is_secret_value(value: str) -> bool:
 
     Hexadecimal text does not: it is usually a commit, a digest or a UUID.
     """
-    value = value[:_MAX_EXAMINED]
+    value = value[:METADATA_VALUE_LENGTH]  # a longer one cannot be published anyway
     return (
         _VALUE.search(value) is not None
         or any(
             is_secret_name(name) or name.lower() in _SIGNATURES for name in _FIELD.findall(value)
         )
-        or any(map(_is_random, _WORD.findall(value)))
+        or any(map(_is_random, _TOKEN.findall(value)))
     )
 
 
-def _is_random(word: str) -> bool:
-    has_both_cases = word not in (word.lower(), word.upper())
-    return has_both_cases and len(_CLASS_RUN.findall(word)) >= _RANDOM_SHARE * len(word)
+def _is_random(token: str) -> bool:
+    rest = _READABLE.sub("", token)
+    rarer = min(sum(map(str.islower, rest)), sum(map(str.isupper, rest)))
+    return rarer >= _MIN_SHARE_OF_EACH_CASE * len(token)

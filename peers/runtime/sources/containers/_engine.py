@@ -175,7 +175,8 @@ class ContainerSource(RemoteSource):
         containers = {name: each for name, each in self._containers.items() if name not in exited}
         keepers = [name for name, is_keeper in self._keeps.items() if is_keeper]
         ports, unclaimed = share_ports(containers, keepers)
-        self._offers, left_out = {}, {}
+        self._offers = {}
+        left_out: dict[str, str] = {}
         for name, container in containers.items():
             only, stopping = ports.get(name), name in self._stops
             self._offers[name] = tuple(

@@ -456,3 +456,148 @@ async def test_a_paused_or_stopping_container_gets_no_calls(engine, autojump_clo
         assert await status_after("start") == "UP"
     assert caplog.text.count("SERVICE_ROLE_KEY") == 1
     assert "hunter2" not in caplog.text
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        "postgres://u:pw@db/x",
+        "redis://:pw@cache:6379",
+        "user:pw@tcp(db:3306)/x",
+        "amqp://u:p/w@mq",
+        '{"private_key":"X"}',
+        "Server=db;User Id=u;Password=pw",
+        "https://api.example.com/v1?token=abc",
+        "https://a.example.com/b?sv=1&sig=abc",
+        "-----BEGIN RSA PRIVATE KEY-----",
+        "Bearer abcdefghijklmnop",
+        "eyJhbGciOiJIUzI1NiJ9.e30.x",
+        "AKIAIOSFODNN7EXAMPLE",
+        "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY",
+        "x7Kq9ZpL2mVt4RbN8sWc1YdF",
+    ],
+)
+def test_values_that_look_like_credentials_are_withheld(value):
+    [offer] = offers_of(container(env=(f"SERVICE_X={value}",), labels={"SERVICE_Y": value}), "h")
+    assert offer.registration.metadata == {"y": value}
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        "https://auth:8443/v1?team=a",
+        "auth:8080",
+        "mailto:team@example.com",
+        "https://example.com/@team",
+        "git@example.com:shop/orders.git",
+        "registry.example.com/web:1@sha256:0123456789abcdef0123456789abcdef",
+        "0f3c9a1b5d7e4f60812a3b4c5d6e7f8091a2b3c4",
+        "123e4567-e89b-12d3-a456-426614174000",
+        "com.example.OrderProcessingServiceFactoryImpl",
+        "Basic authentication service",
+        '{"team": "a"}',
+    ],
+)
+def test_ordinary_values_are_metadata(value):
+    [offer] = offers_of(container(env=(f"SERVICE_X={value}",)), "h")
+    assert offer.registration.metadata == {"x": value}
+
+
+def test_an_option_takes_no_metadata_from_the_environment():
+    _, options = read_engine("unix:///run/engine.sock?explicit&no-env-metadata")
+    env = ("SERVICE_NAME=db", "SERVICE_TAGS=a", "SERVICE_TEAM=x")
+    [offer] = offers_of(container(env=env, labels={"SERVICE_RACK": "1"}), "h", options=options)
+    wanted = offer.registration
+    assert (wanted.service, wanted.tags, wanted.metadata) == ("db", ("a",), {"rack": "1"})
+    with pytest.raises(ConfigError, match="no option 'explcit'"):
+        read_engine("unix:///run/engine.sock?explcit")
+
+
+@pytest.mark.parametrize("image", ["sha256:" + "0a" * 32, "0a" * 6])
+def test_a_container_of_an_image_id_has_its_own_name(image):
+    assert summary(container(env=(), image=image)) == [("b1", "h:b1:80", None, 8080)]
+
+
+def in_networks(name, env=("SERVICE_NAME=api",), **addresses):
+    described = container(name, env=env, ports={"80/tcp": None})
+    networks = {network: {"IPAddress": address} for network, address in addresses.items()}
+    described["NetworkSettings"]["Networks"] = networks
+    return described
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize(
+    ("query", "addresses", "left_out"),
+    [
+        ("", [], ["one", "two"]),
+        ("?network", ["172.18.0.2"], ["two"]),
+        ("?network=back", ["172.19.0.3"], ["one"]),
+    ],
+)
+async def test_a_named_service_is_registered_or_reported(
+    engine, autojump_clock, caplog, query, addresses, left_out
+):
+    engine.running["one"] = in_networks("one", front="172.18.0.2")
+    engine.running["two"] = in_networks("two", front="172.18.0.3", back="172.19.0.3")
+    await engine.start()
+    async with open_town() as town:
+        peer = await town.start(1, containers=f"unix://{engine.path}{query}")
+        await until(lambda: not peer.condition().awaited_sources, 2)
+        assert [(i.address, i.port) for i in peer.lookup("api")] == [(a, 80) for a in addresses]
+        assert peer.statistics()["source_container_left_out"] == len(left_out)
+    for name in left_out:
+        assert f"api of container {name} is left out: it publishes no port" in caplog.text
+
+
+@pytest.mark.sockets
+async def test_a_loopback_port_is_offered_only_on_its_host(engine, autojump_clock, caplog):
+    engine.running["b1"] = container(ports={"80/tcp": [{"HostIp": "127.0.0.1", "HostPort": "81"}]})
+    engine.running["b2"] = container("b2")
+    await engine.start()
+    async with open_town() as town:
+        owner = await town.start(1, containers=f"unix://{engine.path}")
+        neighbour = await town.start(2, ip="10.0.0.1", bind="0.0.0.0:7941")
+        remote = await town.start(3)
+        await until(lambda: ids(remote, "orders") and ids(neighbour, "orders"), 5)
+        await trio.sleep(2)
+        for peer, ports in ((owner, [81, 8080]), (neighbour, [81, 8080]), (remote, [8080])):
+            assert [instance.port for instance in peer.lookup("orders", all=True)] == ports
+    assert caplog.text.count("only lookups on this host return it") == 1
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize(
+    ("query", "address"), [("", "10.0.0.1"), ("?address=10.9.9.9", "10.9.9.9")]
+)
+async def test_a_peer_in_a_bridge_network_needs_the_address_of_its_host(
+    engine, autojump_clock, caplog, query, address
+):
+    engine.running |= {"b1": container(), "peer": in_networks("peer", (), bridge="10.0.0.1")}
+    await engine.start()
+    async with open_town() as town:
+        peer = await town.start(1, containers=f"unix://{engine.path}{query}")
+        await until(lambda: ids(peer, "orders"), 2)
+        assert peer.lookup("orders")[0].address == address
+    assert ("add the option address=HOST" in caplog.text) == (not query)
+
+
+@pytest.mark.sockets
+async def test_only_a_fresh_list_restores_a_deregistered_instance(engine, autojump_clock):
+    engine.running |= {"b1": container(), "b2": container("b2")}
+    await engine.start()
+    async with open_town() as town:
+        peer = await town.start(1, containers=f"unix://{engine.path}")
+        peer.register("other", port=1)
+        await until(lambda: len(ids(peer, "orders")) == 2, 2)
+        await trio.sleep(2)
+        peer.deregister("orders", ids(peer, "orders")[0])
+        await until(lambda: len(ids(peer, "orders")) == 2, 10)
+        engine.api.stop()
+        await until(lambda: peer.lookup("orders").degraded, 2)
+        assert [reason.code for reason in peer.info().reasons] == ["source-stale"]
+        assert peer.statistics()["services_stale"] == 1
+        assert not peer.lookup("other").degraded
+        assert not peer.condition().awaited_sources
+        peer.deregister("orders", ids(peer, "orders")[0])
+        await trio.sleep(30)
+        assert len(ids(peer, "orders")) == 1

@@ -1,7 +1,10 @@
 """Services of Kubernetes: a server in this process replays the lists and watches of its API."""
 
+import json
 import re
+from base64 import urlsafe_b64encode
 from dataclasses import replace
+from math import inf
 from pathlib import Path
 from typing import Any
 
@@ -12,11 +15,12 @@ from trio.testing import MockClock
 from vendors.slices_api import SLICES, SlicesApi, endpoint, failure, piece
 from virtual.whole_peers import Town, ids, open_town, until
 
-from gossamer.peers import ConfigError, Peer
+from gossamer.peers import ConfigError, Peer, PeerConfig
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.runtime.sources.kubernetes import (
     Cluster,
     KubernetesSource,
+    Naming,
     Service,
     assemble,
     read_slice,
@@ -423,3 +427,78 @@ def test_services_of_two_namespaces_with_one_name_are_reported():
     [warning] = name_clashes([shop, replace(shop, namespace="staging")])
     assert "orders of the namespaces shop, staging" in warning
     assert not name_clashes([shop, shop, replace(shop, namespace="staging", label="other")])
+
+
+@pytest.mark.parametrize(
+    ("protocol", "scheme"),
+    [("https", "https"), ("HTTPS", "https"), ("kubernetes.io/h2c", "http"), ("x.io/y", None)],
+)
+def test_the_scheme_is_the_app_protocol_of_the_chosen_port(protocol, scheme):
+    described = piece("a", endpoint(1), ports={"metrics": 9090, "web": 8443})
+    described["ports"][0]["appProtocol"], described["ports"][1]["appProtocol"] = "http", protocol
+    assert service(described).offers[0].registration.scheme == scheme
+
+
+@pytest.mark.parametrize(
+    ("rules", "name"),
+    [
+        ((), "orders"),
+        ("Shop, prod", "orders"),
+        (["shop=retail"], "retail/orders"),
+        (["*=*"], "shop/orders"),
+        (["*=*", "shop"], "orders"),
+        (["prod"], None),
+    ],
+)
+def test_namespaces_are_mapped_or_left_out(rules, name):
+    naming = Naming("eu", PeerConfig(kubernetes_namespaces=rules).kubernetes_namespaces)
+    assembled = assemble([read_slice(piece("a", endpoint(1)), naming)])
+    offered = [(offer.registration.full_name, offer.registration.id) for offer in assembled.offers]
+    assert offered == ([(name, "eu.shop.orders-1")] if name else [])
+    assert bool(assembled.left_out) == (name is None)
+
+
+@pytest.mark.parametrize("rules", [["a/b"], ["a=x/y"], ["a=x", "a=y"], [7]])
+def test_a_wrong_rule_for_namespaces_is_refused(rules):
+    with pytest.raises(ConfigError, match="kubernetes_namespaces"):
+        PeerConfig(kubernetes_namespaces=rules)
+
+
+@pytest.mark.sockets
+async def test_two_clusters_are_no_replicas(tmp_path, nursery, autojump_clock):
+    """The UIDs in their tokens tell them apart, so a stale one does not copy the other."""
+    async with open_town() as town:
+        apis = []
+        for number in (1, 2):
+            (tmp_path / str(number)).mkdir()
+            apis.append(api := SlicesApi(tmp_path / str(number)))
+            claims = json.dumps({"kubernetes.io": {"serviceaccount": {"uid": number}}}).encode()
+            (api.account / "token").write_bytes(b"h.%b.s" % urlsafe_b64encode(claims).rstrip(b"="))
+            api.version += 100 * number
+            api.put(piece("a", endpoint(number)))
+            await api.start(nursery)
+            peer, _ = await watch(town, api, nursery, number)
+        assert Cluster(apis[0].address, apis[0].account).identity() == "1"
+        await until(lambda: len(ids(peer, "orders")) == 2, 5)
+        apis[0].server.stop()
+        await trio.sleep(15)
+        assert len(ids(peer, "orders")) == 2
+        assert peer.lookup("orders").degraded
+
+
+@pytest.mark.sockets
+async def test_the_newest_list_survives_the_replica_that_read_it(api, nursery, autojump_clock):
+    api.put(piece("a", endpoint(1)))
+    async with open_town() as town:
+        stale, _ = await watch(town, api, nursery)
+        await until(lambda: api.watches, 5)
+        current, _ = await watch(town, api, nursery, 2)
+        await until(lambda: len(api.watches) == 2, 5)
+        api.watches.pop(0).until = inf
+        api.refuse = {".*": Said(failure(500, "down"), 500)}
+        api.put(piece("a", endpoint(2)))
+        await trio.sleep(5)
+        await current.leave()
+        await trio.sleep(15)
+        assert ids(stale, "orders") == ["shop.orders-2"]
+        assert [reason.code for reason in stale.lookup("orders").reasons] == ["source-stale"]

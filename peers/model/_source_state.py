@@ -21,3 +21,5 @@ class SourceReplica(NamedTuple):
     version: int
     is_current: bool
     is_live: bool
+    is_listed: bool
+    """Whether lookups may still show its instances."""

@@ -31,7 +31,7 @@ class PeerSourceLink:
             self._registry.publish_source(self._source, state, now)
 
     def replicas(self, group: str) -> Sequence[SourceReplica]:
-        return self._registry.sources.replicas(self._source, group)
+        return self._registry.sources.replicas(self._source, group, self._life.now)
 
     def subjects(self, replica: str) -> Sequence[tuple[str, str]]:
         return self._registry.sources.subjects(replica)

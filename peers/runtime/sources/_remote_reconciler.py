@@ -195,6 +195,7 @@ class RemoteReconciler(Reconciler):
         obsolete = [
             replica
             for replica in replicas
+            if replica.is_listed
             if not replica.is_live or (not replica.is_current and replica.version > version)
         ]
         if not version or obsolete == self._swept:

@@ -24,6 +24,7 @@ from gossamer.peers.state.records import (
 )
 
 from ._conflict_resolution import shown_until
+from ._entry import OwnerStatus
 from ._own_records import OwnRecords
 from ._reconcile import Contested, Notify, OwnChange
 from ._record_builder import with_report
@@ -95,13 +96,19 @@ class Sources:
         for changed in self.followers.values():
             changed()
 
-    def replicas(self, source: str, group: str) -> list[SourceReplica]:
+    def replicas(self, source: str, group: str, now: float) -> list[SourceReplica]:
         """Return the other peers of a group, including departed ones whose records remain."""
-        return [
-            SourceReplica(owner, state.version, state.is_current, self._view.is_here(owner))
-            for (owner, name), state in (self._states.items() if group else ())
-            if (name, state.group) == (source, group) and owner != self._mesh.name
-        ]
+        replicas = []
+        for (name, its_source), state in self._states.items() if group else ():
+            owner = self._view.owner(name)
+            if (its_source, state.group) != (source, group) or name == self._mesh.name or not owner:
+                continue
+            is_live = owner.status is OwnerStatus.HERE
+            is_listed = owner.status is not OwnerStatus.GONE or now < owner.gone_at + owner.grace
+            replicas.append(
+                SourceReplica(name, state.version, state.is_current, is_live, is_listed)
+            )
+        return replicas
 
     def subjects(self, replica: str) -> list[InstanceKey]:
         """Return the instances of a replica and of this peer."""
@@ -153,7 +160,9 @@ class Sources:
                 mine := self._own.get((change.service, change.id))
             ):
                 group = self._states.get((self._mesh.name, mine.source), SourceState()).group
-                if any(replica.peer == change.by for replica in self.replicas(mine.source, group)):
+                if any(
+                    replica.peer == change.by for replica in self.replicas(mine.source, group, now)
+                ):
                     return
             notify(change, now)
 

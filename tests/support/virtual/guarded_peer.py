@@ -268,7 +268,7 @@ class _Connection(trio.abc.HalfCloseableStream):
 async def open_guarded_peer(
     scopes: Mapping[str, Sequence[str]], directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[GuardedPeer]:
-    """Start a peer with these tokens, and all fronts of `FRONTS` but DNS, which has no tokens."""
+    """Start a peer with these tokens, and all fronts of `FRONTS` that take tokens."""
     file = directory / "tokens.toml"
     entries = (
         f'[{name}]\ntoken = "{secret(name)}"\nscopes = {json.dumps(each)}\n'
@@ -286,7 +286,7 @@ async def open_guarded_peer(
             audit_log=directory / "audit.jsonl",
         )
         guarded = GuardedPeer(peer, nursery)
-        for name in sorted(FRONTS.keys() - {"dns"}):
+        for name in sorted(FRONTS.keys() - {"dns", "probes"}):
             _without_sockets(monkeypatch, guarded, name)
             await nursery.start(FRONTS[name](peer).serve, peer, ("127.0.0.1", 1))
         await guarded.restore(MARKERS)

@@ -100,7 +100,7 @@ def test_an_override_is_cleared(page: Page, peer: RunningPeer) -> None:
     """Undo restores its status and its reason, and it still expires."""
     peer.ask("PUT", f"{ONE}/status", {"status": "DOWN", "reason": "slow", "expires": 3600})
     visit(page, peer, "services/orders")
-    act(page.locator("tbody", has_text="one"), "Undrain", "Undrain it")
+    act(page.locator("tbody", has_text="one"), "Clear", "Clear it")
     becomes(lambda: override(peer), ("UP", None))
     undo(page)
     assert override(peer) == ("DOWN", "slow")

@@ -190,10 +190,7 @@ def delete(
 ) -> None:
     """Delete KEY. Its history is kept for a day.
 
-    \b
-    gossamer kv delete -r app/ --dry-run
-
-    With -r, 'app' also matches 'apple'. Drains stay, unless KEY names gossamer/drains/.
+    With --recurse, 'app' also matches 'apple'.
     """
     if recurse:
         if cas is not None or stamp is not None:

@@ -242,11 +242,7 @@ _DRAIN = (
 @maintenance.command("list", short_help="List all drains.")
 @peer_options
 def list_command(peer: PeerAt, as_json: bool) -> None:
-    """List drained hosts, zones, members and single instances, and peers in maintenance.
-
-    'gossamer undrain' ends the kind 'instance', and 'gossamer maintenance off' the others; for the
-    kind 'peer', call that peer without a selector.
-    """
+    """List drained hosts, zones, members and single instances, and peers in maintenance."""
     client = PeerClient(peer, timeout=_TIMEOUT)
     info = client.ask(routes.INFO)
     drains = [*info.get("drains", ()), *_peers_in_maintenance(client), *_drained_instances(client)]

@@ -20,6 +20,7 @@ HANDLES = """
 from gossamer import AsyncHandle, Handle, Peer, ThreadedPeer, as_async
 from gossamer.asyncio import AsyncioPeer
 from gossamer.client import AsyncClient, Client, attach
+from gossamer.contrib.httpx import async_transport, transport
 
 async def main(peer: Peer, threaded: ThreadedPeer, on_asyncio: AsyncioPeer) -> None:
     attached = attach()
@@ -31,6 +32,11 @@ async def main(peer: Peer, threaded: ThreadedPeer, on_asyncio: AsyncioPeer) -> N
     async with attached as program:
         (await program.kv.put("a", "b", cas=0)).stamp
         await program.join(["10.0.0.7:7940"])
+    a.choose("orders", "round-robin", tag="v2").url()
+    (await views[0].choose("orders")).url()
+    transport(a).statistics()["orders"]["ejected"]
+    async_transport(as_async(attached))
+    async_transport(AsyncClient())  # wrong
     attached.find("orders", "1", namespace="staging")
     attached.find(1, 2, 3)  # wrong
     attached.set_status("orders", "1", "SIDEWAYS")  # wrong

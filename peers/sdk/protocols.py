@@ -172,6 +172,12 @@ class Handle(Protocol):
     def lookup(
         self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]
     ) -> Lookup: ...
+    def choose(
+        self,
+        service: str,
+        policy: PolicyName | Policy = "weighted",
+        **filters: Unpack[FilterFields],
+    ) -> Instance: ...
     def knows(
         self, service: str, *, namespace: str | None = None, region: str | None = None
     ) -> bool: ...
@@ -280,6 +286,12 @@ class AsyncHandle(Protocol):
     async def lookup(
         self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]
     ) -> Lookup: ...
+    async def choose(
+        self,
+        service: str,
+        policy: PolicyName | Policy = "weighted",
+        **filters: Unpack[FilterFields],
+    ) -> Instance: ...
     async def knows(
         self, service: str, *, namespace: str | None = None, region: str | None = None
     ) -> bool: ...
@@ -391,12 +403,6 @@ class AsyncHandle(Protocol):
 class AsyncView(AsyncHandle, Protocol):
     """The result of `as_async`, which also has the calls that need a local registry."""
 
-    async def choose(
-        self,
-        service: str,
-        policy: PolicyName | Policy = "weighted",
-        **filters: Unpack[FilterFields],
-    ) -> Instance: ...
     async def register(
         self,
         service: str,

@@ -308,8 +308,7 @@ DIFFERENCES = (
     ),
     _absent(
         "remote",
-        "choose traffic index changed kv.index kv.changed kv.reasons kv.degraded kv.each"
-        " kv.each_conflict",
+        "traffic index changed kv.index kv.changed kv.reasons kv.degraded kv.each kv.each_conflict",
         "a client has no copy of the registry, and indexes differ between peers",
     ),
     _absent(

@@ -1,26 +1,42 @@
 """Clients for programs that send requests to a peer of another process."""
 
 import inspect
+import random
 import ssl
 import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from functools import cached_property, partial, update_wrapper
+from operator import itemgetter
 from os import PathLike
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar, Unpack, get_args, overload
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Generic,
+    ParamSpec,
+    Self,
+    TypeVar,
+    Unpack,
+    cast,
+    get_args,
+    overload,
+)
 from weakref import WeakSet
 
 import httpx
 
 from gossamer.gossip import Backoff, set_module
 from gossamer.peers.api_client import ApiRequest, Failure, Reply
+from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName
 from gossamer.peers.inputs import Credentials, Json, Server, clean_token, routes
 from gossamer.peers.model import (
     FAILOVER,
     BadInput,
     EventFields,
     EventFilter,
+    FilterFields,
     HistoryEvent,
+    Instance,
     KeyValue,
     Lookup,
     Unavailable,
@@ -223,6 +239,17 @@ class _Methods:
         """Create a client from `GOSSAMER_HTTP` and the CLI's token and TLS variables."""
         return cls(**arguments_from_env(), timeout=timeout)
 
+    @cached_property
+    def _chooser(self) -> Chooser:
+        # The generator of the module is seeded anew after a fork.
+        return Chooser(cast(random.Random, random))
+
+    def _choose(self, found: Lookup, policy: PolicyName | Policy, region: str | None) -> Instance:
+        if policy == "nearest":
+            # Only the peer has distances: it has listed the nearest first.
+            return self._chooser.choose(found, itemgetter(0), region)
+        return self._chooser.choose(found, policy, region)
+
     def _tls(self, access: Credentials) -> ssl.SSLContext:
         if all(each.scheme == "http" for each in self._peers.in_order()):
             return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # without the system's authorities
@@ -316,13 +343,24 @@ class Client(_Methods, Handle):
             time.sleep(next(pauses))
         return lookup
 
-    def _lookup_for_caller(self, service: str, region: str | None) -> Lookup:
+    def choose(
+        self,
+        service: str,
+        policy: PolicyName | Policy = "weighted",
+        **filters: Unpack[FilterFields],
+    ) -> Instance:
+        """Look up a service, and return one instance that is `UP`, as `Peer.choose` does."""
+        region = filters.pop("region", None)
+        found = self._lookup_for_caller(service, region, nearest=policy == "nearest", **filters)
+        return self._choose(found, policy, region)
+
+    def _lookup_for_caller(self, service: str, region: str | None, **filters: Any) -> Lookup:
         try:
-            return self.lookup(service, region=region or FAILOVER)
+            return self.lookup(service, region=region or FAILOVER, **filters)
         except Unavailable as error:
             if region or error.field != "release":
                 raise
-            return self.lookup(service)  # the peer is too old to have regions
+            return self.lookup(service, **filters)  # the peer is too old to have regions
 
     def watch(
         self, service: str | None = None, *, namespace: str | None = None, region: str | None = None
@@ -389,6 +427,9 @@ class AsyncClient(_Methods, AsyncHandle):
     _http: httpx.AsyncClient
     _open = httpx.AsyncClient
 
+    def _for_balancers(self) -> None:
+        """Balancers cannot await a lookup, so they refuse this client."""
+
     @cached_property
     def _watches(self) -> WeakSet[AsyncClientFollowing[Any]]:
         return WeakSet()
@@ -426,13 +467,26 @@ class AsyncClient(_Methods, AsyncHandle):
             await sleep(next(pauses))
         return lookup
 
-    async def _lookup_for_caller(self, service: str, region: str | None) -> Lookup:
+    async def choose(
+        self,
+        service: str,
+        policy: PolicyName | Policy = "weighted",
+        **filters: Unpack[FilterFields],
+    ) -> Instance:
+        """Look up a service, and return one instance that is `UP`, as `Peer.choose` does."""
+        region = filters.pop("region", None)
+        found = await self._lookup_for_caller(
+            service, region, nearest=policy == "nearest", **filters
+        )
+        return self._choose(found, policy, region)
+
+    async def _lookup_for_caller(self, service: str, region: str | None, **filters: Any) -> Lookup:
         try:
-            return await self.lookup(service, region=region or FAILOVER)
+            return await self.lookup(service, region=region or FAILOVER, **filters)
         except Unavailable as error:
             if region or error.field != "release":
                 raise
-            return await self.lookup(service)  # the peer is too old to have regions
+            return await self.lookup(service, **filters)  # the peer is too old to have regions
 
     def watch(
         self, service: str | None = None, *, namespace: str | None = None, region: str | None = None

@@ -18,6 +18,7 @@ from gossamer import (
     Conflict,
     Handle,
     NoInstanceError,
+    NoInstanceError,
     NotFound,
     PeerConfig,
     Unavailable,
@@ -153,6 +154,10 @@ async def lookups(handle):
     await handle.register("web", port=80, tags=["v2"])
     assert await handle.wait_for("web", 1, 20)
     assert not await handle.lookup("web", tag="!v2")
+    assert (await handle.choose("web", "nearest", tag="v2")).port == 80
+    for service, filters in ("web", {"tag": "!v2"}), ("nothing", {}):
+        with pytest.raises(NoInstanceError):
+            await handle.choose(service, **filters)
     assert "web" in [service.name for service in await handle.services()]
 
 

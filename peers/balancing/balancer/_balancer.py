@@ -64,16 +64,15 @@ class Finder(Protocol):
 
 def read_peer(peer: Any) -> Finder:
     """Return the form of a handle whose lookups need no `await`; raises `BadInput` without one."""
-    if hasattr(type(peer), "_for_balancers"):
-        peer = peer._for_balancers()
-    lookup = getattr(peer, "lookup", None)
+    finder = peer._for_balancers() if hasattr(type(peer), "_for_balancers") else peer
+    lookup = getattr(finder, "lookup", None)
     if not callable(lookup) or iscoroutinefunction(lookup):
         raise BadInput(
             "peer",
             f"peer must be an embedded or attached peer, not {type(peer).__name__}:"
             " for a peer in another process, use gossamer.client.attach",
         )
-    return cast(Finder, peer)
+    return cast(Finder, finder)
 
 
 _NO_RULES = Traffic()
@@ -151,7 +150,7 @@ class Balancer:
         same_policy = policy if isinstance(policy, str) else id(policy)
         self._options = same_policy, self._region, self._rules.filter, subset, slow_start
         # Only the program knows what it reports as a failure, so it shares no results.
-        self._use(CallTable.of(peer).private_results(self._service, eject_after, clock, self._rng))
+        self._use(Results(peer, self._service, eject_after, clock, self._rng))
         _balancers.add(self)
 
     def call(
@@ -330,7 +329,7 @@ class Balancer:
         All with equal failure `rules` share their results.
         """
         results = CallTable.of(self._peer).shared_results(
-            self._service, self._rules.failures, rules
+            self._peer, self._service, self._rules.failures, rules
         )
         self._use(results)
         return cast(Balancer, results.keep(self._options, self))
@@ -338,7 +337,7 @@ class Balancer:
     @staticmethod
     def _after_fork() -> None:
         # Another thread may have had a lock, and the calls in flight belong to the parent.
-        CallTable.reset_all()
+        Results.reset_all()
         for balancer in list(_balancers):
             balancer._rng.seed()
             balancer._use(balancer._results)
@@ -354,7 +353,8 @@ def _refuse_forked(found: Lookup) -> None:
     for reason in found.reasons:
         if reason.code == "forked":
             raise NoInstanceError(
-                f"cannot call {found.service!r}: {reason.text}, or use gossamer.client.attach",
+                f"cannot call {found.service!r}: {reason.text}, or use the handle of a web"
+                " helper or of gossamer.client.attach",
                 field="peer",
             )
 

@@ -2,10 +2,11 @@
 
 import logging
 import time
+from collections import Counter
 from collections.abc import Callable, Hashable
 from random import Random
 from threading import RLock
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar, TypeVar, cast
 from weakref import WeakSet
 
 from gossamer.peers.balancing.policies import Ejection, ServiceHealth
@@ -14,8 +15,12 @@ from gossamer.peers.model import Instance
 # Beyond these limits the oldest entry goes; clients that use it keep it.
 _RESULTS_LIMIT = 1000
 _BALANCERS_LIMIT = 16
+# Further errors are counted together.
+_ERRORS_LIMIT = 32
 
 _logger = logging.getLogger("gossamer")
+
+_tables_lock = RLock()
 
 _Value = TypeVar("_Value")
 
@@ -31,48 +36,65 @@ def _keep(entries: dict[Hashable, _Value], key: Hashable, value: _Value, limit: 
 class Results:
     """The results of calls to one service, under one set of failure rules."""
 
+    _all: ClassVar["WeakSet[Results]"] = WeakSet()
+
     def __init__(
         self,
+        peer: object,
         service: str,
         eject_after: int | None,
         clock: Callable[[], float],
         rng: Random,
-        report: Callable[[Instance, str | None], None],
     ) -> None:
+        self._peer = peer
         self.service = service
         self.clock = clock
-        self.health = ServiceHealth(eject_after, rng, report)
+        self.health = ServiceHealth(eject_after, rng, self._report)
         # Reentrant: garbage collection may end a generator with an open call at any allocation,
         # also while the same thread has the lock.
         self.lock = RLock()
         self._balancers: dict[Hashable, object] = {}
+        self._all.add(self)
 
     def keep(self, options: Hashable, balancer: object) -> object:
         """Return the balancer with these options, which is the given one if there was none."""
         with self.lock:
             return _keep(self._balancers, options, balancer, _BALANCERS_LIMIT)
 
-    def reset(self) -> None:
-        """Begin anew, in a forked process."""
-        health = self.health
-        health.rng.seed()
-        self.health = ServiceHealth(health.eject_after, health.rng, health.report)
-        self.lock = RLock()
+    @classmethod
+    def reset_all(cls) -> None:
+        """Forget all results and locks, in a forked process."""
+        global _tables_lock  # noqa: PLW0603 - another thread of the parent may have held it
+        _tables_lock = RLock()
+        for results in list(cls._all):
+            health = results.health
+            health.rng.seed()
+            results.health = ServiceHealth(health.eject_after, health.rng, health.report)
+            results.lock = RLock()
+
+    def _report(self, instance: Instance, ejection: Ejection | None) -> None:
+        subject = instance.id, instance.service, instance.netloc
+        name = str(getattr(self._peer, "name", ""))
+        extra = {"peer": name, "about": subject, "topic": "ejection"}
+        if ejection is None:
+            _logger.info("instance %r of %r at %s gets calls again", *subject, extra=extra)
+            return
+        # The table is found only now: the handle of a web helper has another peer in each process.
+        CallTable.of(self._peer).note_ejection(self, ejection)
+        _logger.warning(
+            "ejected instance %r of %r at %s: %s", *subject, ejection.cause, extra=extra
+        )
 
 
 class CallTable:
     """The results of one peer; any thread may use it."""
 
-    _tables: ClassVar["WeakSet[CallTable]"] = WeakSet()
-
-    def __init__(self, peer_name: str) -> None:
-        self._peer_name = peer_name
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
         self._shared: dict[Hashable, Results] = {}
-        self._in_use = WeakSet[Results]()
-        self._lock = RLock()
-        self.ejections = 0
-        """How many instances were ejected, without the extensions after failed trials."""
-        self._tables.add(self)
+        # Those that have ever ejected an instance, including those of the program's own balancers.
+        self._ejecting = WeakSet[Results]()
+        self._ejections = Counter[str]()
 
     @classmethod
     def of(cls, handle: Any) -> "CallTable":
@@ -82,51 +104,43 @@ class CallTable:
         attributes = getattr(owner, "__dict__", None)
         if not isinstance(attributes, dict):
             attributes = {}
-        table: CallTable = attributes.get("_call_table") or attributes.setdefault(
-            "_call_table", cls(str(getattr(handle, "name", "")))
-        )
-        return table
+        # The peer of a test mesh may have a virtual clock.
+        clock = owner._now if hasattr(type(owner), "_now") else time.monotonic
+        with _tables_lock:
+            if attributes.get("_call_table") is None:
+                attributes["_call_table"] = cls(clock)
+            return cast(CallTable, attributes["_call_table"])
 
-    @classmethod
-    def reset_all(cls) -> None:
-        """Forget all results and locks, in a forked process."""
-        for table in list(cls._tables):
-            table._lock = RLock()
-            for results in list(table._in_use):
-                results.reset()
-
-    def private_results(
-        self, service: str, eject_after: int | None, clock: Callable[[], float], rng: Random
+    def shared_results(
+        self, peer: object, service: str, eject_after: int | None, rules: Hashable
     ) -> Results:
-        """Return new results, whose ejections the table reports for as long as they exist."""
-        results = Results(service, eject_after, clock, rng, self._report)
-        with self._lock:
-            self._in_use.add(results)
-        return results
-
-    def shared_results(self, service: str, eject_after: int | None, rules: Hashable) -> Results:
         """Return the results of all clients that call a service with these failure rules."""
         key = service, eject_after, rules
-        with self._lock:
-            results = self._shared.get(key) or self.private_results(
-                service, eject_after, time.monotonic, Random()
-            )
+        with _tables_lock:
+            known = self._shared.get(key)
+            results = known or Results(peer, service, eject_after, self._clock, Random())
             return _keep(self._shared, key, results, _RESULTS_LIMIT)
 
-    def ejected(self, service: str | None = None) -> list[Ejection]:
-        """Return the ejections of a service, or of all; an instance may have several."""
-        with self._lock:
-            in_use = [results for results in self._in_use if service in {None, results.service}]
+    def note_ejection(self, results: Results, ejection: Ejection) -> None:
+        """Count an ejection, and report those of these results from now on."""
+        with _tables_lock:
+            self._ejecting.add(results)
+            counts = self._ejections
+            is_counted = ejection.error in counts or len(counts) < _ERRORS_LIMIT
+            counts[ejection.error if is_counted else "other"] += 1
+
+    def ejections(self) -> dict[str, int]:
+        """Return the number of ejections by error, without extensions after failed trials."""
+        with _tables_lock:
+            return dict(self._ejections)
+
+    def ejected(self, service: str) -> list[Ejection]:
+        """Return the present ejections of a service; an instance may have several."""
+        if not self._ejections:
+            return []
+        with _tables_lock:
+            ejecting = [results for results in self._ejecting if results.service == service]
         # Without their locks, which a slow policy may hold: the peer's event loop calls this.
         return [
-            ejection for results in in_use for ejection in results.health.ejected(results.clock())
+            ejection for results in ejecting for ejection in results.health.ejected(results.clock())
         ]
-
-    def _report(self, instance: Instance, cause: str | None) -> None:
-        subject = instance.id, instance.service, instance.netloc
-        extra = {"peer": self._peer_name, "about": subject, "topic": "ejection"}
-        if cause is None:
-            _logger.info("instance %r of %r at %s gets calls again", *subject, extra=extra)
-        else:
-            self.ejections += 1
-            _logger.warning("ejected instance %r of %r at %s: %s", *subject, cause, extra=extra)

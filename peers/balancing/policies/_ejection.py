@@ -65,6 +65,9 @@ class Ejection(NamedTuple):
 
     instance: Instance
     cause: str
+    """A sentence with the evidence."""
+    error: str
+    """The last error before it, such as `status 503`."""
 
 
 class _Counts:
@@ -133,7 +136,7 @@ class Record:
         # Whether its block lasts until any instance succeeds.
         self.awaits_success = False
         # It is None unless the instance is ejected, or waits for its trial after an ejection.
-        self.cause: str | None = None
+        self.ejection: Ejection | None = None
         self.comparison: _Comparison | None = None
         # Whether its ejection was cut short; it then returns without a slow start.
         self.is_needed = False
@@ -141,7 +144,7 @@ class Record:
 
     def is_ejected(self, now: float) -> bool:
         """Whether it is blocked for its own fault."""
-        return self.cause is not None and self.blocked_until > now
+        return self.ejection is not None and self.blocked_until > now
 
 
 class Judge:
@@ -193,7 +196,7 @@ class Judge:
         if self.blocked and record in self.blocked and not self._may_recover(record, now - seconds):
             return
         # The failures of an instance that was never at fault show how often calls fail anyway.
-        innocent_failures = record.streak if record.cause is None else 0
+        innocent_failures = record.streak if record.ejection is None else 0
         if self._outage:
             self._end_outage(record, now)
         if self.blocked and record in self.blocked:
@@ -221,7 +224,7 @@ class Judge:
         is_blocked = record in self.blocked and not record.is_on_trial
         if is_blocked and now - seconds < record.blocked_at:
             return  # the call began before the block
-        if not record.streak and record.cause is None:
+        if not record.streak and record.ejection is None:
             record.witnesses_before = self._witnesses
         record.streak += 1
         record.last_error = error
@@ -232,7 +235,7 @@ class Judge:
         if is_blocked:
             return
         record.is_on_trial = False
-        if record.cause is not None:
+        if record.ejection is not None:
             self._judge_failed_trial(record, now)
         elif self._health.eject_after is None:
             self._undo_overload(record, now)
@@ -337,7 +340,7 @@ class Judge:
         """Judge the failures since the last success."""
         outage, self._outage = self._outage, {}
         were_bad_requests = (
-            self._outage_failures >= _STREAK and succeeded in outage and succeeded.cause is None
+            self._outage_failures >= _STREAK and succeeded in outage and succeeded.ejection is None
         )
         self._outage_failures = 0
         for record, failures in outage.items():
@@ -346,11 +349,11 @@ class Judge:
                 record.counts.forget_failures(failures)
             if record not in self.blocked:
                 continue
-            if were_bad_requests and record.cause is None:
+            if were_bad_requests and record.ejection is None:
                 self._unblock(record)
             elif record.awaits_success:
                 self._shorten(record, now + _SOON)
-                if len(outage) == 1 and record.cause is None:
+                if len(outage) == 1 and record.ejection is None:
                     self._suspect = record
 
     def _raise_baseline(self, failures: int, now: float) -> None:
@@ -374,7 +377,7 @@ class Judge:
         if record not in self.blocked:
             # Instances that were deregistered never get their trial.
             for gone in [x for x in self.blocked if x.blocked_until < now - _LONGEST]:
-                gone.cause = gone.comparison = None
+                gone.ejection = gone.comparison = None
                 self._unblock(gone)
             self.blocked[record] = None
         self._health.version += 1
@@ -398,7 +401,7 @@ class Judge:
         self._health.version += 1
 
     def _eject(self, record: Record, now: float) -> None:
-        is_new = record.cause is None
+        is_new = record.ejection is None
         if is_new and now - record.restored_at > _LONG:
             record.backoff = 0.0
         between_calls = _MEMORY / max(self._totals.calls, 1.0)
@@ -410,15 +413,17 @@ class Judge:
             self._suspect = None
         self._health.ejections += 1
         if is_new:
-            record.cause = _describe(record)
-            self._health.report(record.instance, record.cause)
+            record.ejection = Ejection(
+                record.instance, _describe(record), record.last_error or "failed"
+            )
+            self._health.report(record.instance, record.ejection)
 
     def _restore(self, record: Record, now: float) -> None:
         self._unblock(record)
         record.streak, record.counts = 0, _Counts()
-        if record.cause is None:
+        if record.ejection is None:
             return
-        record.cause = record.comparison = None
+        record.ejection = record.comparison = None
         record.restored_at = now
         if not record.is_needed:
             record.warms_from = now
@@ -444,9 +449,9 @@ class ServiceHealth:
         self,
         eject_after: int | None,
         rng: Random,
-        report: Callable[[Instance, str | None], None] = lambda instance, cause: None,
+        report: Callable[[Instance, Ejection | None], None] = lambda instance, ejection: None,
     ) -> None:
-        """`report` gets each ejected instance with the cause, and with None once it is restored."""
+        """`report` gets each instance with its ejection, and with None once it is restored."""
         self.eject_after = eject_after
         self.rng = rng
         self.report = report
@@ -467,8 +472,8 @@ class ServiceHealth:
     def ejected(self, now: float) -> list[Ejection]:
         """Return the instances that are ejected for any calls; any thread may ask."""
         return [
-            Ejection(record.instance, cause)
+            ejection
             for judge in [self.general, *self.timeouts.values()]
             for record in list(judge.blocked)
-            if (cause := record.cause) is not None and record.is_ejected(now)
+            if (ejection := record.ejection) is not None and record.is_ejected(now)
         ]

@@ -101,6 +101,10 @@ class Lookups(Reading):
         self._watches = Watches()
         life.when_over(self._stop)
 
+    def _now(self) -> float:
+        """For balancers: the time by this peer's clock, in any thread."""
+        return self._life.now
+
     def _stop(self) -> None:
         self._freeze(_STOPPED)
         self._watches.close()

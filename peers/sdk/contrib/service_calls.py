@@ -17,7 +17,6 @@ from contextlib import contextmanager
 from inspect import iscoroutinefunction
 from operator import add
 from threading import Lock
-from time import monotonic
 from typing import NamedTuple, TypeAlias, TypedDict, Unpack
 
 from gossamer.peers.balancing.balancer import Attempt, Balancer, Deadline, Finder, read_peer
@@ -90,7 +89,7 @@ class Attempts:
         self._balancer = balancer
         self._key = request.path if request.key is None and client.needs_key else request.key
         self._timeouts = request.timeouts
-        self._ends = None if rules.timeout is None else monotonic() + rules.timeout
+        self._ends = None if rules.timeout is None else balancer._clock() + rules.timeout
         self._tried: list[Instance] = []
         self._attempt: Attempt | None = None
         self._began = 0.0
@@ -102,7 +101,7 @@ class Attempts:
     @property
     def seconds_left(self) -> float | None:
         """The time that the service's traffic rules leave for an answer; None without a rule."""
-        return None if self._ends is None else max(self._ends - monotonic(), 0.0)
+        return None if self._ends is None else max(self._ends - self._balancer._clock(), 0.0)
 
     def target(self, scheme: str) -> tuple[str, str, int]:
         """Return the scheme, host and port to connect to, for a URL with this scheme."""

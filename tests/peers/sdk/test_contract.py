@@ -18,7 +18,6 @@ from gossamer import (
     Conflict,
     Handle,
     NoInstanceError,
-    NoInstanceError,
     NotFound,
     PeerConfig,
     Unavailable,

@@ -203,9 +203,10 @@ class BridgePort:
     def follow(self, inner: Gossip, state: PeerState) -> Follower:
         """Tie the two cores together; return the follower for the first one."""
 
-        def log(level: int, message: str) -> None:
+        def log(level: str, message: str) -> None:
             # Once for each service, so a rate limit would hide some for good.
-            logger.log(level, "%s", message, extra={"peer": inner.name, "always": True})
+            write = logger.warning if level == "warning" else logger.info
+            write("%s", message, extra={"peer": inner.name, "always": True})
 
         self._bridge = Bridge(
             inner, state.registry, state.kv.start, self.gossip, self._settings, log=log

@@ -17,9 +17,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from fnmatch import translate
-from logging import INFO, WARNING
 from re import compile as compile_pattern
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 from zlib import crc32
 
 from gossamer.gossip import BoundedMap, Gossip, Status, encode
@@ -61,8 +60,8 @@ _ON_ITS_WAY = 1000
 _ABROAD = "/region_address"
 _LOGGED_SERVICES = 10_000
 
-Log = Callable[[int, str], object]
-"""Writes a message with a level of `logging`."""
+Level = Literal["info", "warning"]
+Log = Callable[[Level, str], object]
 
 
 class BridgeSettings(NamedTuple):
@@ -159,14 +158,14 @@ class Exports:
             self._wake()
         elif self._was_named(service):
             self._log_once(
-                WARNING,
+                "warning",
                 service,
                 f"{service} is not exported, unlike in 0.12.0: an --export pattern"
                 " without a namespace now matches only the default one; to export it, add"
                 f" --export {service}",
             )
 
-    def _log_once(self, level: int, service: str, message: str) -> None:
+    def _log_once(self, level: Level, service: str, message: str) -> None:
         if service not in self._logged:
             self._logged.keep(service, None)
             self._log(level, message)
@@ -241,7 +240,7 @@ class Exports:
         if region_address := _region_address(each):
             if not each.region_address:
                 self._log_once(
-                    INFO,
+                    "info",
                     each.service,
                     f"other regions call {each.id} of {each.service} at {region_address}, from its"
                     " metadata region_address, which 0.12.0 ignored",

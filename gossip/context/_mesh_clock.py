@@ -17,10 +17,11 @@ Where only two clocks are known, the mesh's time follows a clock that was set as
 The monotonic time of a suspended machine stands still, so that all clocks seem to have been set.
 A driver that knows how long the machine slept calls `wake`. On other systems, a peer whose own
 clock moved compares it with the next clock that it receives: if that one has moved as far, the
-machine was suspended, and no clock was set.
+machine was suspended, and no clock was set. A clock that was set as well says so in its acks.
 """
 
 from collections.abc import Sequence
+from math import inf
 
 from gossamer.gossip.util import BoundedMap
 
@@ -34,6 +35,8 @@ _STEP = 1000.0
 _SLEWED = 1 / 8
 # In seconds: how long a greeting may have waited for a peer that was overloaded or paused.
 _GREETING_DELAY = 30.0
+# In seconds: for how long acks say that this host's clock was set.
+_RECENTLY = 600.0
 
 
 class MeshClock:
@@ -49,6 +52,7 @@ class MeshClock:
         self._ahead = 0.0
         # How far this host's clock has moved since another member's clock last arrived.
         self._moved = 0.0
+        self._moved_at = -inf
         self._was_set = False
         # Number of clocks to receive again before the median can be trusted, since one was set.
         self._doubted = 0
@@ -82,7 +86,7 @@ class MeshClock:
                 self.stepped += round(own - self._mesh)
             self._mesh, self._ahead, self.slewing = own, 0.0, 0.0
         elif abs(moved) > _STEP:
-            self._moved += moved
+            self._moved, self._moved_at = self._moved + moved, now
             self._note_set(None, moved)
             self._correct()
 
@@ -98,6 +102,10 @@ class MeshClock:
     def wall(self, now: float) -> int:
         """Return the wall clock of this host."""
         return round(self._own + now * 1000)
+
+    def was_set(self, now: float) -> bool:
+        """Whether this host's clock has moved recently, and not because the host slept."""
+        return now < self._moved_at + _RECENTLY
 
     def time(self, now: float) -> int:
         """Return the time of the mesh."""
@@ -146,7 +154,13 @@ class MeshClock:
             self.record(name, wall_ms, now, between=(now - _GREETING_DELAY, now))
 
     def record(
-        self, name: str, wall_ms: int, when: float, *, between: tuple[float, float] | None = None
+        self,
+        name: str,
+        wall_ms: int,
+        when: float,
+        *,
+        between: tuple[float, float] | None = None,
+        was_set: bool = False,
     ) -> None:
         """Take a member's clock into account, as it was at the monotonic time `when`.
 
@@ -164,7 +178,7 @@ class MeshClock:
         if before is not None:
             moved, own = clock - before, self._moved
             self._moved = 0.0
-            if own > _STEP and abs(moved - own) <= _STEP:
+            if own > _STEP and abs(moved - own) <= _STEP and not was_set:
                 self._wake(own, name)
             elif abs(moved) > _STEP:
                 self._note_set(name, moved)
@@ -188,6 +202,7 @@ class MeshClock:
             if name != heard:
                 self._clocks[name] += slept
         self._mesh += slept
+        self._moved_at = -inf
         if self._guide is None:
             self._ahead += slept
 

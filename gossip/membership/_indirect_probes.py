@@ -54,7 +54,7 @@ class PingResponder(Component):
             first += self._membership.warning(row)
         ack = Ack(message.sequence, self._digest.value)
         if message.flags & PingFlags.CLOCK:
-            ack.clock = self._clock.wall(now)
+            ack.clock, ack.was_set = self._clock.wall(now), self._clock.was_set(now)
         if row is not None and row.address != sender and row.epoch == epoch:
             ack.source = sender
         # Only to a known process: the answer is larger than the question.

@@ -241,7 +241,8 @@ class Prober(Component):
         if ack.clock is not None and probe is not None:
             round_trip = probe.began_at, now
             self._clock.expect(self._table.living)
-            self._clock.record(source, ack.clock, sum(round_trip) / 2, between=round_trip)
+            when = sum(round_trip) / 2
+            self._clock.record(source, ack.clock, when, between=round_trip, was_set=ack.was_set)
             self._signals.clock_heard(source, now)
 
     def on_ack(self, sequence: int, source: str, epoch: int, now: float) -> None:

@@ -92,12 +92,12 @@ class Ping:
 
 @slotted
 class Ack:
-    """[1, sequence, digest, clock, source, padding, coordinates]: I am here, and this is my digest.
+    """[1, sequence, digest, clock, source, padding, coordinates, was_set]: I am here; my digest.
 
     The items behind the digest may be missing, or null: the sender's wall clock in Unix
     milliseconds, if the ping asked for it; [host, port] from which the ping came, if that is not
-    the address that the sender has for the other peer; padding; and coordinates, if the ping asked
-    for them.
+    the address that the sender has for the other peer; padding; coordinates, if the ping asked for
+    them; and true if the sender's wall clock was set in the last minutes.
     """
 
     KIND: ClassVar[int] = 1
@@ -107,12 +107,15 @@ class Ack:
     source: Address | None = None
     padding: bytes = b""
     coordinates: bytes = b""
+    was_set: bool = False
 
     def items(self) -> list[object]:
         """Return the items on the wire."""
         items: list[object] = [1, self.sequence, self.digest]
-        if self.coordinates or self.padding or self.source is not None:
+        if self.coordinates or self.padding or self.source is not None or self.was_set:
             items += (self.clock, None if self.source is None else [*self.source])
+            if self.was_set:
+                return [*items, self.padding, self.coordinates, True]
             if self.coordinates:
                 return [*items, self.padding, self.coordinates]
             return [*items, self.padding] if self.padding else items
@@ -313,7 +316,8 @@ def _ack(sequence: int, rest: list[object]) -> Ack:
         return Ack(sequence, digest)
     clock = None if rest[1] is None else whole(rest[1], EPOCH_LIMIT)
     source = None if len(rest) < 3 or rest[2] is None else parse_source(rest[2])
-    return Ack(sequence, digest, clock, source, _padding(rest, 3), _coordinates(rest))
+    was_set = len(rest) > 5 and rest[5] is True
+    return Ack(sequence, digest, clock, source, _padding(rest, 3), _coordinates(rest), was_set)
 
 
 def parse_source(value: object) -> Address:

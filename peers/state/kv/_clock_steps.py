@@ -7,6 +7,8 @@ Peers make a step within seconds of each other, and a key must not expire at any
 
 - After a step forward, the copy is written at once. Until it arrives, a peer keeps the key.
 - After a step back, the copy waits for the other peers' steps, unless the key expires first.
+  A peer that has not made the step takes such a copy, or a new write, for expired. It shows them
+  after its own step.
 
 The first step of a peer that was alone corrects only its new writes: those from its disk have the
 mesh's time already.
@@ -14,8 +16,10 @@ mesh's time already.
 
 from collections.abc import Callable
 from contextlib import suppress
+from math import inf
 from typing import NamedTuple
 
+from gossamer.gossip import BoundedMap
 from gossamer.peers.model import Unavailable
 from gossamer.peers.state.records import Deadlines, SharedClock
 
@@ -24,10 +28,11 @@ from ._last_writer_wins import Writes
 from ._placement import SLICE, Placement
 from ._record_format import Write, record_key
 
-# In milliseconds: all connected peers make a step within this time.
-_SPREAD_MS = 10_000
+# In milliseconds: all connected peers make a step within this time. Each must hear most clocks.
+_SPREAD_MS = 60_000
 # In milliseconds: the same step differs this much between peers.
 _SAME_STEP_MS = 1000
+_ARRIVALS_LIMIT = 4096
 
 
 class _Correction(NamedTuple):
@@ -54,16 +59,19 @@ class ClockSteps:
         self._due: Deadlines[str] = Deadlines()
         # The ids of the writes with a time to live that were restored while this peer was alone.
         self._restored = set[str]()
+        self._expired_on_arrival = BoundedMap[str, float](_ARRIVALS_LIMIT)
 
     @property
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
         return self._due.next if self._stepped == self._clock.stepped else 0.0
 
-    def note_restored(self, write: Write) -> None:
+    def note_restored(self, write: Write, now: float) -> None:
         """Note a write that this process did not make."""
         if write.ends_ms is not None and self._clock.is_alone:
             self._restored.add(write.id)
+        elif write.ends_ms is not None and write.ends_ms <= self._clock.time(now):
+            self._expired_on_arrival.keep(write.id, now)
 
     def follow(self, now: float) -> None:
         """Handle a step, if there was one; call it before keys are written or expire."""
@@ -90,10 +98,14 @@ class ClockSteps:
         time_ms, pending = self._clock.time(now), self._corrections.get(key)
         is_pending = pending is not None and pending.write_id == write.id
         ends_ms = (pending.ends_ms if pending and is_pending else write.ends_ms) + step_ms
+        is_copy = _is_copy_for(step_ms, self._keyspace.history(key))
+        is_recent = now < self._expired_on_arrival.get(write.id, -inf) + _SPREAD_MS / 1000
+        if step_ms < 0 and (is_copy or is_recent) and time_ms < write.ends_ms:
+            self._keyspace.postpone(key, write.ends_ms, time_ms)
         if max(ends_ms, write.ends_ms) <= time_ms and not is_pending:
             return  # it has expired, with or without the step
         settled_ms = min(ends_ms, time_ms + _SPREAD_MS)
-        if write.ends_ms < settled_ms and not _is_copy_for(step_ms, self._keyspace.history(key)):
+        if write.ends_ms < settled_ms and not is_copy:
             self._keyspace.postpone(key, settled_ms, time_ms)
         if is_pending or self._placement.is_in_charge(record_key(key, write.id), now):
             self._corrections[key] = _Correction(write.id, ends_ms)

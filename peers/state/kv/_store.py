@@ -444,7 +444,7 @@ class KeyValueStore:
             if known is None or known.data != value:
                 write, is_unknown = read_write(write_id, value), not self._keyspace.history(name)
                 if owner != self._mesh.name:
-                    self._steps.note_restored(write)
+                    self._steps.note_restored(write, now)
                 self._apply_write(name, write, now)
                 if is_unknown and self._may_be_deleted(owner, write):
                     self._returned.set(name, now + _RETURNED_FOR + self._placement.place(key, now))
@@ -538,7 +538,7 @@ class KeyValueStore:
                     self._writer.end(key, history[0], now, is_conflict=True)
 
     def _restore_write(self, key: str, write: Write, now: float) -> None:
-        self._steps.note_restored(write)
+        self._steps.note_restored(write, now)
         self._apply_write(key, write, now)
 
     def _apply_write(self, key: str, write: Write, now: float) -> None:

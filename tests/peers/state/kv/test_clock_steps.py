@@ -104,15 +104,17 @@ async def test_a_drain_and_a_renewed_key_outlive_a_correction(error, monkeypatch
 
 
 @pytest.mark.parametrize("step", [-HOUR, HOUR])
-@pytest.mark.parametrize("count", [1, 3])
-async def test_setting_all_clocks_changes_no_lifetime(count, step, monkeypatch, autojump_clock):
+@pytest.mark.parametrize(("count", "pause"), [(1, 4), (3, 4), (3, 0)])
+async def test_setting_all_clocks_changes_no_lifetime(
+    count, pause, step, monkeypatch, autojump_clock
+):
     async with skewed_hosts(1, monkeypatch) as hosts:
         for _ in range(count):
             await hosts.start(0)
         hosts.peers[0].kv.put("key", "1", ttl=30)
         ends_at = trio.current_time() + 30
-        for number in range(count):  # at the same moment, it would look like the sleep of a host
-            await trio.sleep(4)
+        for number in range(count):
+            await trio.sleep(pause)
             hosts.offsets[number] = step
         await hosts.expect_lifetime("key", ends_at)
 

@@ -12,8 +12,8 @@ An edit writes values and no lifetime, and a drain is a deregistration. Only the
 of a TTL depend on how fast peers are. What the manual does not promise is excused:
 
 - A request without a clear answer may count or not; a lost one may arrive until the round ends.
-- Writes at two peers within `SKEW` have no order. Nor have those in a partition while the mesh's
-  time is behind what it was before a correction.
+- Writes at two peers within `SKEW` have no order. Nor have they while the mesh's time is being
+  set back, or in a partition until it has caught up.
 - A write may end with a killed process or a lost disk, unless it was safe (`_is_safe`).
 - Two compare-and-sets with one stamp may succeed in a partition, or if several peers are killed.
 - A degraded answer may lack everything but the peer's own writes. So may a peer that started in a
@@ -22,6 +22,7 @@ of a TTL depend on how fast peers are. What the manual does not promise is excus
   An instance that may have ended in that way may have lost its override, its status and its edits.
 - In a partition, an instance that ends on one side may show the earlier values of the other side.
   It keeps them only if the peer that had the later ones has restarted.
+- While peers correct their time, a new write with a TTL may seem expired at some of them.
 - A service's earlier address may show for one TTL, and in a partition (`_is_overdue`).
 - Just after a partition, an instance that ends may show an earlier registration at another peer,
   until it is gone there (`_may_be_uncovered`).
@@ -271,7 +272,8 @@ class _Case:
                 end = during.end if each.outcome == "lost" else each.end
                 is_sure, is_safe = each.outcome == "acknowledged", self._is_safe(each, during)
                 write = each.value, each.start, end, each.life, is_sure, is_safe, each.address
-                is_unordered = during.cut and any(x.set_back for x in self._rounds)
+                was_set_back = any(x.clock_step < 0 and x.start < end for x in self._rounds)
+                is_unordered = was_set_back and (during.cut or during.clock_step)
                 writes.append(_Write(*write, during.end - each.end if is_unordered else SKEW))
         return writes
 
@@ -354,6 +356,8 @@ class _Case:
         # During a round, a peer need not know the writes of that round.
         known_until = inf if answer in self._round.final else self._round.start
         known = [x for x in writes if x.is_acknowledged and x.is_safe and x.end < known_until]
+        if self._round.clock_step and known_until < inf and len(writes) > len(known):
+            return True  # the writer's time may differ from this peer's for some seconds
         outages = [each.end for each in self._rounds[1:] if each.outage]  # which may take hours
         return any(
             write.start + self._subject.ttl - SKEW < answer.end

@@ -95,8 +95,8 @@ class Round:
     """Whether messages were lost, or held up by SIGSTOP."""
     outage: bool = False
     """Whether all peers were down at once."""
-    set_back: bool = False
-    """Whether the clocks were set back by more than the rest of the run takes."""
+    clock_step: float = 0.0
+    """By how many seconds all clocks were corrected; the rest of the run is shorter."""
     full_disks: list[str] = field(default_factory=list)
     final: list[Answer] = field(default_factory=list)
     incarnations: dict[str, str] = field(default_factory=dict)

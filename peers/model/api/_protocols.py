@@ -353,7 +353,8 @@ class Changing(Protocol):
     def heartbeat(self, service: str, id: str) -> None:
         """Renew an instance's lease, at any peer.
 
-        After `NotFound` the service should register again.
+        After `NotFound` the service should register again: its lease has expired, or its id was
+        registered at several addresses.
         Raises `IdTaken` if another service has taken the id; this one's lease is renewed too.
         """
         ...

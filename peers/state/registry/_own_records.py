@@ -148,6 +148,7 @@ class OwnRecords:
         """When each mark `failing` expires."""
         # Room for the instances of the previous run, and as many overrides from other peers.
         self.provenance = Provenances(2 * config.instances)
+        self._stepped = mesh.clock.stepped
         self.unpublished = 0
         """Changes that found no room."""
 
@@ -349,6 +350,12 @@ class OwnRecords:
             if mine is not None and mine.stamp != self.provenance[subject].resumed:
                 with suppress(RecordTooLarge):  # it keeps its old times
                     self._write(subject, corrected_record(mine, ms), now)
+
+    def follow_step(self) -> None:
+        """Handle a step of the mesh's time: after one back, old repeats must not beat new calls."""
+        step_ms, self._stepped = self._mesh.clock.stepped - self._stepped, self._mesh.clock.stepped
+        for subject, known in list(self.provenance.items()) if step_ms < 0 else ():
+            self.provenance.set(subject, repeated=corrected_stamp(known.repeated, step_ms))
 
     def counts(self) -> dict[str, int]:
         return {

@@ -244,7 +244,7 @@ class OwnRecordReconciler:
         self._notify = notify
         self.rivals = CompetingOwners(mesh.name, view, notify)
         self._contests = contests
-        # Own instances with an override that the mesh has not confirmed; see `decision_for`.
+        # Own edits, and instances with an override, that the mesh has not confirmed yet.
         self._unconfirmed: dict[InstanceKey, None] = {}
         self.expired = 0
         self.adopted = 0
@@ -373,6 +373,8 @@ class OwnRecordReconciler:
                 self._own.withdraw(subject, now)
                 if writer != self._me or removal is None or removal.is_expiry:
                     self._notify(Withdrawn(*subject, by=writer), now)
+            case Action.END_WITH_PROCESS if not self._mesh.joined:
+                self._unconfirmed[subject] = None  # it is from the disk, and its owner is unknown
             case Action.END_WITH_PROCESS:
                 self._own.withdraw(subject, now)
             case Action.BREAK_TIE:
@@ -506,7 +508,7 @@ class OwnRecordReconciler:
 
     def _republish(self, subject: InstanceKey, mine: Record, stamp: int, now: float) -> None:
         tail = mine.tail
-        if read_tail(tail).report_stamp:
+        if 0 < read_tail(tail).report_stamp < stamp:  # a registration counts as a report
             tail = write_tail(tail, report_stamp=0)
         self._amend(subject, replace(mine, stamp=stamp, tail=tail), now)
 

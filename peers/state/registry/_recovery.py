@@ -187,14 +187,16 @@ class InstanceRecovery:
         room = max(self._config.instances - len(self._own), 0)
         self._own.restore(dict(islice(returning.items(), room)), now)
 
-    # The program itself registers its instances again; and an instance that ends with another
-    # peer's process is in the part of that peer.
+    # The program itself registers its instances again. An edit of another peer's instance may not
+    # have reached that peer yet.
     def _returns(self, record: Record) -> bool:
         if record.checks and not self._is_from_disk:
             return False
+        if record.lives_with:
+            return self._is_kept
         if self._had_grace and self._awaits_list(record.source):
-            return not record.lives_with
-        return self._is_kept and record.source != "process" and not record.lives_with
+            return True
+        return self._is_kept and record.source != "process"
 
     def _publish(self, subject: InstanceKey, record: Record, now: float, age: float) -> None:
         if len(self._own) < self._config.instances:

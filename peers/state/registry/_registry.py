@@ -18,6 +18,7 @@ from gossamer.peers.model import (
     Instance,
     Lookup,
     LookupFields,
+    NotFound,
     Override,
     Preserved,
     Registration,
@@ -319,7 +320,7 @@ class Registry:
         """End an instance of any owner, and return it; `failed` means that nobody asked for that.
 
         Lookups show it as `OUT_OF_SERVICE` for `drain` seconds, or until `end_drain`. Meanwhile
-        heartbeats, reports and overrides succeed without an effect.
+        the service's heartbeats and reports succeed without an effect.
 
         With `owner`, end only the instance that this peer has registered, not another service with
         the same id. With `stamp` too, a registration elsewhere goes on that is later, and has not
@@ -698,10 +699,15 @@ class Registry:
 
     def _decide(self, subject: InstanceKey, override: Override | None, now: float) -> Instance:
         self._refresh_instance(*subject, now)
+        if self.is_draining(*subject):
+            raise NotFound(
+                f"instance {subject[1]!r} of {subject[0]!r} was deregistered, and is only draining",
+                field="id",
+            )
         with raising_unavailable():
             for each in self._view.variants.spellings(subject):
                 one = self._view.find(each) or self._view.absent(each)
-                if one is not None and each not in self._view.draining:
+                if one is not None:
                     self._actions.override(each, one.owner, override, now)
         self._commit(now)
         return self.finding.known(subject)

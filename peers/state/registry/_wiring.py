@@ -28,6 +28,7 @@ from gossamer.gossip import (
     SeedReturned,
     Status,
     TimeCorrected,
+    TimeStepped,
 )
 from gossamer.peers.model import (
     Effect,
@@ -230,6 +231,8 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
             _resume_maintenance(inside, {}, now)
         case TimeCorrected(seconds):
             inside.reconciler.correct(round(seconds * 1000), now)
+        case TimeStepped():
+            inside.own.follow_step()
         case DoubtChanged(owner, doubt):
             inside.view.services.set_doubt(owner, doubt, inside.view.instances_of(owner))
         case LeasesRenewed():

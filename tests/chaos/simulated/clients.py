@@ -254,7 +254,8 @@ class SimulatedService(_Simulated, Service):
             case "drain":
                 self._clients.site.spawn(_drain_in_a_task(host, key))
             case "report":
-                registry.report(*key, value, now=now)
+                if registry.report(*key, value, now=now).own_status == DRAINING:
+                    raise host.version.model.NotFound("the report has no effect")
             case "override" if value is None:
                 registry.clear_status(*key, now=now)
             case "override":

@@ -41,7 +41,7 @@ class SimulatedFaults(Faults):
     def clock(self) -> None:
         """Correct the clocks of all hosts by ten minutes, one after the other."""
         seconds = self._random.choice([600, -600])
-        self._history.rounds[-1].set_back = seconds < 0
+        self._history.rounds[-1].clock_step = seconds
         self._wait(3, 5)
         for host in self._random.sample(self._hosts, len(self._hosts)):
             self._note(f"the clock of {host.name} moves by {seconds} s")

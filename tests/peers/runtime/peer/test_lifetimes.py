@@ -5,7 +5,7 @@ import trio
 from virtual.registries import Registries
 from virtual.whole_peers import all_see, open_town, until, vanish
 
-from gossamer.peers import Changed, Registration
+from gossamer.peers import Changed, NotFound, Registration
 from gossamer.simulations import Mesh
 from gossamer.simulations.mesh.disks import TimedDisks
 
@@ -111,7 +111,8 @@ async def test_a_drain_outlives_the_peer_that_acknowledged_it(autojump_clock, li
         # Nothing but a registration undoes it.
         owner.heartbeat("orders", "x")
         owner.report("orders", "x", "UP")
-        other.set_status("orders", "x", "UP")
+        with pytest.raises(NotFound, match="only draining"):
+            other.set_status("orders", "x", "UP")
         with pytest.raises(Changed):
             owner.register_or_replace(draining.change(weight=2))
         await trio.sleep(1)
@@ -120,7 +121,7 @@ async def test_a_drain_outlives_the_peer_that_acknowledged_it(autojump_clock, li
 
 
 class Partitioned:
-    """Three peers with disks: `x` is registered at `a`, and then deregistered at `c`, cut off."""
+    """Three peers with disks: `x` is registered at `a`, and then `c` is cut off."""
 
     def __init__(self):
         self.mesh, self.disks = Mesh(1, trace=False), TimedDisks()
@@ -128,6 +129,8 @@ class Partitioned:
         self.a, self.b, self.c = self.mesh.add_peers(3, apart=1)
         self.register(self.a, "first")
         self.cut = self.mesh.fabric.cut([self.c.address[0]], [self.a.address[0], self.b.address[0]])
+
+    def deregister_at_c(self):
         self.mesh.run_for(12)
         self.registries.act(self.c, lambda registry, now: registry.deregister("orders", "x", now))
         self.mesh.run_for(1)
@@ -145,8 +148,8 @@ class Partitioned:
 
     def heal(self, *, restart):
         if restart:
-            self.stop(self.a)
-            self.a.start([self.b.address])
+            self.stop(restart)
+            restart.start([self.b.address])
             self.mesh.run_for(2)
         self.cut.remove()
         self.mesh.run_for(20)
@@ -155,16 +158,39 @@ class Partitioned:
 @pytest.mark.parametrize("restart", [False, True])
 def test_a_deregistered_standby_ends_even_if_it_has_copied_later_values(restart):
     site = Partitioned()
+    site.deregister_at_c()
     site.register(site.b, "second")
-    site.heal(restart=restart)
+    site.heal(restart=site.a if restart else None)
     assert site.registries.ids(site.c, "orders") == {"x"}
     site.stop(site.b)
     assert not site.registries.ids(site.c, "orders")
 
 
+def test_an_unchanged_registration_does_not_undo_a_later_report():
+    site = Partitioned()
+    site.deregister_at_c()
+    site.register(site.a, "first")
+    site.registries.act(site.b, lambda registry, now: registry.report("orders", "x", "UP", now=now))
+    site.mesh.run_for(1)
+    site.registries.act(site.a, lambda one, now: one.report("orders", "x", "DOWN", now=now))
+    site.heal(restart=None)
+    assert site.registries.statuses(site.c, "orders") == {"x": "DOWN"}
+
+
 @pytest.mark.parametrize("restart", [False, True])
 def test_an_unchanged_registration_wins_over_an_earlier_deregistration(restart):
     site = Partitioned()
+    site.deregister_at_c()
     site.register(site.a, "first")
-    site.heal(restart=restart)
+    site.heal(restart=site.a if restart else None)
     assert site.registries.ids(site.c, "orders") == {"x"}
+
+
+@pytest.mark.parametrize("restart", [False, True])
+def test_an_edit_behind_a_partition_reaches_the_owner(restart):
+    site = Partitioned()
+    edited = site.registries[site.c].get("orders", "x").change(metadata={"v": "edited"})
+    site.registries.act(site.c, lambda registry, now: registry.register(edited, now))
+    site.heal(restart=site.c if restart else None)
+    site.stop(site.c)
+    assert site.registries[site.b].get("orders", "x").metadata == {"v": "edited"}

@@ -237,3 +237,16 @@ def test_an_owner_is_told_who_ended_its_instance(mesh: InstantMesh) -> None:
     mesh.run(1.0)
     assert mesh["a"].told == [Withdrawn("orders", "two", by="b")]
     assert not any(mesh[name].told for name in "bcde")
+
+
+def test_a_repeated_registration_loses_to_a_change_after_the_time_was_set_back() -> None:
+    mesh = InstantMesh("a", "b", "c")
+    for _ in range(2):
+        mesh["a"].register()
+        mesh.run(5.0)
+    for peer in mesh.peers.values():
+        peer.skew -= 600
+    mesh.run(30.0)
+    mesh["b"].registry.deregister("orders", "one", mesh.now)
+    mesh.run(1.0)
+    assert not any(peer.ids() for peer in mesh.peers.values())

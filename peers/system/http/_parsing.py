@@ -131,6 +131,10 @@ def read_flag(query: Query, name: str) -> bool:
 # JSON bodies are parsed strictly: Python's parser accepts some input that must be a mistake.
 
 
+# The most allowed fields that an error names.
+_LISTED_FIELDS = 24
+
+
 def read_object(request: Request, known: tuple[str, ...]) -> dict[str, object]:
     """Return the fields of a body that is one JSON object; an empty body has none.
 
@@ -144,7 +148,8 @@ def read_object(request: Request, known: tuple[str, ...]) -> dict[str, object]:
         raise HttpError(400, "The body must be one JSON object, in braces.")
     for name in found:
         if name not in known:
-            expected = ", ".join(known) if known else "none"
+            listed = (*known[:_LISTED_FIELDS], "…") if len(known) > _LISTED_FIELDS else known
+            expected = ", ".join(listed) or "none"
             field = shorten(name)
             raise HttpError(400, f"There is no field {field!r}; allowed: {expected}.", field)
     return found

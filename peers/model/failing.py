@@ -5,9 +5,10 @@
 - Such a mark is a lease of 5 s, since a marked server gets no requests that could show a recovery.
   A success clears it. Until one comes, three more failures mark it again, for twice as long, up to
   30 s. A server that fails requests until the end of its lease stays marked without a gap.
-- A success that ends a mark may have been a rare good request among many bad ones. So it doubles
-  the time without success that the next mark needs, until ten requests in a row succeed.
-- A server that has lost its workers, or whose workers are all stuck, is marked for that long.
+- Good requests may be rare among bad ones. So a mark also needs six times as many failures in a row
+  as a success has recently ended, until ten requests in a row succeed.
+- A server whose workers are all stuck for 2 s may never see ten requests, and needs none.
+- A server that has lost its workers is marked until one has loaded.
 - A mark is *tentative* if all failed requests came from one caller.
 """
 
@@ -30,9 +31,11 @@ _MAX_EXPIRES = 3600.0
 _FAILURES = 10
 _FAILURES_AFTER_MARK = 3
 _SUCCESSES_TO_RESET = 10
-# All in seconds.
+_STREAK_FACTOR = 6
+# Each success shrinks the longest recent streak of failures by this factor.
+_STREAK_DECAY = 0.9
+# Both in seconds.
 _SILENCE = 2.0
-_MAX_SILENCE = 256.0
 # Older failures do not count, so that the rare errors of an idle server never add up to a mark.
 _FAILURE_WINDOW = 30.0
 
@@ -46,6 +49,8 @@ class Mark(NamedTuple):
 
 
 NO_WORKER = Mark("no worker has loaded the application")
+_FAILED = "its requests fail, and none succeeds"
+_STUCK = "its requests are stuck, and none succeeds"
 
 
 def read_mark(reason: object, expires: object, tentative: object) -> tuple[Mark, float]:
@@ -91,13 +96,16 @@ class FailingRule:
         self._expires_at = -inf
         # The last lease since the last success; 0 if there was none.
         self._lease = 0.0
-        self._silence = _SILENCE
+        # The failures since the last success, and the most that a recent success has ended.
+        self._streak = 0
+        self._harmless_streak = 0.0
         self._successes_in_a_row = 0
         # Since the last success: the start of the silence, and the latest failures.
         self._silent_since: float | None = None
         self._failed_at = deque[float](maxlen=_FAILURES)
         self._callers: set[str] = set()
-        self._reason = ""
+        self._reason = _STUCK
+        self._blocked_since = inf
 
     def update(self, now: float, counts: Counts, *, has_worker: bool = True) -> Mark | None:
         """Take the counts since the last call, and return the mark that the server has now."""
@@ -109,19 +117,22 @@ class FailingRule:
             self._note_success(now, counts)
         else:
             self._note_failures(now, counts)
+        self._blocked_since = min(now, self._blocked_since) if counts.is_blocked else inf
         if now >= self._expires_at:
-            self._mark = self._next_mark(now, is_blocked=counts.is_blocked)
+            self._mark = self._next_mark(now)
         if self._mark is not None and self._mark.tentative and len(self._callers) > 1:
             self._mark = Mark(self._mark.reason)
         return self._mark
 
     def _note_success(self, now: float, counts: Counts) -> None:
-        if self._lease:
-            self._silence = min(2 * self._silence, _MAX_SILENCE)
-        if not (counts.failed or counts.stuck):
+        failures = counts.failed + counts.stuck
+        earlier = self._harmless_streak * _STREAK_DECAY**counts.succeeded
+        self._harmless_streak = max(earlier, self._streak + failures / counts.succeeded)
+        self._streak = 0
+        if not failures:
             self._successes_in_a_row += counts.succeeded
         if self._successes_in_a_row >= _SUCCESSES_TO_RESET:
-            self._silence = _SILENCE
+            self._harmless_streak = 0.0
         self._silent_since, self._expires_at, self._lease = now, -inf, 0.0
         self._failed_at.clear()
         self._callers.clear()
@@ -132,20 +143,22 @@ class FailingRule:
             return
         if self._silent_since is None:
             self._silent_since = now
+        self._streak += failures
         self._failed_at.extend(repeat(now, min(failures, _FAILURES)))
         if len(self._callers) < 2:
             self._callers |= counts.callers
-        verb = "fail" if counts.failed >= counts.stuck else "are stuck"
-        self._reason = f"its requests {verb}, and none succeeds"
+        self._reason = _FAILED if counts.failed >= counts.stuck else _STUCK
 
-    def _next_mark(self, now: float, *, is_blocked: bool) -> Mark | None:
+    def _next_mark(self, now: float) -> Mark | None:
         # Requests that were in flight when the last mark began say nothing new.
         window = _FAILURE_WINDOW if self._mark is None else _SILENCE
         while self._failed_at and self._failed_at[0] < now - window:
             self._failed_at.popleft()
         needed = _FAILURES_AFTER_MARK if self._lease else _FAILURES
-        is_silent = self._silent_since is not None and now - self._silent_since >= self._silence
-        if not is_silent or not (is_blocked or len(self._failed_at) >= needed):
+        is_silent = self._silent_since is not None and now - self._silent_since >= _SILENCE
+        is_blocked = now - self._blocked_since >= _SILENCE
+        is_unusual = self._streak >= _STREAK_FACTOR * self._harmless_streak
+        if not (is_silent and (is_blocked or (is_unusual and len(self._failed_at) >= needed))):
             return None
         self._lease = min(2 * self._lease, MAX_LEASE) or FIRST_LEASE
         self._expires_at = now + self._lease

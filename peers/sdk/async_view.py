@@ -60,7 +60,8 @@ class _View:
         self._form = form
 
     def _for_balancers(self) -> Any:
-        return self._form
+        form = self._form
+        return form._for_balancers() if hasattr(type(form), "_for_balancers") else form
 
     @cached_property
     def kv(self) -> "_View":

@@ -1,19 +1,28 @@
 """Registers an ASGI application, such as FastAPI under uvicorn, while a server runs it."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import (
+    AbstractAsyncContextManager,
+    asynccontextmanager,
+    contextmanager,
+    nullcontext,
+    suppress,
+)
 from functools import partial
 from typing import TYPE_CHECKING, Any, Unpack
 
-from gossamer.peers.model import ServiceFields, check_grace
+from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.sdk.loops import in_thread
 
 from .desired_state import Spec
-from .handles import Attached, start_own_peer
+from .handles import Attached
 from .listing import Listing
 from .masters import Role, find_role
+from .options import HelperOptions, read_options
+from .response_counter import AsgiApplication, ResponseCounter
+from .server_peer import ProcessPeers
 from .signals import SignalDelay
 
 if TYPE_CHECKING:
@@ -32,49 +41,92 @@ def lifespan(
     service: str,
     *,
     grace: float = 10.0,
+    linger: float | None = None,
+    mark_failing: bool = True,
+    is_failure: Callable[[int], bool] | None = None,
+    ignore_paths: Iterable[str] = (),
     inner: Lifespan | None = None,
     **fields: Unpack[ServiceFields],
-) -> Lifespan:
+) -> "ServerLifespan":
     """Return a lifespan that registers the application as an instance of `service`.
 
     `fields` are the arguments of `Peer.register`, such as `port`, where your server listens.
     The server is one instance, however many workers it has. `peer` may be the result of `attach`.
     The instance becomes `UP` when this port accepts connections. On SIGTERM or SIGINT, it is
     drained before the server stops, for at most `grace` seconds.
-    The peer is `app.state.peer`. `inner` is your application's own lifespan, which may use it.
-    Raises `BadInput` for an invalid `grace`; invalid `fields` make the server's start fail.
+    The port then stays open for `linger` seconds, by default up to 3, for callers that cache.
+    Unless `mark_failing` is false, the instance is `failing` while it has no worker, or requests
+    fail and none succeeds. `is_failure` takes a status, and by default is true from 500. Requests
+    whose path begins with one of `ignore_paths` do not count.
+    The peer is `app.state.peer`, and the result's `peer`. `inner` is your application's own
+    lifespan, which may use it.
+    Raises `BadInput` for an invalid option; invalid `fields` make the server's start fail.
     """
-    grace = check_grace("grace", grace)
+    options = read_options(grace, linger, mark_failing, is_failure, ignore_paths)
+    return ServerLifespan(peer, Spec(service, fields), options, inner)
+
+
+class ServerLifespan:
+    """The result of `lifespan`, which a framework calls with its application."""
+
+    def __init__(
+        self, peer: object, spec: Spec, options: HelperOptions, inner: Lifespan | None
+    ) -> None:
+        self._spec, self._options, self._inner = spec, options, inner
+        self._peers = ProcessPeers(peer, _loop_view)
+        self._counter = ResponseCounter(options)
+        self._has_middleware = False
+        self.peer: AsyncioPeer = self._peers.handle
+        """A handle of the peer, which works at module level and in every worker."""
+
+    def middleware(self, app: AsgiApplication) -> AsgiApplication:
+        """Return the application with its responses counted; FastAPI and Starlette need none."""
+        self._has_middleware = True
+        return self._counter.wrap_asgi(app)
 
     @asynccontextmanager
-    async def live(app: Any) -> AsyncIterator[Any]:
-        role = find_role()
-        async with _running(peer, role) as handle:
+    async def __call__(self, app: Any) -> AsyncIterator[Any]:
+        """Keep the server registered for as long as the block lasts."""
+        role, given = find_role(), self._peers.given
+        async with self._running(role) as handle:
             if hasattr(app, "state"):
                 app.state.peer = handle
-            listing = Listing(handle, peer, role, Spec(service, fields), grace)
+            listing = Listing(handle, given, role, self._spec, self._options, self._counter)
             await in_thread(listing.await_registry)
-            async with (
-                nullcontext() if inner is None else inner(app) as state,
-                _registered(listing),
-            ):
-                yield state
+            with self._counting(app):
+                async with (
+                    nullcontext() if self._inner is None else self._inner(app) as state,
+                    _registered(listing),
+                ):
+                    yield state
 
-    return live
+    @asynccontextmanager
+    async def _running(self, role: Role) -> AsyncIterator[Any]:
+        handle = await in_thread(partial(self._peers.start, role))
+        try:
+            yield handle
+        finally:
+            await in_thread(self._peers.close)
+
+    # Starlette has built its middleware by now, and reads this attribute for each request.
+    @contextmanager
+    def _counting(self, app: Any) -> Iterator[None]:
+        self._counter.watch_loop()
+        stack = None if self._has_middleware else getattr(app, "middleware_stack", None)
+        if stack is None:
+            yield
+            return
+        app.middleware_stack = self._counter.wrap_asgi(stack)
+        try:
+            yield
+        finally:
+            app.middleware_stack = stack
 
 
-@asynccontextmanager
-async def _running(peer: object, role: Role) -> AsyncIterator[Any]:
-    if not isinstance(peer, PeerConfig):
-        yield peer
-        return
-    from gossamer.peers.sdk.embedding.on_asyncio import AsyncioPeer
+def _loop_view(peer: "ThreadedPeer") -> "AsyncioPeer":
+    from gossamer.peers.sdk.embedding.on_asyncio import loop_view
 
-    own = await in_thread(partial(start_own_peer, peer, role))
-    try:
-        yield AsyncioPeer(own._target, own._bridge)
-    finally:
-        await in_thread(own.close)
+    return loop_view(peer)
 
 
 @asynccontextmanager

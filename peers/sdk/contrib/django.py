@@ -1,18 +1,24 @@
 """Registers a Django project while a server runs it."""
 
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any, TypeVar, Unpack, cast
 
 from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 
 from .handles import Attached
+from .options import read_options
+from .server_peer import ServerPeer
 from .serving import ServedApplication, when_serving
 
 if TYPE_CHECKING:
     from gossamer.peers.sdk.embedding import ThreadedPeer
 
 A = TypeVar("A", bound=Callable[..., Any])
+
+_handle = ServerPeer()
+peer = cast("ThreadedPeer", _handle)
+"""The peer of `register`; modules may import it and make clients with it before that call."""
 
 
 def register(
@@ -21,6 +27,10 @@ def register(
     service: str,
     *,
     grace: float = 10.0,
+    linger: float | None = None,
+    mark_failing: bool = True,
+    is_failure: Callable[[int], bool] | None = None,
+    ignore_paths: Iterable[str] = (),
     **fields: Unpack[ServiceFields],
 ) -> A:
     """Return the application, registered as an instance of `service` while a server runs it.
@@ -30,10 +40,16 @@ def register(
     The server is one instance, however many workers it has. `peer` may be the result of `attach`.
     The instance becomes `UP` when this port accepts connections. On SIGTERM or SIGINT, it is
     drained before the server stops, for at most `grace` seconds.
-    In a view, the peer is `request.META["gossamer.peer"]`, or `request.scope["gossamer.peer"]` with
-    ASGI.
+    The port then stays open for `linger` seconds, by default up to 3, for callers that cache.
+    Unless `mark_failing` is false, the instance is `failing` while it has no worker, or requests
+    fail and none succeeds. `is_failure` takes a status, and by default is true from 500. Requests
+    whose path begins with one of `ignore_paths` do not count.
+    The peer is `gossamer.contrib.django.peer`, in every worker. In a view, it is also
+    `request.META["gossamer.peer"]`, or `request.scope["gossamer.peer"]` with ASGI.
     Raises `GossamerError` if the peer cannot start, or a field is invalid.
     """
-    served = ServedApplication(peer, service, grace, fields)
+    options = read_options(grace, linger, mark_failing, is_failure, ignore_paths)
+    served = ServedApplication(peer, service, options, fields)
+    _handle._peers = served.peers
     when_serving(served.start)
     return served.wrap(application)  # type: ignore[return-value]  # it is called in the same way

@@ -1,12 +1,14 @@
 """Registers a Flask application while a server runs it."""
 
 import os
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Unpack
 
 from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 
 from .handles import Attached
+from .options import read_options
 from .service_calls import needs_extra
 from .serving import ServedApplication, when_serving
 
@@ -25,20 +27,30 @@ def register(
     service: str,
     *,
     grace: float = 10.0,
+    linger: float | None = None,
+    mark_failing: bool = True,
+    is_failure: Callable[[int], bool] | None = None,
+    ignore_paths: Iterable[str] = (),
     **fields: Unpack[ServiceFields],
-) -> None:
+) -> "ThreadedPeer":
     """Register the application as an instance of `service` while a server runs it.
 
     `fields` are the arguments of `Peer.register`, such as `port`, where your server listens.
     The server is one instance, however many workers it has. `peer` may be the result of `attach`.
     The instance becomes `UP` when this port accepts connections. On SIGTERM or SIGINT, it is
     drained before the server stops, for at most `grace` seconds.
-    In a request, the peer is `request.environ["gossamer.peer"]`.
-    Commands such as `flask shell` start no peer and register nothing. With `app.run(debug=True)`,
-    only the process that serves requests has a peer.
+    The port then stays open for `linger` seconds, by default up to 3, for callers that cache.
+    Unless `mark_failing` is false, the instance is `failing` while it has no worker, or requests
+    fail and none succeeds. `is_failure` takes a status, and by default is true from 500. Requests
+    whose path begins with one of `ignore_paths` do not count.
+    Returns a handle of the peer, which works at module level and in every worker. In a request,
+    the peer is also `request.environ["gossamer.peer"]`.
+    Commands such as `flask shell` register nothing, and start a peer only if they use the handle.
+    With `app.run(debug=True)`, only the process that serves requests has a peer.
     Raises `GossamerError` if the peer cannot start, or a field is invalid.
     """
-    served = ServedApplication(peer, service, grace, fields)
+    options = read_options(grace, linger, mark_failing, is_failure, ignore_paths)
+    served = ServedApplication(peer, service, options, fields)
     app.wsgi_app = served.wrap(app.wsgi_app)  # type: ignore[method-assign]
     if _is_served():
         when_serving(served.start)
@@ -46,6 +58,8 @@ def register(
             from gossamer.peers.sdk.embedding import close_when_reloading
 
             close_when_reloading(served)
+    handle: ThreadedPeer = served.peers.handle
+    return handle
 
 
 def _is_served() -> bool:

@@ -98,6 +98,7 @@ class Keeper:
             self._release_workers(self._master, now)
             self._drop_unused(now)
         for service in list(self._services):
+            service.judge(now)
             service.share_state()
         return self._is_needed(now)
 
@@ -193,7 +194,7 @@ class Keeper:
                 elif not goes_on and waited < worker.hello.grace:
                     continue
             worker.is_released = True
-            send(worker.link, "release")
+            send(worker.link, "release", self._drained_at is not None)
 
     def _has_successor(self, master: Master, worker: Worker) -> bool:
         known = {other.process for other in self._workers()}

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 
 from gossamer.gossip import Backoff
 from gossamer.peers.model import Check, GossamerError, Instance, Unavailable, format_address
+from gossamer.peers.model.failing import Counts
 from gossamer.peers.sdk.checks import ProgramCheck
 from gossamer.peers.system.log import logger
 
@@ -38,6 +39,7 @@ from .keeper_protocol import (
     socket_name,
 )
 from .masters import Master, Process, uwsgi
+from .options import HelperOptions
 
 if TYPE_CHECKING:
     from gossamer.peers.sdk.embedding import ThreadedPeer
@@ -67,7 +69,7 @@ _positions = itertools.count()
 
 
 def make_hello(
-    peer: "ThreadedPeer | Attached", master: Master, server: str, spec: Spec, grace: float
+    peer: "ThreadedPeer | Attached", master: Master, server: str, spec: Spec, options: HelperOptions
 ) -> Hello:
     """Return what the keeper needs to register a server; raises `NoKeeper` and `BadInput`."""
     check = spec.fields.get("check")
@@ -100,7 +102,8 @@ def make_hello(
         member=member,
         spec=Spec(spec.service, fields),
         has_check=check is not None,
-        grace=grace,
+        grace=options.grace,
+        mark_failing=options.mark_failing,
     )
 
 
@@ -112,6 +115,9 @@ class KeeperLink:
     ) -> None:
         self.instance: Instance | None = None
         """The server's instance, as the keeper sent it last."""
+        self.is_drained = False
+        """Whether the keeper has released this worker because the whole server stops."""
+        self._last_counts = Counts()
         self._peer, self._hello, self._check, self._is_loaded = peer, hello, check, is_loaded
         self._name = socket_name(hello.master.process)
         self._link: socket.socket | None = None
@@ -156,6 +162,12 @@ class KeeperLink:
         if kind == "refused":
             raise result
         raise Unavailable(f"the keeper of {self._hello.spec.service} does not respond: try again")
+
+    def send_counts(self, counts: Counts) -> None:
+        """Send the counts of this worker's responses; an idle worker sends nothing."""
+        if (link := self._link) is not None and any((*counts, *self._last_counts)):
+            self._last_counts = counts
+            send(link, "counts", counts)
 
     def ask_to_stop(self, release: Callable[[], None]) -> None:
         """Have another thread call `release` when this worker may stop; for a signal handler."""
@@ -212,6 +224,8 @@ class KeeperLink:
             instance, decisions = value
             self.instance = instance or self.instance  # a new keeper may not have registered yet
             self._hello = self._hello._replace(decisions=decisions)
+        elif kind == "release":
+            self.is_drained = value
         elif kind == "check":
             threading.Thread(target=self._run_check, args=(link, value), daemon=True).start()
         elif kind in {"end", "refused"}:

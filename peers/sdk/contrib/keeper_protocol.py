@@ -23,7 +23,7 @@ from .desired_state import Decisions, Spec
 from .masters import Master, Process
 
 # Raise it when messages change: after an upgrade and a reload, new workers meet an old keeper.
-_VERSION = 3
+_VERSION = 4
 _MESSAGE_LIMIT = 128 * 1024
 
 # The keeper takes these settings from the workers. The others are for one peer only, as `data_dir`.
@@ -56,6 +56,7 @@ class Hello(NamedTuple):
     has_check: bool
     """Whether there is a check that only workers can run."""
     grace: float
+    mark_failing: bool
     is_loaded: bool = False
     decisions: Decisions | None = None
     """As the previous keeper sent them last."""

@@ -2,6 +2,7 @@
 
 The newest worker's registration and settings count. A reload also drops what earlier workers have
 reported, but a worker that is merely replaced does not.
+The counts of all workers together decide whether the server is `failing`.
 """
 
 import os
@@ -14,6 +15,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 
 from gossamer.peers.model import format_address, split_name
+from gossamer.peers.model.failing import Counts, FailingRule, add_counts
 from gossamer.peers.model.keepers import WORKERS_QUERY, encode_workers, keeper_name
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.sdk.checks import CheckResult
@@ -28,6 +30,8 @@ if TYPE_CHECKING:
 
 _JOIN_TIMEOUT = 10.0
 _INHERIT_TIMEOUT = 5.0
+# In seconds: a worker that is replaced faster causes no mark, since its requests only wait briefly.
+_WORKER_GAP = 0.5
 _BEST_FIRST = ("passing", "warning", "critical")
 
 
@@ -45,6 +49,16 @@ class Worker:
         """Whether it is too late for it to run checks."""
         self.shared: object = None
         """The state that it was sent last."""
+        self.counts = Counts()
+        """Those that the keeper has not judged yet."""
+        self.has_responded = False
+        """Whether it has served a request, which it may do before it has the registry."""
+
+    @property
+    def can_serve(self) -> bool:
+        """Whether it has loaded the application, and is not about to exit."""
+        is_loaded = self.loaded_at < inf or self.has_responded
+        return is_loaded and not (self.is_released or self.is_exiting)
 
 
 @dataclass(frozen=True)
@@ -95,7 +109,9 @@ class KeptService:
         """That of the newest worker."""
         self.workers: tuple[Worker, ...] = (first,)
         self._is_loaded = first.hello.is_loaded
-        # Guards `workers` and the results of checks.
+        self._rule = FailingRule()
+        self._had_worker_at = inf
+        # Guards `workers`, their counts, and the results of checks.
         self._changed = threading.Condition()
         self._verdict: CheckResult = ("critical", "no worker has run the check")
         self._results: list[CheckResult] = []
@@ -162,9 +178,26 @@ class KeptService:
                     worker.shared = state
                     send(worker.link, "state", (instance, decisions))
 
+    def judge(self, now: float) -> None:
+        """Decide from the workers' counts whether the server is failing; it does not block."""
+        with self._changed:
+            serving = [worker for worker in self.workers if worker.can_serve]
+            counts = add_counts(worker.counts for worker in serving)
+            for worker in self.workers:
+                worker.counts = Counts(is_blocked=worker.counts.is_blocked)
+        if serving:
+            self._had_worker_at = now
+        mark = self._rule.update(now, counts, has_worker=now - self._had_worker_at < _WORKER_GAP)
+        self.reconciler.set_mark(mark if self.hello.mark_failing else None)
+
     def _handle(self, worker: Worker, kind: str, value: Any) -> None:
         if kind == "loaded":
             worker.loaded_at, self._is_loaded = time.monotonic(), True
+        elif kind == "counts":
+            with self._changed:
+                total = add_counts((worker.counts, value))
+                worker.counts = total._replace(is_blocked=value.is_blocked)
+                worker.has_responded |= bool(value.succeeded)
         elif kind == "signalled":
             worker.signalled_at = time.monotonic()
         elif kind == "exiting":

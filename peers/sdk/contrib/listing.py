@@ -8,6 +8,7 @@ import _thread
 import os
 import re
 import sys
+import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -15,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from gossamer.peers.model import Check, Instance
-from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.model.failing import FailingRule
 from gossamer.peers.sdk.checks import ProgramCheck
 from gossamer.peers.system.log import logger
 
@@ -25,23 +26,37 @@ from .keeper_link import KeeperLink, make_hello
 from .keeper_protocol import NoKeeper
 from .listeners import Listener, who_listens
 from .masters import Role
+from .options import HelperOptions
 from .owner_calls import ARRIVAL, ServerDelegate, wait_until
 from .reconciler import Reconciler
+from .response_counter import ResponseCounter
+
+# In seconds.
+_COUNT_INTERVAL = 0.2
 
 
 class Listing:
     """Has a server registered from `register` until `close`."""
 
-    def __init__(self, handle: Any, given: object, role: Role, spec: Spec, grace: float) -> None:
+    def __init__(
+        self,
+        handle: Any,
+        given: Any,
+        role: Role,
+        spec: Spec,
+        options: HelperOptions,
+        counter: ResponseCounter,
+    ) -> None:
         """Call it on the application's event loop, if any; `given` is the helper's argument."""
         self.peer = undelegated(handle)
         self.spec = spec
-        self.name = str(given.name) if isinstance(given, PeerConfig) else self.peer.name
+        self.name = self.peer.name if given is handle else str(given.name)
         """The name of the peer as it was configured, which all workers may share."""
         self.link: KeeperLink | None = None
         """The connection to the keeper; None if this process registers the instance itself."""
         self.is_closed = False
-        self._handle, self._role, self._grace = handle, role, grace
+        self._handle, self._role, self._options, self._counter = handle, role, options, counter
+        self._grace = options.grace
         self._check = ProgramCheck(spec.fields.get("check"), spec.check_timeout)
         self._local_spec = self._bound_to_loop(spec)
         self._reconciler: Reconciler | None = None
@@ -75,6 +90,20 @@ class Listing:
             self._reconciler.start()
         if hasattr(self._handle, "_delegation"):
             self._handle._delegation.delegates.append(self._delegate)
+        if self._options.mark_failing:
+            threading.Thread(target=self._count, name="gossamer counts", daemon=True).start()
+
+    def _count(self) -> None:
+        """Pass the counts of responses to the keeper, or judge them here if there is none."""
+        rule = FailingRule()
+        while not self.is_closed and self.peer.is_running:
+            now = time.monotonic()
+            counts = self._counter.take(now)
+            if self.link is not None:
+                self.link.send_counts(counts)
+            elif self._reconciler is not None:
+                self._reconciler.set_mark(rule.update(now, counts))
+            time.sleep(_COUNT_INTERVAL)
 
     def _open_link(self) -> None:
         master = self._role.master
@@ -82,7 +111,7 @@ class Listing:
             return
         # A default name is that of the host, with random digits.
         server = re.sub(r"-[0-9a-f]{8}$", "", self.name)
-        hello = make_hello(self.peer, master, server, self.spec, self._grace)
+        hello = make_hello(self.peer, master, server, self.spec, self._options)
         link = KeeperLink(self.peer, hello, self._check, self._is_loaded)
         link.open(self._role.time_to_wait())
         self.link = link
@@ -147,17 +176,21 @@ class Listing:
             return self.link.call(method, *args)
         return getattr(self._reconciler, method)(*args)
 
-    def prepare_stop(self, then: Callable[[], None]) -> None:
+    def prepare_stop(self, then: Callable[[], None], is_interrupt: bool) -> None:
         """Have another thread call `then` when this process may stop; for a signal handler."""
+        # `uvicorn --reload` stops its worker in the same way for a reload and for its own end.
+        reloads = self._role.master is not None and self._role.master.reloads
+        signalled_at, had_callers = time.monotonic(), self.instance is not None and not reloads
 
         def drain() -> None:
             try:
                 self._drain()
+                if had_callers and (self.link is None or self.link.is_drained):
+                    elapsed = time.monotonic() - signalled_at
+                    time.sleep(self._options.linger_after(elapsed, is_interrupt=is_interrupt))
             finally:
                 then()
 
-        # `uvicorn --reload` stops its worker in the same way for a reload and for its own end.
-        reloads = self._role.master is not None and self._role.master.reloads
         if self.link is None or (reloads and _has_changed_code(self._created_at)):
             # `Thread.start` waits for the thread, which gevent forbids in a signal handler.
             _thread.start_new_thread(drain, ())

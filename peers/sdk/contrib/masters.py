@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from math import inf
 from pathlib import Path
 from types import FrameType
 from typing import Any, NamedTuple
@@ -102,6 +103,8 @@ class Role(NamedTuple):
     """Returns whether the server has finished loading the application."""
     timeout: float = 0.0
     """The seconds in which a worker has to start; 0 without a limit."""
+    threads: float = inf
+    """How many requests a worker with threads runs at once, if the server says."""
 
     def time_to_wait(self) -> float:
         """Return how long this worker can wait now, before its master gives up on it."""
@@ -120,7 +123,8 @@ def find_role() -> Role:
         pid = server.masterpid()
         process = Process.find(pid) if pid not in {0, os.getpid()} else None
         master = process and Master(process, generation=getattr(server, "started_on", None))
-        return Role(master, is_loaded=_has_returned(callers[-1][1]))
+        threads = getattr(server, "cores", inf)
+        return Role(master, is_loaded=_has_returned(callers[-1][1]), threads=threads)
     role, parent, is_child = Role(), Process.find(os.getppid()), False
     for module, frame in callers:
         function = module, frame.f_code.co_name
@@ -150,7 +154,10 @@ def _gunicorn_role(worker: Any, parent: Process | None) -> Role:
     master = parent and Master(parent, _listener(parent, worker.sockets), generation=id(worker.cfg))
     if master is not None and (pid := os.environ.get("GUNICORN_PID")):
         master = master._replace(predecessor=Process.find(int(pid)))
-    return Role(master, is_loaded=lambda: worker.booted, timeout=worker.cfg.timeout)
+    threads = worker.cfg.threads if type(worker).__name__ == "ThreadWorker" else inf
+    return Role(
+        master, is_loaded=lambda: worker.booted, timeout=worker.cfg.timeout, threads=threads
+    )
 
 
 def _has_returned(call: FrameType) -> Callable[[], bool]:

@@ -1,7 +1,8 @@
 """The delegate through which a program acts on its server's instance.
 
-Reports, changes, deregistrations and drains become part of the desired state, so they go to the
-server's `Reconciler`. The call returns when the program's own lookups show the result.
+Reports, changes, deregistrations and drains become part of the desired state, and only the owner
+sets marks, so they go to the server's `Reconciler`.
+The call returns when the program's own lookups show the result.
 What a worker says as part of its own exit does not: the keeper decides whether the server ends too.
 
 The instance also goes by the id that this worker gave it, and by `SERVICE-PEER` as in 0.1.0. This
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
 ARRIVAL = 2.0
 """The longest wait for a change of the keeper to reach a worker's peer, in seconds."""
 _POLL = 0.01
+_MARKING = ("mark_failing", "clear_failing")
 
 _Method = Callable[..., Any]
 
@@ -116,11 +118,13 @@ class ServerDelegate:
             kwargs["owner"] = instance.owner
         if operation == "check_runs":
             return self._server.call("check_runs")
-        if operation not in {"report", "deregister"}:
+        if operation not in {"report", "deregister", *_MARKING}:
             return proceed(service, instance.id, *args, **kwargs)
         if has_keeper and self._is_exiting:
             return instance
         kwargs.pop("namespace", None)
+        if operation in _MARKING:
+            return self._once_shown(self._server.call("mark", operation, args, kwargs))
         return (
             self._report(*args, **kwargs) if operation == "report" else self._deregister(**kwargs)
         )
@@ -179,8 +183,10 @@ class ServerDelegate:
             self._once_shown(instance)
 
     def _once_shown(self, instance: Instance) -> Instance:
+        expected = instance.stamp, instance.failing
+
         def has_arrived(shown: Instance | None) -> bool:
-            return shown is None or shown.stamp == instance.stamp
+            return shown is None or (shown.stamp, shown.failing) == expected
 
         if self._server.link is not None:
             wait_until(self._peer, instance, has_arrived, ARRIVAL)

@@ -8,6 +8,7 @@ Each `step` moves the registry towards the desired state, and a failed step is r
 - A new id or peer is registered before the old one is given up, so lookups have no gap.
 - Until this server can respond, it leaves its instance to any other process that lists it:
   `STARTING` would hide a server that runs.
+- It leaves alone a mark `failing` that somebody else has set.
 """
 
 import threading
@@ -15,6 +16,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
+from math import inf
 from typing import TYPE_CHECKING, Any
 
 from gossamer.gossip import Backoff
@@ -23,6 +25,7 @@ from gossamer.peers.model import (
     BadInput,
     ChangedFields,
     CheckRun,
+    Conflict,
     GossamerError,
     Instance,
     KnownStatus,
@@ -32,6 +35,7 @@ from gossamer.peers.model import (
     TooLarge,
     Unavailable,
 )
+from gossamer.peers.model.failing import MAX_LEASE, Mark
 from gossamer.peers.system.log import logger
 
 from .desired_state import Decisions, PeerSource, Phase, Removal, Spec
@@ -74,7 +78,11 @@ class Reconciler:
         self._source, self._spec, self._phase = source, spec, phase
         self._grace, self._probe = grace, probe
         self._lock = threading.RLock()
-        self._stopped = threading.Event()
+        self._stopped, self._woken = threading.Event(), threading.Event()
+        # The mark that the server should have; the last one that this loop wrote, and when.
+        self._mark: Mark | None = None
+        self._written_mark: Mark | None = None
+        self._marked_at = -inf
         # The open handles with their sources; all but the last are about to be released.
         self._handles: list[tuple[PeerSource, ThreadedPeer]] = []
         # Each service and id that this loop has to deregister some day.
@@ -107,8 +115,9 @@ class Reconciler:
         threading.Thread(target=self._run, name=name, daemon=True).start()
 
     def _run(self) -> None:
-        while not self._stopped.wait(self.step(time.monotonic())):
-            pass
+        while not self._stopped.is_set():
+            self._woken.wait(self.step(time.monotonic()))
+            self._woken.clear()
 
     def step(self, now: float) -> float:
         """Reconcile once; return the seconds until the next step."""
@@ -117,6 +126,7 @@ class Reconciler:
                 return 0.0
             try:
                 self._reconcile()
+                self._apply_mark(now)
             except Exception as error:  # noqa: BLE001 - nothing else would register the server
                 self._log(f"cannot update its registration, and keeps trying: {error}")
                 return self._backoff.next_delay()
@@ -139,9 +149,16 @@ class Reconciler:
                 self._applied = None
             self._source, self._spec, self._grace = source, spec, grace
 
+    def set_mark(self, mark: Mark | None) -> None:
+        """Have the instance marked as failing, or no longer; it does not block."""
+        if mark != self._mark:
+            self._mark = mark
+            self._woken.set()
+
     def stop(self) -> None:
         """Drain the instance, unless another process lists it too, and release the peer."""
         self._stopped.set()
+        self._woken.set()
         with self._lock:
             self._release(self._handles[:-1])
         if self.peer is not None:
@@ -359,6 +376,32 @@ class Reconciler:
                 **author,
             )
 
+    def _apply_mark(self, now: float) -> None:
+        peer, instance, mark, written = self.peer, self.instance, self._mark, self._written_mark
+        if peer is None or instance is None or self.decisions.removal or self._stopped.is_set():
+            return
+        is_ours = written is not None and instance.failing_reason == written.reason
+        if instance.failing and not is_ours:
+            return
+        # Another process may own the instance, and a peer of an earlier version has no marks.
+        with suppress(Conflict, NotFound):
+            if mark is None:
+                if is_ours:
+                    self.instance = peer.clear_failing(instance.service, instance.id)
+            elif not is_ours or mark != written or now - self._marked_at > MAX_LEASE / 2:
+                self.instance = peer.mark_failing(
+                    instance.service,
+                    instance.id,
+                    mark.reason,
+                    expires=MAX_LEASE,
+                    tentative=mark.tentative,
+                )
+                self._marked_at = now
+            self._written_mark = mark
+            # An embedded peer logs this itself.
+            if is_attached(peer) and mark != written:
+                self._log(f"is failing: {mark.reason}" if mark else "is no longer failing")
+
     def _deregister_all(self, peer: "ThreadedPeer", but: Instance | None = None) -> None:
         kept = set() if but is None else {(but.service, but.id)}
         for subject in sorted(self._registered - kept):
@@ -400,6 +443,14 @@ class Reconciler:
             self.instance = peer.report(service, instance_id, status, output=output)
             self.decisions = replace(self.decisions, report=(status, output))
             return self.instance
+
+    def mark(self, operation: str, args: tuple[Any, ...], fields: dict[str, Any]) -> Instance:
+        """Call `mark_failing` or `clear_failing` for the instance."""
+        with self._lock:
+            peer, service, instance_id = self._target()
+            instance: Instance = getattr(peer, operation)(service, instance_id, *args, **fields)
+            self.instance = instance
+            return instance
 
     def change(self, wanted: Registration) -> Instance:
         """Apply the result of `Instance.change`."""

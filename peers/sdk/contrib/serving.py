@@ -16,14 +16,17 @@ from functools import partial
 from inspect import Parameter, iscoroutinefunction, signature
 from typing import TYPE_CHECKING, Any
 
-from gossamer.peers.model import ServiceFields, check_grace
+from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.sdk.loops import in_thread
 
 from .desired_state import Spec
-from .handles import Attached, start_own_peer
+from .handles import Attached
 from .listing import Listing
 from .masters import find_role, preloading, uwsgi
+from .options import HelperOptions
+from .response_counter import ResponseCounter
+from .server_peer import ProcessPeers
 from .signals import SignalDelay
 
 if TYPE_CHECKING:
@@ -43,12 +46,13 @@ class ServedApplication:
         self,
         peer: "PeerConfig | ThreadedPeer | Attached",
         service: str,
-        grace: float,
+        options: HelperOptions,
         fields: ServiceFields,
     ) -> None:
-        """Start nothing yet; raises `BadInput` for an invalid grace."""
-        self._grace = check_grace("grace", grace)
-        self._given = peer
+        """Start nothing yet."""
+        self.peers = ProcessPeers(peer)
+        self._options = options
+        self._counter = ResponseCounter(options)
         self._spec = Spec(service, fields)
         self._peer: Any = None
         self._signals: SignalDelay | None = None
@@ -56,14 +60,12 @@ class ServedApplication:
 
     def start(self) -> None:
         """Start the peer, unless one was given, and register; call it in a process that serves."""
-        role = find_role()
-        if isinstance(self._given, PeerConfig):
-            self._peer = start_own_peer(self._given, role)
-            if (processes := sys.modules.get("multiprocessing.util")) is not None:
-                processes.Finalize(None, self._peer.close, exitpriority=0)  # they skip `atexit`
-        else:
-            self._peer = self._given
-        listing = Listing(self._peer, self._given, role, self._spec, self._grace)
+        role, given = find_role(), self.peers.given
+        self._peer = self.peers.start(role)
+        if (processes := sys.modules.get("multiprocessing.util")) is not None:
+            processes.Finalize(None, self.peers.close, exitpriority=0)  # they skip `atexit`
+        self._counter.threads = role.threads
+        listing = Listing(self._peer, given, role, self._spec, self._options, self._counter)
         listing.await_registry()
         listing.register()
         self._listing = listing
@@ -81,14 +83,13 @@ class ServedApplication:
     def _leave(self) -> None:
         if self._listing is not None:
             self._listing.close()
-            if self._peer is not self._given:
-                self._peer.close()
+            self.peers.close()
 
     def wrap(self, application: Callable[..., Any]) -> Callable[..., Any]:
         """Return the application with `gossamer.peer` in its environment (WSGI) or scope (ASGI)."""
         if _is_asgi(application):
-            return self._wrap_asgi(application)
-        return self._wrap_wsgi(application)
+            return self._wrap_asgi(self._counter.wrap_asgi(application))
+        return self._wrap_wsgi(self._counter.wrap_wsgi(application))
 
     def _wrap_asgi(self, application: Callable[..., Any]) -> Callable[..., Any]:
         is_called = False
@@ -100,6 +101,7 @@ class ServedApplication:
                     # uvicorn loads an application before it sets its signal handlers.
                     is_called = True
                     self._signals.install_handlers()
+                    self._counter.watch_loop()
                 scope = {**scope, _KEY: self._peer}
             if scope["type"] == "lifespan":
                 await self._run_lifespan(partial(application, scope), receive, send)
@@ -141,7 +143,7 @@ class ServedApplication:
         return call
 
     # The main thread continues to serve requests.
-    def _prepare(self, listing: Listing, pass_on: Callable[[], None]) -> None:
+    def _prepare(self, listing: Listing, pass_on: Callable[[], None], is_interrupt: bool) -> None:
         def stop() -> None:
             try:
                 if self._signals is not None and self._signals.is_fatal:
@@ -149,7 +151,7 @@ class ServedApplication:
             finally:
                 pass_on()
 
-        listing.prepare_stop(stop)
+        listing.prepare_stop(stop, is_interrupt)
 
 
 def _is_asgi(application: Callable[..., Any]) -> bool:

@@ -33,11 +33,12 @@ _PATIENCE = 600.0
 class SignalDelay:
     """Delays a signal to stop (SIGTERM, SIGINT) until the service is ready for it.
 
-    At the first signal, it calls `prepare` with a function that passes the signal on to the server.
+    At the first signal, it calls `prepare` with a function that passes the signal on to the server,
+    and with whether the signal may be a user's Ctrl-C.
     A second signal reaches the server immediately.
     """
 
-    def __init__(self, prepare: Callable[[Callable[[], None]], object]) -> None:
+    def __init__(self, prepare: Callable[[Callable[[], None], bool], object]) -> None:
         self.is_worker = False
         """Whether a second SIGTERM waits too: a worker may get one from systemd and its master."""
         self.is_fatal = False
@@ -138,7 +139,8 @@ class SignalDelay:
         if not self._is_preparing:
             self.is_fatal = self._theirs.get(number) == signal.SIG_DFL
             self._is_preparing = True
-            self._prepare(partial(self._repeat, number))
+            # uWSGI stops its workers with SIGINT, whichever signal it got.
+            self._prepare(partial(self._repeat, number), number == signal.SIGINT and not uwsgi())
             return True
         if self.is_worker and number == signal.SIGTERM and not self._is_ready:
             return True

@@ -1,3 +1,3 @@
 """Registers a Django project while a server runs it."""
 
-from gossamer.peers.sdk.contrib.django import register as register
+from gossamer.peers.sdk.contrib.django import peer as peer, register as register

@@ -10,6 +10,8 @@ from real.processes import eventually
 from gossamer.peers.sdk.contrib import handles, listeners, masters
 from gossamer.peers.sdk.contrib.desired_state import Spec
 from gossamer.peers.sdk.contrib.listing import Listing
+from gossamer.peers.sdk.contrib.options import HelperOptions
+from gossamer.peers.sdk.contrib.response_counter import ResponseCounter
 
 
 @pytest.mark.parametrize(
@@ -34,7 +36,8 @@ def test_a_server_is_listed_without_proc(monkeypatch, tmp_path, peer):
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         assert listeners.who_listens(port, ()) is listeners.Listener.UNKNOWN
-        listing = Listing(peer, peer, masters.find_role(), Spec("orders", {"port": port}), 0.1)
+        spec, options = Spec("orders", {"port": port}), HelperOptions(grace=0.1)
+        listing = Listing(peer, peer, masters.find_role(), spec, options, ResponseCounter(options))
         listing.register()
         try:
             eventually(lambda: peer.lookup("orders"), limit=20)

@@ -33,7 +33,7 @@ def stop() -> None:
 def test_a_signal_waits_for_the_preparation(received: list[int]) -> None:
     """The server receives it once, when the preparation has ended."""
     ready: list[Callable[[], None]] = []
-    delay = SignalDelay(ready.append)
+    delay = SignalDelay(lambda pass_on, _: ready.append(pass_on))
     delay.install_handlers()
     stop()
     assert (len(ready), received) == (1, [])
@@ -64,7 +64,7 @@ def test_a_server_may_set_its_handlers_late(peer: ThreadedPeer, received: list[i
 def test_a_second_signal_is_not_delayed(received: list[int]) -> None:
     """The server receives it immediately, and nothing more at the end of the preparation."""
     ready: list[Callable[[], None]] = []
-    delay = SignalDelay(ready.append)
+    delay = SignalDelay(lambda pass_on, _: ready.append(pass_on))
     delay.install_handlers()
     stop()
     stop()
@@ -77,7 +77,7 @@ def test_a_second_signal_is_not_delayed(received: list[int]) -> None:
 def test_a_worker_waits_also_at_a_second_sigterm(received: list[int]) -> None:
     """systemd signals all processes, and then the master signals its workers."""
     ready: list[Callable[[], None]] = []
-    delay = SignalDelay(ready.append)
+    delay = SignalDelay(lambda pass_on, _: ready.append(pass_on))
     delay.is_worker = True
     delay.install_handlers()
     stop()
@@ -97,7 +97,7 @@ def test_the_signal_of_an_event_loop_waits_too(received: list[int]) -> None:
         loop.add_signal_handler(signal.SIGTERM, seen.put_nowait, "stop")
         loop.add_signal_handler(signal.SIGUSR1, seen.put_nowait, "other")
         ready: list[Callable[[], None]] = []
-        delay = SignalDelay(ready.append)
+        delay = SignalDelay(lambda pass_on, _: ready.append(pass_on))
         delay.install_handlers()
         stop()
         os.kill(os.getpid(), signal.SIGUSR1)
@@ -112,7 +112,7 @@ def test_the_signal_of_an_event_loop_waits_too(received: list[int]) -> None:
 
 def test_the_end_restores_the_handlers_of_the_server(received: list[int]) -> None:
     """A process that continues stops at the first signal."""
-    delay = SignalDelay(lambda _: pytest.fail("it has ended"))
+    delay = SignalDelay(lambda *_: pytest.fail("it has ended"))
     delay.install_handlers()
     delay.end()
     stop()
@@ -129,7 +129,7 @@ def test_a_server_that_has_ended_receives_nothing() -> None:
 import os, signal, sys, threading
 from gossamer.peers.sdk.contrib.signals import SignalDelay
 
-def prepare(pass_on):
+def prepare(pass_on, _):
     def wait():
         threading.main_thread().join()
         pass_on()

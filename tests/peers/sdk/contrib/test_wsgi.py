@@ -63,7 +63,7 @@ def answer():
 @pytest.mark.long
 @pytest.mark.processes
 def test_a_server_without_a_worker_stays_listed(peer: ThreadedPeer, tmp_path: Path) -> None:
-    """Its only worker ends before the next has loaded; that one runs the check from then on."""
+    """Its only worker ends before the next has loaded; it is failing meanwhile."""
     port, seed = free_port(), "{}:{}".format(*peer.address)
     (tmp_path / "shop.py").write_text(_SLOW.format(seed=seed, port=port))
     gate = tmp_path / "may-load"
@@ -80,7 +80,8 @@ def test_a_server_without_a_worker_stays_listed(peer: ThreadedPeer, tmp_path: Pa
             os.kill(*((server.pid, signal.SIGHUP) if reloads else (worker, signal.SIGKILL)))
             eventually(partial(_has_ended, peer, name), 30)
             eventually(lambda pid=worker: not Path(f"/proc/{pid}").exists(), 30)
-            assert list(peer.lookup("slow")) == [first]
+            eventually(lambda: peer.find("slow", first.id).failing, 30)
+            assert [(one.id, one.stamp) for one in peer.lookup("slow")] == [(first.id, first.stamp)]
 
         (tmp_path / "sick").touch()
         gate.touch()

@@ -1,0 +1,161 @@
+"""The handle that a helper gives to its application: one object for the peers of all processes.
+
+An embedded peer has a thread, which does not survive a fork, and a helper starts it only in a
+process that serves. So the handle finds the peer at each use. A process without one, such as
+Gunicorn's master or `flask shell`, starts a *guest* then: a peer without ports for clients and
+without a data directory, which belong to the serving peer.
+"""
+
+import os
+import socket
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, cast
+
+from gossamer.peers.model import Unavailable, format_address
+from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.sdk.async_view import as_async
+
+from .handles import await_registry, start_own_peer
+from .keeper_protocol import NoKeeper, keeper_settings
+from .masters import Role, find_role
+
+if TYPE_CHECKING:
+    from gossamer.peers.sdk.embedding import ThreadedPeer
+
+
+class ProcessPeers:
+    """Starts and remembers a helper's peer in each process."""
+
+    def __init__(self, given: Any, view: "Callable[[ThreadedPeer], Any] | None" = None) -> None:
+        """`given` is the helper's argument; `view` makes the handle of a peer that starts here."""
+        self.given = given._current() if isinstance(given, ServerPeer) else given
+        self._view = view or (lambda peer: peer)
+        # By process id, since a fork copies them.
+        self._handles: dict[int, Any] = {}
+        self._started: dict[int, list[ThreadedPeer]] = {}
+        self._locks: dict[int, threading.Lock] = {}
+
+    @property
+    def handle(self) -> Any:
+        """The handle for the application; an attached one survives a fork by itself."""
+        is_embedded = isinstance(self.given, PeerConfig) or hasattr(self.given, "_bridge")
+        return ServerPeer(self) if is_embedded else self.given
+
+    def running(self) -> Any:
+        """Return the handle of this process, or None if it has none yet."""
+        given = self.given
+        is_forked = hasattr(given, "_bridge") and not given._bridge.is_here
+        if isinstance(given, PeerConfig) or is_forked:
+            return self._handles.get(os.getpid())
+        return given
+
+    def current(self) -> Any:
+        """Return the handle of this process, starting a guest if necessary; it may block then."""
+        if (handle := self.running()) is not None:
+            return handle
+        with self._locks.setdefault(os.getpid(), threading.Lock()):
+            if self.running() is None:
+                guest = start_own_peer(self._guest_config(), Role())
+                await_registry(guest, find_role().time_to_wait())
+                self._keep(guest)
+        return self.running()
+
+    def start(self, role: Role) -> Any:
+        """Return the handle of a process that serves; raises `ConfigError`."""
+        if isinstance(self.given, PeerConfig):
+            self._keep(start_own_peer(self.given, role))
+        return self.current()
+
+    def close(self) -> None:
+        """Close the peers that this process has started; a peer that was given stays open."""
+        for peer in reversed(self._started.pop(os.getpid(), [])):
+            peer.close()
+
+    def _keep(self, peer: "ThreadedPeer") -> None:
+        self._started.setdefault(os.getpid(), []).append(peer)
+        self._handles[os.getpid()] = self._view(peer)
+
+    def _guest_config(self) -> PeerConfig:
+        if isinstance(self.given, PeerConfig):
+            config = self.given
+        else:
+            # The parent's peer may be the only way into the mesh.
+            seeds = self.given.config.join or [format_address(self.given.address)]
+            config = self.given.config.merge(join=seeds)
+        with suppress(NoKeeper):
+            config = PeerConfig(**keeper_settings(config))
+        return config.merge(name=f"{self.given.name}-{os.getpid()}")
+
+
+class ServerPeer:
+    """The peer of whichever process uses it; it has all attributes of that peer."""
+
+    def __init__(self, peers: ProcessPeers | None = None) -> None:
+        self._peers = peers
+
+    def _current(self) -> Any:
+        if self._peers is None:
+            raise Unavailable(
+                "this process has no peer, since it has not called the helper's register:"
+                " outside the web server, use gossamer.start_peer or gossamer.client.attach"
+            )
+        return self._peers.current()
+
+    def __getattr__(self, name: str) -> Any:
+        # Tools such as `inspect` and pytest ask for special names, which must start no peer.
+        if name.startswith(("__", "_pytest")):
+            raise AttributeError(name)
+        return getattr(self._current(), name)
+
+    def _loop_form(self) -> "_LateLoopForm":
+        return _LateLoopForm(self)
+
+    def _for_balancers(self) -> "_LateFinder":
+        return _LateFinder(self)
+
+
+class _LateLoopForm:
+    """What `as_async` wraps."""
+
+    def __init__(self, handle: ServerPeer) -> None:
+        self._handle = handle
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(cast(Any, as_async(self._handle._current()))._form, name)
+
+    def _for_balancers(self) -> "_LateFinder":
+        return _LateFinder(self._handle)
+
+
+class _LateFinder:
+    """What clients and balancers use of a peer; making them starts no peer, and binds to none."""
+
+    def __init__(self, handle: ServerPeer) -> None:
+        self._handle = handle
+
+    def lookup(self, service: str, **filters: Any) -> Any:
+        return self._handle._current().lookup(service, **filters)
+
+    def traffic(self, service: str) -> Any:
+        return self._handle._current().traffic(service)
+
+    def knows(self, *args: Any, **kwargs: Any) -> Any:
+        return self._handle._current().knows(*args, **kwargs)
+
+    def distances(self) -> Any:
+        return self._handle._current().distances()
+
+    @property
+    def region(self) -> Any:
+        return self._handle._current().region
+
+    @property
+    def name(self) -> str:
+        peers = self._handle._peers
+        return socket.gethostname() if peers is None else str((peers.running() or peers.given).name)
+
+    def _table_owner(self) -> object:
+        running: Any = self._handle._peers and self._handle._peers.running()
+        return running._table_owner() if hasattr(running, "_table_owner") else self._handle

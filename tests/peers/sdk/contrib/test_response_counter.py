@@ -1,0 +1,148 @@
+"""Which requests count as successful, failed or stuck."""
+
+import asyncio
+
+import pytest
+
+from gossamer import BadInput
+from gossamer.peers.model.failing import Counts
+from gossamer.peers.sdk.contrib.options import read_options
+from gossamer.peers.sdk.contrib.response_counter import ResponseCounter
+
+
+def make_counter(**given):
+    usual = {"linger": None, "mark_failing": True, "is_failure": None, "ignore_paths": ()}
+    return ResponseCounter(read_options(10, **usual | given))
+
+
+class Pause:
+    def __await__(self):
+        yield
+
+
+class Call:
+    """An ASGI request, whose handler waits before and after the start of its response."""
+
+    disconnected = False
+
+    def __init__(self, counter, target, kind="http", **headers):
+        async def application(scope, receive, send):
+            await Pause()
+            await send({"type": "http.response.start", "status": self.status})
+            await Pause()
+
+        path, _, query = target.partition("?")
+        pairs = [(name.replace("_", "-").encode(), text.encode()) for name, text in headers.items()]
+        scope = {"type": kind, "method": "GET", "path": path, "query_string": query.encode()}
+        scope |= {"headers": pairs, "client": ("10.0.0.1", 5000)}
+        self._steps = counter.wrap_asgi(application)(scope, self.receive, self.send)
+        self._steps.send(None)
+
+    async def receive(self):
+        """The counter finds `disconnected` through this method, as with uvicorn."""
+
+    async def send(self, message):
+        """Discard the message."""
+
+    def respond(self, status):
+        self.status = status
+        self._steps.send(None)
+        return self
+
+
+@pytest.mark.parametrize(
+    ("status", "target", "headers", "options", "expected"),
+    [
+        (200, "/", {}, {}, (1, 0)),
+        (404, "/", {}, {}, (1, 0)),
+        (500, "/", {}, {}, (0, 1)),
+        (200, "/", {"user_agent": "gossamer"}, {}, (0, 0)),
+        (200, "/", {"user_agent": "kube-probe/1.30"}, {}, (0, 0)),
+        (200, "/healthz", {}, {}, (0, 0)),
+        (200, "/healthy-food", {}, {}, (1, 0)),
+        (500, "/admin/x", {}, {"ignore_paths": "/admin"}, (0, 0)),
+        (429, "/", {}, {"is_failure": lambda status: status == 429}, (0, 1)),
+        (500, "/", {}, {"mark_failing": False}, (0, 0)),
+    ],
+)
+def test_responses_of_asgi_and_wsgi_count_alike(status, target, headers, options, expected):
+    counter = make_counter(**options)
+    Call(counter, target, **headers).respond(status)
+    assert counter.take(0)[:2] == expected
+    environ = {f"HTTP_{name.upper()}": text for name, text in headers.items()}
+    application = counter.wrap_wsgi(lambda _, start: start(f"{status} X", []))
+    application({"PATH_INFO": target, **environ}, lambda *_: None)
+    assert counter.take(1)[:2] == expected
+
+
+def test_an_exception_is_a_failure_of_the_caller_behind_the_gateway():
+    counter = make_counter()
+    environ = {"REMOTE_ADDR": "10.0.0.9", "HTTP_X_FORWARDED_FOR": "10.1.0.1, 10.0.0.8"}
+    with pytest.raises(ZeroDivisionError):
+        counter.wrap_wsgi(lambda *_: 1 / 0)(environ, None)
+    assert counter.take(0) == Counts(failed=1, callers={"10.1.0.1"})
+
+
+def stuck_until(counter, start, end):
+    return sum(counter.take(second).stuck for second in range(start, end))
+
+
+def test_a_request_is_stuck_once_if_its_route_is_usually_quick():
+    counter = make_counter()
+    Call(counter, "/orders/1").respond(200)
+    calls = [Call(counter, f"/orders/{number}") for number in range(3)]
+    assert stuck_until(counter, 0, 2) == len(calls)
+    assert stuck_until(counter, 2, 60) == 0
+
+
+def test_streams_websockets_and_long_polls_are_not_stuck():
+    counter = make_counter()
+    for path in "/stream", "/socket", "/kv", "/poll":
+        Call(counter, path).respond(200)
+    calls = [
+        Call(counter, "/stream").respond(200),
+        Call(counter, "/socket", "websocket"),
+        Call(counter, "/kv?index=7&wait=30s"),
+        Call(counter, "/kv", prefer="wait=30"),
+        Call(counter, "/poll"),
+        Call(counter, "/updates"),
+    ]
+    assert stuck_until(counter, 0, 30) == 0
+    calls[-1].respond(200)
+    calls += [Call(counter, "/updates").respond(200), Call(counter, "/updates")]
+    assert stuck_until(counter, 30, 80) == 0
+    assert stuck_until(counter, 80, 100) == 1
+
+
+def test_a_request_of_a_new_route_is_stuck_when_its_caller_gives_up():
+    counter = make_counter()
+    call = Call(counter, "/")
+    assert stuck_until(counter, 0, 5) == 0
+    call.disconnected = True
+    assert stuck_until(counter, 5, 7) == 1
+
+
+def test_a_handler_that_blocks_the_loop_blocks_the_worker():
+    async def main():
+        counter.watch_loop()
+        Call(counter, "/").respond(200)
+        call = Call(counter, "/")
+        blocked = []
+        for second in range(4):
+            blocked.append(counter.take(second).is_blocked)
+            await asyncio.sleep(0)
+        assert not any(blocked)
+        assert [counter.take(second).is_blocked for second in (4, 5)] == [False, True]
+        call.respond(200)
+
+    counter = make_counter()
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    "wrong", [{"linger": -1}, {"mark_failing": "no"}, {"is_failure": 500}, {"ignore_paths": ["x"]}]
+)
+def test_a_wrong_option_is_refused(wrong):
+    with pytest.raises(BadInput) as refused:
+        make_counter(**wrong)
+    assert {refused.value.field} == wrong.keys()

@@ -135,6 +135,7 @@ class Reconciler:
         self._next_pass = trio.Event()
         self._held: dict[OfferKey, Held] = {}
         self._refused: dict[OfferKey, str] = {}
+        self._failed: set[OfferKey] = set()
         self._unread: tuple[str, ...] = ()
         self._left_out: dict[str, str] = {}
         self._steps = 0
@@ -149,6 +150,10 @@ class Reconciler:
         """
         self._offers, self._is_complete = tuple(offers), complete
         self._news.set()
+
+    def note_failed(self, offers: Iterable[SourceInstance]) -> None:
+        """Note that the next list lacks these instances although nobody asked for their end."""
+        self._failed.update(offer.key for offer in offers)
 
     def lack(self, unread: Iterable[str]) -> None:
         """Replace the list of parts that cannot be read now: one sentence each, with the reason."""
@@ -219,6 +224,7 @@ class Reconciler:
         )
 
     async def _reconcile(self, offers: tuple[SourceInstance, ...], is_complete: bool) -> None:
+        failed, self._failed = self._failed, set()
         present: dict[_Subject, Instance] = {}
         for each in self._catalog.own(self._source):
             present[each.service, each.id] = each
@@ -250,8 +256,9 @@ class Reconciler:
         kept = {held.subject for held in self._held.values()} | spared
         # Unreadable parts may define instances of an earlier life, so these stay for now.
         mine = present.keys() if is_complete else {held.subject for held in before.values()}
+        crashed = {before[key].subject for key in failed & before.keys()}
         for subject in (present.keys() & mine) - kept:
-            await self._end(present[subject])
+            await self._end(present[subject], failed=subject in crashed)
         self._note_trouble()
 
     async def _reconcile_instance(
@@ -289,10 +296,12 @@ class Reconciler:
             self._log("registered", instance)
         return Held(offer, (instance.service, instance.id), _said(instance))
 
-    async def _end(self, instance: Instance) -> None:
+    async def _end(self, instance: Instance, *, failed: bool = False) -> None:
         await self._take_turns(CHANGED)
         try:
-            self._catalog.deregister(instance.service, instance.id, owner=instance.owner)
+            self._catalog.deregister(
+                instance.service, instance.id, owner=instance.owner, failed=failed
+            )
         except NotFound:
             return  # another peer was faster
         except GossamerError as error:

@@ -57,6 +57,8 @@ _GATHER = 0.1
 _STOP_TIMEOUT = 120.0
 # Events that do not change a container, such as those of each health check.
 _IDLE = ("exec", "top", "attach", "detach", "resize", "copy", "archive", "export", "commit")
+# Success, SIGHUP, SIGINT and SIGTERM.
+_NORMAL_EXITS = ("0", "129", "130", "143")
 
 
 class _Stop(NamedTuple):
@@ -305,6 +307,8 @@ class ContainerSource(RemoteSource):
         self._unchanged.discard(name)
         has_exited = action in ("die", "died")
         container = self._containers.get(name, {})
+        if has_exited and name not in self._stops and _is_crash(attributes):
+            reconciler.note_failed(self._offers.get(name, ()))
         if has_exited or (action == "kill" and _is_stop_signal(attributes, container)):
             self._stop(name, reconciler, has_exited=has_exited)
         elif action in ("start", "restart") and self._stops.pop(name, None) is not None:
@@ -323,6 +327,17 @@ class ContainerSource(RemoteSource):
 
 def _started_at(container: Mapping[str, Any]) -> object:
     return container.get("State", {}).get("StartedAt")
+
+
+def _is_crash(attributes: object) -> bool:
+    """Whether the exit code in a `die` event means that nobody asked the container to stop."""
+    match attributes:
+        # Podman need not announce a stop by an event, so SIGKILL may be that of `podman stop`.
+        case {"containerExitCode": code}:
+            return str(code) not in (*_NORMAL_EXITS, "137")
+        case {"exitCode": code}:
+            return str(code) not in _NORMAL_EXITS
+    return False
 
 
 def _is_stop_signal(attributes: object, container: Mapping[str, Any]) -> bool:

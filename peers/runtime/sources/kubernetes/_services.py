@@ -6,7 +6,7 @@ port, the same for all pods.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -51,6 +51,7 @@ class Naming(NamedTuple):
 
 
 DEFAULT_NAMING = Naming()
+_NOT_READY = "the pod is not ready"
 
 
 class SliceEndpoint(NamedTuple):
@@ -167,7 +168,7 @@ def _status(conditions: Mapping[str, Any]) -> tuple[KnownStatus, str]:
         if is_serving is True:
             return "OUT_OF_SERVICE", "the pod is terminating, and still serves"
         return "DOWN", "the pod is terminating"
-    return "DOWN", "the pod is not ready"
+    return "DOWN", _NOT_READY
 
 
 # The first of these is the port of a Service whose label names none.
@@ -261,6 +262,19 @@ def find_unlabelled(listed: Any, known: Collection[tuple[str, str]]) -> dict[str
         else:
             found[name] = f"it selects no pods; give its Endpoints the label {LABEL} too"
     return found
+
+
+def failed_pods(before: Iterable[Slice], after: Iterable[Slice]) -> Iterator[SourceInstance]:
+    """Yield the pods that have left their Service without terminating first, as in an eviction."""
+    services: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
+    for piece in after:
+        services[piece.namespace, piece.service].update(pod.name for pod in piece.endpoints)
+    for piece in before:
+        if (present := services.get((piece.namespace, piece.service))) is None:
+            continue  # the Service or its label was deleted
+        for number, pod in enumerate(piece.endpoints):
+            if pod.why == _NOT_READY and pod.name not in present:
+                yield from (piece.offers(port)[number] for port in piece.ports)
 
 
 def merge(offers: Iterable[SourceInstance]) -> Iterable[SourceInstance]:

@@ -31,6 +31,7 @@ from ._services import (
     Naming,
     Slice,
     assemble_all,
+    failed_pods,
     find_unlabelled,
     merge,
     name_clashes,
@@ -81,6 +82,7 @@ class KubernetesSource(RemoteSource):
         self._lacking: dict[str, str] = {}
         self._unlabelled: dict[str, str] = {}
         self._guesses: set[str] = set()
+        self._offered: tuple[Slice, ...] = ()
         self._looks_at = 0.0
         self._may_list_services = True
 
@@ -227,6 +229,8 @@ class KubernetesSource(RemoteSource):
         offers = merge(offer for each in services for offer in each.offers)
         # Versions are revisions of the cluster's database, so they compare as numbers.
         is_number = self._version.isdecimal() and len(self._version) <= _MAX_DIGITS
+        reconciler.note_failed(failed_pods(self._offered, self._slices.values()))
+        self._offered = tuple(self._slices.values())
         reconciler.want(offers, version=int(self._version) if is_number else 0)
         self._lacking = {name: why for each in services for name, why in each.left_out.items()}
         reconciler.leave_out(self._unlabelled | self._lacking)

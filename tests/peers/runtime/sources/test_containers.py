@@ -601,3 +601,29 @@ async def test_only_a_fresh_list_restores_a_deregistered_instance(engine, autoju
         peer.deregister("orders", ids(peer, "orders")[0])
         await trio.sleep(30)
         assert len(ids(peer, "orders")) == 1
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize(
+    ("is_stopped", "attributes", "is_lost"),
+    [
+        (False, {"exitCode": "1"}, True),
+        (False, {"exitCode": "137"}, True),
+        (False, {"containerExitCode": "1"}, True),
+        (False, {"containerExitCode": "137"}, False),
+        (False, {"exitCode": "0"}, False),
+        (True, {"exitCode": "1"}, False),
+    ],
+)
+async def test_only_a_crash_is_a_loss(engine, autojump_clock, is_stopped, attributes, is_lost):
+    engine.running["b1"] = container()
+    await engine.start()
+    async with open_town() as town:
+        peer = await town.start(1, containers=f"unix://{engine.path}")
+        await until(lambda: peer.knows("orders"), 2)
+        if is_stopped:
+            engine.tell("kill", signal="15")
+        del engine.running["b1"]
+        engine.tell("die", **attributes)
+        await until(lambda: not peer.knows("orders"), 2)
+        assert [loss.why for loss in peer.info().lost_services] == ["failed"] * is_lost

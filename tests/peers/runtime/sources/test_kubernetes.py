@@ -502,3 +502,18 @@ async def test_the_newest_list_survives_the_replica_that_read_it(api, nursery, a
         await trio.sleep(15)
         assert ids(stale, "orders") == ["shop.orders-2"]
         assert [reason.code for reason in stale.lookup("orders").reasons] == ["source-stale"]
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize("end", ["evicted", "scaled down", "Service deleted"])
+async def test_only_a_failed_pod_is_a_loss(api, nursery, autojump_clock, end):
+    api.put(piece("a", endpoint(1, ready=False, terminating=end == "scaled down")))
+    async with open_town() as town:
+        peer, _ = await watch(town, api, nursery)
+        await until(lambda: peer.knows("orders") and api.watched(), 5)
+        if end == "Service deleted":
+            api.delete("a")
+        else:
+            api.put(piece("a"))
+        await until(lambda: not peer.knows("orders"), 5)
+        assert [loss.why for loss in peer.info().lost_services] == ["failed"] * (end == "evicted")

@@ -15,7 +15,6 @@ from gossamer.peers.system.http import (
     Response,
     Route,
     json_response,
-    parse_query,
     read_flag,
 )
 
@@ -67,6 +66,7 @@ class HealthRoutes:
         A degraded peer is ready too: another peer would have no better data, and peers that
         start in order wait for it.
         """
+        waits_for_sources = read_flag(request.arguments, "sources")
         condition = self._condition()
         if condition.leaving:
             raise HttpError(503, "The peer is leaving; use another one.")
@@ -74,7 +74,7 @@ class HealthRoutes:
             why = "; ".join(reason.text for reason in condition.reasons)
             doubt = show_reasons(condition.reasons)
             raise HttpError(503, why or "this peer has not joined the mesh yet", document=doubt)
-        if condition.awaited_sources and _waits_for_sources(request):
+        if waits_for_sources and condition.awaited_sources:
             names = " and ".join(condition.awaited_sources)
             raise HttpError(503, f"the source {names} has not registered its first list yet")
         found: ReadyJson = {"status": "ready"}
@@ -89,12 +89,6 @@ class HealthRoutes:
                 503, f"{what} cannot respond: see 'failing' in this peer's info", document=shown
             )
         return json_response(found)
-
-
-def _waits_for_sources(request: Request) -> bool:
-    """Read the one known parameter; the probes of other systems add their own."""
-    known = [pair for pair in request.query.split("&") if pair.partition("=")[0] == _SOURCES.name]
-    return read_flag(parse_query("&".join(known), (_SOURCES.name,)), _SOURCES.name)
 
 
 class ProbesMount:

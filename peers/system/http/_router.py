@@ -70,6 +70,10 @@ class Contract:
             request.arguments = parse_query(request.query, self._known, repeated=self._repeated)
             if self.body is not bytes:
                 request.fields = read_object(request, self._fields)
+        elif self._known:
+            pairs = request.query.split("&")
+            known = [pair for pair in pairs if pair.partition("=")[0] in self._known]
+            request.arguments = parse_query("&".join(known), self._known)
 
     def also(self, parameter: Parameter) -> Self:
         """Return this contract with one more parameter, which is not repeated."""

@@ -203,6 +203,7 @@ def _print(
         if one:
             say(address(instances[0]))
         else:
+            instances = _with_ejections(instances, found.get("ejected", []))
             regions = [*dict.fromkeys(each.get("region") for each in instances)]
             if _RTT not in columns:
                 instances = sorted(instances, key=partial(_place, near=near, regions=regions))
@@ -210,6 +211,11 @@ def _print(
             if any(each.get("routed") is False for each in instances):
                 note(f"You cannot call an instance that is not routed; {_ROUTE}.")
     note_doubt(found)
+
+
+def _with_ejections(instances: Sequence[Json], ejected: Sequence[Json]) -> list[Json]:
+    causes = {(ejection["region"], ejection["id"]): ejection["cause"] for ejection in ejected}
+    return [{**row, "ejected": causes.get((row.get("region"), row.get("id")))} for row in instances]
 
 
 def _place(instance: Json, near: str | None, regions: Sequence[str]) -> tuple[Any, ...]:
@@ -285,6 +291,8 @@ def remark(row: Row) -> str:
         said.append("suspect: its peer is hard to reach")
     if row.get("failing"):
         said.append(f"failing: {row.get('failing_reason')}")
+    if row.get("ejected"):
+        said.append(f"ejected by this peer's clients: {row['ejected']}")
     own, failing = row.get("own_status"), [*_failing(row)]
     # The output of checks is shown only when they fail.
     output = None if row.get("checks") else row.get("output")

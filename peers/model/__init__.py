@@ -38,6 +38,7 @@ from ._documents import (
     DistancesJson as DistancesJson,
     DoubtJson as DoubtJson,
     DrainJson as DrainJson,
+    EjectedJson as EjectedJson,
     InfoJson as InfoJson,
     InstanceJson as InstanceJson,
     KeyJson as KeyJson,

@@ -128,11 +128,21 @@ class InstanceJson(TypedDict):
     """Only with `nearest`: the estimated seconds of a round trip; null without an estimate."""
 
 
+class EjectedJson(TypedDict):
+    """An instance that the clients in the peer's own process avoid, because its calls fail."""
+
+    id: str
+    region: str | None
+    reason: Annotated[str, "The last error, such as `status 503`."]
+    cause: Annotated[str, "A sentence with the evidence."]
+
+
 class LookupJson(DoubtJson):
     """The instances of a service that match the request."""
 
     service: str
     instances: list[InstanceJson]
+    ejected: NotRequired[list[EjectedJson]]
 
 
 RttJson = TypedDict("RttJson", {"from": str, "to": str, "rtt": float})

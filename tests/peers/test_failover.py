@@ -115,6 +115,28 @@ async def test_a_retry_leaves_before_the_registry_knows(
     assert regions == ["eu", "us", "us"]
 
 
+async def test_calls_leave_while_all_local_instances_fail(
+    world: Regions, autojump_clock: MockClock
+) -> None:
+    """Each request has a client of its own, and none is retried."""
+    eu = world["eu"][0]
+
+    async def regions_called(local_status: int) -> list[str | None]:
+        regions = []
+        for _ in range(100):
+            attempts = ServiceCalls(eu, suffix=None, retries=0).choose_instance("orders", None)
+            regions.append(attempts.instance.region)
+            attempts.receive_status(local_status if regions[-1] == "eu" else 200)
+            attempts.end()
+            await trio.sleep(0.1)
+        return regions
+
+    assert 5 <= (await regions_called(503)).count("eu") <= 7
+    assert [(each["region"], each["id"]) for each in eu.ejected("orders")] == [("eu", "a")]
+    await regions_called(200)
+    assert set(await regions_called(200)) == {"eu"}
+
+
 async def test_a_hedge_stays_in_its_region(world: Regions, autojump_clock: MockClock) -> None:
     balancer, asked = Balancer(world["eu"][0], "orders", clock=trio.current_time), []
     called(balancer)

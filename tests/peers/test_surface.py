@@ -12,6 +12,7 @@ from gossamer.peers.sdk.embedding import PeerMethods, ThreadedWatch
 # Only fronts use these, and they run on the peer's own event loop.
 OF_FRONTS = {
     "silence",
+    "ejected",
     "set_aside",
     "each_member",
     "own",

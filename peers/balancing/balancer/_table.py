@@ -2,7 +2,6 @@
 
 import logging
 import time
-from collections import Counter
 from collections.abc import Callable, Hashable
 from random import Random
 from threading import RLock
@@ -15,8 +14,6 @@ from gossamer.peers.model import Instance
 # Beyond these limits the oldest entry goes; clients that use it keep it.
 _RESULTS_LIMIT = 1000
 _BALANCERS_LIMIT = 16
-# Further errors are counted together.
-_ERRORS_LIMIT = 32
 
 _logger = logging.getLogger("gossamer")
 
@@ -80,7 +77,7 @@ class Results:
             _logger.info("instance %r of %r at %s gets calls again", *subject, extra=extra)
             return
         # The table is found only now: the handle of a web helper has another peer in each process.
-        CallTable.of(self._peer).note_ejection(self, ejection)
+        CallTable.of(self._peer).note_ejection(self)
         _logger.warning(
             "ejected instance %r of %r at %s: %s", *subject, ejection.cause, extra=extra
         )
@@ -92,9 +89,10 @@ class CallTable:
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._shared: dict[Hashable, Results] = {}
-        # Those that have ever ejected an instance, including those of the program's own balancers.
-        self._ejecting = WeakSet[Results]()
-        self._ejections = Counter[str]()
+        # By service: those that have ever ejected, including those of the program's balancers.
+        self._ejecting: dict[str, WeakSet[Results]] = {}
+        self.ejections = 0
+        """The number of ejections, without their extensions after failed trials."""
 
     @classmethod
     def of(cls, handle: Any) -> "CallTable":
@@ -121,25 +119,19 @@ class CallTable:
             results = known or Results(peer, service, eject_after, self._clock, Random())
             return _keep(self._shared, key, results, _RESULTS_LIMIT)
 
-    def note_ejection(self, results: Results, ejection: Ejection) -> None:
+    def note_ejection(self, results: Results) -> None:
         """Count an ejection, and report those of these results from now on."""
         with _tables_lock:
-            self._ejecting.add(results)
-            counts = self._ejections
-            is_counted = ejection.error in counts or len(counts) < _ERRORS_LIMIT
-            counts[ejection.error if is_counted else "other"] += 1
-
-    def ejections(self) -> dict[str, int]:
-        """Return the number of ejections by error, without extensions after failed trials."""
-        with _tables_lock:
-            return dict(self._ejections)
+            self._ejecting = {name: kept for name, kept in self._ejecting.items() if kept}
+            self._ejecting.setdefault(results.service, WeakSet()).add(results)
+            self.ejections += 1
 
     def ejected(self, service: str) -> list[Ejection]:
         """Return the present ejections of a service; an instance may have several."""
-        if not self._ejections:
+        if service not in self._ejecting:
             return []
         with _tables_lock:
-            ejecting = [results for results in self._ejecting if results.service == service]
+            ejecting = list(self._ejecting.get(service, ()))
         # Without their locks, which a slow policy may hold: the peer's event loop calls this.
         return [
             ejection for results in ejecting for ejection in results.health.ejected(results.clock())

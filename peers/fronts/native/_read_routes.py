@@ -31,7 +31,7 @@ from gossamer.peers.model import (
     read_region,
     show_reasons,
 )
-from gossamer.peers.model.api import Catalog, Operator
+from gossamer.peers.model.api import Catalog, Operator, unguarded
 from gossamer.peers.system.http import (
     Answer,
     Contract,
@@ -64,7 +64,7 @@ from ._lookup_json import (
     send_events,
     wait_for_change,
 )
-from ._shared import NAMESPACE, OF_LISTS, NativeLimits, read_wait, wait_parameter
+from ._shared import NAMESPACE, OF_LISTS, NativeLimits, read_wait, wait_parameter, with_ejected
 
 _WHOLE = re.compile(r"[0-9]{1,19}", re.ASCII)
 _ANY_NAMESPACE = NAMESPACE._replace(says="Ignored: all namespaces have the same members.")
@@ -137,6 +137,8 @@ class ReadRoutes:
     def __init__(self, catalog: Catalog, operator: Operator, limits: NativeLimits) -> None:
         self._catalog = catalog
         self._operator = operator
+        # The lookup before each use has checked the caller.
+        self._ejected = unguarded(catalog).ejected
         self._limits = limits
         self._answers = AnswerCache(set_aside=self._set_aside)
         self._pace = ChangeThrottle(catalog)
@@ -297,8 +299,8 @@ class ReadRoutes:
         wait = read_wait(query, self._limits.wait)
         found = look_up()  # also before a wait: the registry checks the filters
         key = (service, found.filter, every, portless, region)
-        reply: Callable[[EncodedLookup], Response] = respond
-        if "nearest" in query and read_flag(query, "nearest"):
+        reply: Callable[[EncodedLookup], Response] = partial(self._respond_lookup, found.service)
+        if nearest := "nearest" in query and read_flag(query, "nearest"):
             reply = partial(self._respond_nearest, found)
 
         async def encode() -> Response:
@@ -318,19 +320,24 @@ class ReadRoutes:
         if answer is None:
             return Pending(encode, abandoned=False)
         response = reply(answer)
-        if found and reply is respond:
+        if found and not nearest:
             response.again = partial(self._look_up_again, key, look_up)
         return response
 
     def _look_up_again(self, key: LookupQuery, look_up: Callable[[], Lookup]) -> Response | None:
         found = look_up()
         answer = self._answers.at_once(key, found) if found else None
-        return None if answer is None else respond(answer)
+        return None if answer is None else self._respond_lookup(found.service, answer)
+
+    def _respond_lookup(self, service: str, answer: EncodedLookup) -> Response:
+        body = with_ejected(self._ejected(service), answer.body)
+        return Response(200, body, headers=_index_header(answer.index))
 
     # The order changes without the index, so no cache may keep it.
     def _respond_nearest(self, found: Lookup, answer: EncodedLookup) -> Response:
         headers = (*_index_header(answer.index), (b"Cache-Control", b"no-store"))
-        return Response(200, nearest_first(self._catalog, found, answer), headers=headers)
+        body = nearest_first(self._catalog, found, answer)
+        return Response(200, with_ejected(self._ejected(found.service), body), headers=headers)
 
     def _check_known(self, found: Lookup, region: str | None) -> None:
         """Raise 404 for a service without any instance."""

@@ -6,7 +6,14 @@ from functools import lru_cache
 from operator import attrgetter
 from typing import Annotated, NotRequired, TypedDict
 
-from gossamer.peers.model import DoubtJson, GossamerError, one_name, show_moment, show_reasons
+from gossamer.peers.model import (
+    DoubtJson,
+    EjectedJson,
+    GossamerError,
+    one_name,
+    show_moment,
+    show_reasons,
+)
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import (
     Contract,
@@ -21,7 +28,7 @@ from gossamer.peers.system.http import (
 )
 
 from ._mount import NativeMount
-from ._shared import as_http, error_document, in_namespace
+from ._shared import as_http, error_document, in_namespace, with_ejected
 
 Point = tuple[float, int, int, int]
 """The fields of `CountsJson` in their order, with the time in Unix seconds."""
@@ -49,6 +56,7 @@ class ServiceSummaryJson(DoubtJson):
     meant: Annotated[str | None, "For an unknown service, a known one with a similar name."]
     scheme: Annotated[str | None, "The scheme of most instances."]
     zones: list[ZoneCountsJson]
+    ejected: NotRequired[list[EjectedJson]]
 
 
 class CountsJson(TypedDict):
@@ -126,7 +134,8 @@ class _Routes:
         index = self._catalog.index(service)
         if not self._catalog.knows(service):  # no index says when `meant` changes
             return Response(200, self._encode_summary(service, index))
-        return Response(200, self._summarise(service, index))
+        summary = self._summarise(service, index)
+        return Response(200, with_ejected(self._catalog.ejected(service), summary))
 
     def _encode_summary(self, service: str, _index: int) -> bytes:
         found = self._catalog.lookup(service, all=True, portless=True)

@@ -9,6 +9,7 @@ from gossamer.peers.model import (
     BadInput,
     Changed,
     Conflict,
+    EjectedJson,
     GossamerError,
     IdTaken,
     NotFound,
@@ -17,7 +18,15 @@ from gossamer.peers.model import (
     full_name,
     read_duration,
 )
-from gossamer.peers.system.http import Answer, HttpError, NamespaceNames, Parameter, Request, Route
+from gossamer.peers.system.http import (
+    Answer,
+    HttpError,
+    NamespaceNames,
+    Parameter,
+    Request,
+    Route,
+    encode_json,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,3 +123,8 @@ def as_http(error: GossamerError) -> HttpError:
 def error_document(error: HttpError) -> dict[str, object]:
     """Return the JSON document of an error."""
     return {"error": str(error), "field": error.field, **error.document}
+
+
+def with_ejected(ejected: list[EjectedJson], document: bytes) -> bytes:
+    """Add ejections to an encoded document; they change without an index, so no cache has them."""
+    return b'%b,"ejected":%b}' % (document[:-1], encode_json(ejected)) if ejected else document

@@ -241,7 +241,7 @@ class MetricsMount:
                 lost = [loss.service for loss in info.lost_services] if info else []
                 deregistered = info.deregistered_services if info else ()
                 services = catalog.each_service(ALL_NAMESPACES)
-                series = await expose_services(services, lost, deregistered)
+                series = await expose_services(services, lost, deregistered, catalog.ejected)
             return Response(200, series + response.body, response.content_type)
 
         return Pending(respond, abandoned=False)

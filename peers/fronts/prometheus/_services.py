@@ -4,11 +4,11 @@ The text is written by hand: it is the same in both formats, and may have 15,000
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 import trio
 
-from gossamer.peers.model import ServiceSummary, split_name
+from gossamer.peers.model import EjectedJson, ServiceSummary, split_name
 
 MAX_SERVICES = 2500
 _SLICE = 250
@@ -25,6 +25,10 @@ _FAILING_HEAD = """\
 # HELP gossamer_service_instances_failing Instances that are UP and marked as failing, by reason.
 # TYPE gossamer_service_instances_failing gauge
 """
+_EJECTED_HEAD = """\
+# HELP gossamer_service_instances_ejected Instances that clients in this process avoid, by reason.
+# TYPE gossamer_service_instances_ejected gauge
+"""
 _DEREGISTERED_HEAD = """\
 # HELP gossamer_service_deregistered 1 if a service ended on request while a member is cut off.
 # TYPE gossamer_service_deregistered gauge
@@ -34,7 +38,10 @@ _MAX_REASONS = 4
 
 
 async def expose_services(
-    services: Iterable[ServiceSummary], lost: Iterable[str], deregistered: Sequence[str] = ()
+    services: Iterable[ServiceSummary],
+    lost: Iterable[str],
+    deregistered: Sequence[str] = (),
+    ejected: Callable[[str], list[EjectedJson]] = lambda _: [],
 ) -> bytes:
     """Return the series; beyond the limit, available services are omitted first."""
     summaries = {name: ServiceSummary(name, 0, 0) for name in lost}
@@ -44,14 +51,19 @@ async def expose_services(
             await trio.lowlevel.checkpoint()
     ranked = sorted(summaries.values(), key=_is_available)
     pieces = [_HEAD.format(max(len(ranked) - MAX_SERVICES, 0)).encode()]
-    failing = [_FAILING_HEAD.encode()]
+    failing, avoided = [_FAILING_HEAD], [_EJECTED_HEAD]
     for count, service in enumerate(ranked[:MAX_SERVICES], 1):
         pieces.append("".join(_lines(service)).encode())
         if service.failing:
-            failing.append("".join(_failing_lines(service)).encode())
+            failing += _reason_lines("failing", service.name, Counter(service.failing))
+        if ejections := ejected(service.name):
+            reasons = Counter(ejection["reason"] for ejection in ejections)
+            avoided += _reason_lines("ejected", service.name, reasons)
         if count % _SLICE == 0:
             await trio.lowlevel.checkpoint()
-    return b"".join([*pieces, *failing, "".join(_deregistered_lines(deregistered)).encode()])
+    return b"".join(
+        [*pieces, "".join([*failing, *avoided, *_deregistered_lines(deregistered)]).encode()]
+    )
 
 
 def _deregistered_lines(services: Sequence[str]) -> Iterator[str]:
@@ -65,14 +77,14 @@ def _is_available(service: ServiceSummary) -> bool:
     return service.up > service.unverified + sum(service.failing.values())
 
 
-def _failing_lines(service: ServiceSummary) -> Iterator[str]:
-    namespace, name = split_name(service.name.translate(_ESCAPES))
-    counts = Counter(dict(Counter(service.failing).most_common(_MAX_REASONS)))
-    if rest := sum(service.failing.values()) - counts.total():
+def _reason_lines(state: str, service: str, reasons: Counter[str]) -> Iterator[str]:
+    namespace, name = split_name(service.translate(_ESCAPES))
+    counts = Counter(dict(reasons.most_common(_MAX_REASONS)))
+    if rest := reasons.total() - counts.total():
         counts["other"] += rest
     for reason, count in counts.items():
         labels = f'namespace="{namespace}",service="{name}",reason="{reason.translate(_ESCAPES)}"'
-        yield f"gossamer_service_instances_failing{{{labels}}} {count}\n"
+        yield f"gossamer_service_instances_{state}{{{labels}}} {count}\n"
 
 
 def _lines(service: ServiceSummary) -> Iterator[str]:

@@ -136,6 +136,7 @@ PEER: Operations = {
     "find": _asks(ANYONE, subject=Scope.SERVICE),
     "own": _asks(),
     "names_at": _asks(),
+    "ejected": _asks(ANYONE, subject=Scope.SERVICE),
     "silence": _asks(ANYONE, subject=Scope.SERVICE),
     "emptied": _asks(ANYONE, subject=Scope.NAMESPACE),
     "ended": _asks(ANYONE, subject=Scope.NAMESPACE),

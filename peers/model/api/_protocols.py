@@ -9,6 +9,7 @@ from gossamer.peers.model import (
     BadInput,
     CheckRun,
     CheckStatus,
+    EjectedJson,
     EventFields,
     EventFilter,
     FailingComponent,
@@ -207,6 +208,10 @@ class Reading(Protocol):
 
         Instances that lookups do not show, because another peer has taken the id, are among them.
         """
+        ...
+
+    def ejected(self, service: str) -> list[EjectedJson]:
+        """Return the instances of a service that clients in this process have ejected."""
         ...
 
     def silence(self, service: str, id: str) -> float | None:

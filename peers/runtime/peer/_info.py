@@ -175,6 +175,13 @@ LOOKUPS = family(
     {"lookups_known": "known", "lookups_unknown": "unknown"},
 )
 
+EJECTIONS = counter(
+    "ejections",
+    "ejections",
+    "Instances that clients in this process have ejected.",
+    in_info=False,
+)
+
 DEGRADED = gauge(
     "degraded",
     "reasons",

@@ -14,8 +14,10 @@ import trio
 from gossamer.gossip import Metric, Reason, measured
 from gossamer.peers.model import (
     ALL_NAMESPACES,
+    ALL_REGIONS,
     FAILOVER,
     Effect,
+    EjectedJson,
     EventFields,
     EventFilter,
     Filter,
@@ -51,13 +53,14 @@ from gossamer.peers.state.subscribers import (
     Subscription,
 )
 
-from ._info import DEGRADED, LOOKUPS
+from ._info import DEGRADED, EJECTIONS, LOOKUPS
 from ._lifecycle import Lifecycle
 from ._loop_lag import LoopHeartbeat
 from ._traffic_rules import TrafficRules
 from ._watches import EventWatch, Following, Watch, Watches
 
 if TYPE_CHECKING:
+    from gossamer.peers.balancing.balancer import CallTable
     from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName
     from gossamer.peers.model.regions import RegionInfo
     from gossamer.peers.state.regions.directory import Answers
@@ -99,6 +102,8 @@ class Lookups(Reading):
         self._unknown = 0
         self._pulse = life.pulse
         self._watches = Watches()
+        # The first client by name makes it, with `CallTable.of`.
+        self._call_table: CallTable | None = None
         life.when_over(self._stop)
 
     def _now(self) -> float:
@@ -208,6 +213,21 @@ class Lookups(Reading):
         for code, number in Counter(each.code for each in self._reasons).items():
             labels = (("code", code),)
             yield Metric(replace(DEGRADED, key=f"degraded_{code}", labels=labels), number)
+        yield Metric(EJECTIONS, self._call_table.ejections if self._call_table else 0)
+
+    def ejected(self, service: str) -> list[EjectedJson]:
+        table = self._call_table
+        if table is None or not (ejections := table.ejected(one_name(service))):
+            return []
+        # An ejection ends with its registration.
+        present = self.lookup(service, region=ALL_REGIONS) if self.region else self.lookup(service)
+        registered = {(x.region, x.id, x.registered_at) for x in present}
+        documents = {
+            (x.region, x.id): EjectedJson(id=x.id, region=x.region, reason=error, cause=cause)
+            for x, cause, error in ejections
+            if (x.region, x.id, x.registered_at) in registered
+        }
+        return list(documents.values())
 
     def find(
         self, service: str, id: str, *, owner: str | None = None, namespace: str | None = None

@@ -15,14 +15,16 @@ pytest.importorskip("aiohttp")
 import aiohttp
 import httpx
 import requests
-from real.http_services import http_services, rules
+from real.command_line import gossamer
+from real.http_services import Register, http_services, rules
 from samples.certificates import certificate_for
 
-from gossamer import BadInput, as_async
+from gossamer import BadInput, PeerConfig, as_async, run_in_thread
 from gossamer.client import AsyncClient
 from gossamer.contrib.aiohttp import connector
 from gossamer.contrib.httpx import async_transport, transport
 from gossamer.contrib.requests import session
+from gossamer.peers import format_address
 
 pytestmark = [pytest.mark.sockets, pytest.mark.extras]
 
@@ -76,7 +78,7 @@ async_clients = pytest.mark.parametrize("open_client", [open_httpx, open_aiohttp
 @pytest.fixture
 def pair(peer, register):
     """Two instances of `orders`, at a peer that has learned nothing yet."""
-    vars(peer._table_owner()).pop("_call_table", None)
+    peer._table_owner()._call_table = None
     with http_services("bad", "good") as services:
         register("orders", *services)
         yield services
@@ -105,6 +107,35 @@ def test_a_failure_status_ejects_an_instance(open_client, peer, pair, status, ca
     assert (statistics["calls"], statistics["failures"], statistics["ejected"]) == (20, 5, 1)
     assert f"'bad' of 'orders' at 127.0.0.1:{pair[0].port}: 5 consecutive" in caplog.text
     assert f"calls failed (status {status})" in caplog.text
+
+
+def test_operators_see_an_ejection_with_its_cause_until_a_new_registration():
+    config = PeerConfig(name="a", bind="127.0.0.1:0", http="127.0.0.1:0")
+    with run_in_thread(config) as peer, http_services("bad", "good") as services:
+        address = format_address(peer.http_address)
+
+        def get(path):
+            return requests.get(f"http://{address}{path}", timeout=30)
+
+        Register(peer)("orders", *services)
+        assert "ejected" not in get("/v1/services/orders").json()
+        services[0].status = 500
+        call(open_requests, peer, 12)
+
+        cause = "5 consecutive calls failed (status 500)"
+        for path in "services/orders", "services/orders?nearest", "summary/orders":
+            ejected = get(f"/v1/{path}").json()["ejected"]
+            assert ejected == [
+                {"id": "bad", "region": None, "reason": "status 500", "cause": cause}
+            ]
+        assert cause in gossamer("lookup", "orders", http=address).out
+        metrics = get("/metrics").text
+        assert 'ejected{namespace="",service="orders",reason="status 500"} 1\n' in metrics
+        assert "gossamer_ejections_total 1" in metrics
+
+        peer.deregister("orders", "bad")
+        Register(peer)("orders", services[0])
+        assert "ejected" not in get("/v1/services/orders").json()
 
 
 @all_clients
@@ -256,6 +287,7 @@ def test_a_client_that_a_fork_has_frozen_says_so():
 import os, requests
 from gossamer import PeerConfig, start_peer
 from gossamer.contrib.requests import session
+from gossamer.peers import format_address
 peer = start_peer(PeerConfig(bind="127.0.0.1:0", http=None))
 peer.register("orders", port=1, address="127.0.0.1")
 client = session(peer)

@@ -86,9 +86,10 @@ export function addressOf({ address, port }) {
 }
 
 /** An instance that was `UP` may be gone if its peer does not respond. */
-export function statusOf({ status, verified, suspect, failing, checks = [] }) {
+export function statusOf({ status, verified, suspect, failing, ejected, checks = [] }) {
   if (status === "UP" && !verified) return { value: "UP, unverified", kind: "unverified" };
   if (status === "UP" && failing) return { value: "UP, failing", kind: "down" };
+  if (status === "UP" && ejected) return { value: "UP, ejected", kind: "warn" };
   if (status === "UP" && suspect) return { value: "UP, suspect", kind: "warn" };
   if (status === "UP" && checks.some((check) => check.status === "warning")) return { value: "UP, warning", kind: "warn" };
   return { value: status, kind: status.toLowerCase() };
@@ -99,12 +100,13 @@ function pairs(metadata) {
 }
 
 /** The reasons for the status of an instance. */
-function why({ override, output, own_status: own, status, verified, suspect, failing_reason: failure, checks = [] }) {
+function why({ override, output, own_status: own, status, verified, suspect, failing_reason: failure, ejected, checks = [] }) {
   const until = override?.expires_at ? `, until ${moment(override.expires_at)}` : "";
   const failing = checks.filter((check) => check.status !== "passing");
   return [
     override && html`<div>set by ${override.by}${until}${override.reason ? `: ${override.reason}` : ""}</div>`,
     failure && html`<div>${failure}</div>`,
+    ejected && html`<div>ejected by this peer's clients: ${ejected}</div>`,
     own !== status && html`<div class="quiet">it reports ${own}</div>`,
     ...failing.map((check) => html`<div>${check.name === "check" ? "its check" : `check ${check.name}`} is ${check.status}${check.output && `: ${check.output}`}</div>`),
     !failing.length && output && html`<div class="quiet">${output}</div>`,

@@ -53,7 +53,7 @@ export function Service({ about: name }) {
       ${hasHistory && html`<${LastHour} history=${history} />`}
       <${Traffic} service=${name} />
     </div>
-    ${isThere && html`<${Instances} name=${name} search=${search} zones=${summary.zones} total=${total} />`}
+    ${isThere && html`<${Instances} name=${name} search=${search} zones=${summary.zones} total=${total} ejected=${summary.ejected} />`}
     <${InOtherRegions} service=${name} />
     <div class="service-cards">
       <section class="card calls" aria-labelledby="calls-title">
@@ -152,7 +152,9 @@ function linesOf(history) {
   return { times: [...values.keys()], series: series.filter(Boolean) };
 }
 
-function Instances({ name, search: { found, asked, error, isBusy }, zones, total }) {
+function Instances({ name, search: { found, asked, error, isBusy }, zones, total, ejected = [] }) {
+  const causeOf = ({ id, region = null }) => ejected.find((other) => other.id === id && other.region === region)?.cause;
+  const instances = useMemo(() => found?.instances.map((row) => ({ ...row, ejected: causeOf(row) })), [found, JSON.stringify(ejected)]);
   const statuses = [...Object.keys(total.statuses).sort(), ...(total.unverified ? ["unverified"] : [])];
   return html`<section class="card" aria-labelledby="instances-title" aria-busy=${String(isBusy)}>
     <h2 id="instances-title" class="unseen">Instances</h2>
@@ -165,7 +167,7 @@ function Instances({ name, search: { found, asked, error, isBusy }, zones, total
     ${error
       ? html`<p class="notice">${error}</p>`
       : found?.found
-        ? html`<${InstanceTable} caption=${`Instances of ${name}`} instances=${found.instances} total=${found.found}
+        ? html`<${InstanceTable} caption=${`Instances of ${name}`} instances=${instances} total=${found.found}
             size=${ROWS} words=${asked.q ?? ""} hide=${["service"]} />`
         : html`<p class="empty">${found ? "No instance matches." : "Loading …"}</p>`}
   </section>`;

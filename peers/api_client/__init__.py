@@ -19,7 +19,12 @@ from ._event_stream import (
     EventStreamParser as EventStreamParser,
     StreamEvent as StreamEvent,
 )
-from ._failover import Failover as Failover, TryNextPeer as TryNextPeer
+from ._failover import (
+    ATTACH_CONNECT_TIMEOUT as ATTACH_CONNECT_TIMEOUT,
+    ATTACH_SILENCE as ATTACH_SILENCE,
+    Failover as Failover,
+    TryNextPeer as TryNextPeer,
+)
 from ._messages import (
     ApiRequest as ApiRequest,
     Failure as Failure,

@@ -14,6 +14,10 @@ from ._messages import ApiRequest, Failure, Reply
 
 Result = TypeVar("Result")
 
+# In seconds. A peer sends an attached program a sign of life every 2 s.
+ATTACH_SILENCE = 6.0
+ATTACH_CONNECT_TIMEOUT = 2.0
+
 
 class TryNextPeer(Exception):
     """The reader of a reply wants that of another peer."""

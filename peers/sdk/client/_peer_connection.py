@@ -24,7 +24,14 @@ from time import monotonic
 from typing import Any, Generic
 
 from gossamer.gossip import Backoff
-from gossamer.peers.api_client import ApiRequest, ConnectionSettings, Reply, may_fail_over
+from gossamer.peers.api_client import (
+    ATTACH_CONNECT_TIMEOUT,
+    ATTACH_SILENCE,
+    ApiRequest,
+    ConnectionSettings,
+    Reply,
+    may_fail_over,
+)
 from gossamer.peers.api_client.blocking import Connection, why
 from gossamer.peers.inputs import Json, Server, routes
 from gossamer.peers.model import (
@@ -44,10 +51,7 @@ from ._requests import Result
 
 log = logging.getLogger("gossamer.client")
 
-# In seconds. A peer sends a sign of life every 2 s.
-_SILENCE = 6.0
-_CONNECT = 2.0
-# For the end of a stream; and the same once it has not come, as behind a proxy.
+# In seconds. For the end of a stream; and the same once it has not come, as behind a proxy.
 _INTERRUPT = 1.0
 _INTERRUPT_AGAIN = 0.05
 _PAUSE_LEAST, _PAUSE_MOST = 0.05, 1.0
@@ -188,7 +192,7 @@ class PeerConnection:
             with suppress(OSError):
                 socket.socket.shutdown(connection.socket, socket.SHUT_RDWR)
         if wait and threading.current_thread() is not self._thread and self._thread.is_alive():
-            self._thread.join(_CONNECT)
+            self._thread.join(ATTACH_CONNECT_TIMEOUT)
 
     def abandon(self) -> None:
         """End it in a forked process, without disturbing the parent; greenlets survive a fork."""
@@ -313,7 +317,7 @@ class PeerConnection:
             connection.close()
 
     def _connect(self, server: Server) -> Connection:
-        timeout = min(_CONNECT, self._access.timeout)
+        timeout = min(ATTACH_CONNECT_TIMEOUT, self._access.timeout)
         self._connection = Connection(server, self.settings_for(server), timeout)
         return self._connection
 
@@ -367,7 +371,7 @@ class PeerConnection:
         connection.send(self._follow_request())
         if (status := connection.read_head()) != 200:
             raise _refused(status, connection.read_reply())
-        connection.socket.settimeout(_SILENCE)
+        connection.socket.settimeout(ATTACH_SILENCE)
         pieces, rest = connection.pieces(), b""
         batch: list[Any] = []
         is_synced = is_interrupted = False
@@ -378,7 +382,7 @@ class PeerConnection:
             if is_synced and has_work and not is_interrupted:
                 connection.socket.sendall(b"\r\n")
                 is_interrupted, heard = True, monotonic()
-            left = heard + (patience if is_interrupted else _SILENCE) - monotonic()
+            left = heard + (patience if is_interrupted else ATTACH_SILENCE) - monotonic()
             if not connection.wait(left, self._alarm):
                 with suppress(BlockingIOError):
                     self._alarm.recv(4096)

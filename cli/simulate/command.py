@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import wraps
+from functools import partial, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -19,7 +19,7 @@ from gossamer.cli.common.options import json_option
 from gossamer.cli.common.output import note, print_json, say
 
 if TYPE_CHECKING:
-    from gossamer.simulations import Choice, EventLog
+    from gossamer.simulations import Choice, EventLog, Scenario
     from gossamer.simulations.mesh import Costs
     from gossamer.simulations.report import SimulationReport
 
@@ -264,21 +264,16 @@ def run(
     if unmet := unmet_finding(report):
         raise NegativeAnswer(f"The run {unmet}.")
     if not report.converged:
-        raise NegativeAnswer(f"The mesh had not converged when the scenario ended; {_hint(report)}")
+        from ._hints import convergence_hint
+
+        hint = convergence_hint(report, partial(_reload, scenario, changes, mesh))
+        raise NegativeAnswer(f"The mesh had not converged when the scenario ended; {hint}.")
 
 
-# A longer run does not help if a fault lasts until its end.
-def _hint(report: SimulationReport) -> str:
-    faults = [each for each in report.timeline if each.ongoing or each.what.startswith("cut ")]
-    last = max((each.at for each in faults if each.until is None), default=None)
-    if last is None:
-        return f"give it more time with --set duration={report.duration * 2:g}."
-    name = next((name for name in report.parameters if name.endswith("_for")), None)
-    if name is not None:
-        sooner = f"--set {name}={(report.duration - last) / 2:.3g}"
-    else:
-        sooner = f"a 'for' of less than {report.duration - last:g} s at its event"
-    return f"a fault lasted until then; let it end sooner, with {sooner}."
+def _reload(name: str, changes: dict[str, str], mesh: str | None, more: dict[str, str]) -> Scenario:
+    from gossamer.simulations.scenario import load_scenario
+
+    return load_scenario(name, changes | more, mesh)
 
 
 def _report(

@@ -474,3 +474,22 @@ def test_python_gives_the_figures_of_the_command() -> None:
     report = simulate(replace(scenario, costs=Costs.builtin()))
     assert (report.digest, report.cost_table) == (printed["digest"], "built-in")
     assert simulate(scenario).cost_table == "none"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("lasts", ["", ", for = 99", ', for = "$length"'])
+def test_the_advice_for_an_unhealed_partition_ends_it(tmp_path: Path, lasts: str) -> None:
+    path = tmp_path / "cut.toml"
+    mesh = "peers = 3\nduration = 22\nworkload = { lookups = 0 }\n"
+    mesh += "parameters = { length = 99 }\n" if "$" in lasts else ""
+    path.write_text(f'{mesh}event = [{{ at = 2, cut = ["p0", "rest"]{lasts} }}]')
+
+    error = gossamer("simulate", str(path)).err
+
+    if "$" in lasts:
+        assert "with --set length=10." in error
+        assert gossamer("simulate", str(path), "--set", "length=10").code == 0
+    else:
+        assert "with 'for = 10' at the event of second 2." in error
+        path.write_text(f'{mesh}event = [{{ at = 2, cut = ["p0", "rest"], for = 10 }}]')
+        assert gossamer("simulate", str(path)).code == 0

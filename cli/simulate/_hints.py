@@ -1,0 +1,40 @@
+"""Says how to change a run whose mesh did not converge."""
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from gossamer.simulations.report import Happening, SimulationReport, listed
+from gossamer.simulations.scenario import Scenario, ScenarioError
+
+# Loads the scenario of the run with further changes.
+_Load = Callable[[dict[str, str]], Scenario]
+
+
+def convergence_hint(report: SimulationReport, load: _Load) -> str:
+    """Return the advice; a longer run does not help if a fault lasts until its end."""
+    # The fast model does not set `ongoing`.
+    faults = [
+        event
+        for event in report.timeline
+        if event.until is None and (event.ongoing or event.what.startswith("cut "))
+    ]
+    if not faults:
+        return f"give it more time with --set duration={report.duration * 2:g}"
+    endings = dict.fromkeys(_ending(report, fault, load) for fault in faults)
+    subject = (
+        "faults lasted until then; let them" if faults[1:] else "a fault lasted until then; let it"
+    )
+    return f"{subject} end sooner, with {listed(list(endings), whole=True)}"
+
+
+def _ending(report: SimulationReport, fault: Happening, load: _Load) -> str:
+    seconds = f"{(report.duration - fault.at) / 2:.3g}"
+    before = load({}).events
+    # Only the scenario's own parameters can be the `for` of an event; the others have a dot.
+    for name in (name for name in report.parameters if "." not in name):
+        with suppress(ScenarioError):
+            after = load({name: seconds}).events
+            for old, new in zip(before, after, strict=False):
+                if old.at == round(fault.at, 6) and old.lasts != new.lasts == float(seconds):
+                    return f"--set {name}={seconds}"
+    return f"'for = {seconds}' at the event of second {fault.at:g}"

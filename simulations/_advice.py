@@ -3,6 +3,8 @@
 Each change is tried: the scenario runs again with it, and with the same seed.
 
 - If calls reached nothing for some time, an instance in the calling zone can help.
+  If calls still fail with it, so can a preference for that zone.
+- If leases ended while their instances ran, a fallback for the heartbeats can keep them.
 - With regions, so can the rule `failover`, if the other regions see and may call the instances.
 - If processes of peers ended, but not their hosts, a lease can keep the services on these hosts.
 - If that time is shorter than a call with all its retries, or if only some calls failed, there was
@@ -42,6 +44,7 @@ _TIMEOUT: Final = 1.0
 _RETRIES: Final = 6
 _POLICY: Final = "peak-ewma"
 _LEASE: Final = 20.0
+_NEAR: Final = "prefer_zone = true for the callers"
 
 
 def advise(
@@ -67,14 +70,16 @@ def advise(
         return replace(report, advice_skipped=True)
     trials = _Trials(failed, progress)
     if out := [each for each in failed if each.outage >= SHORTEST_OUTAGE]:
-        trials.run(*_more_instances(scenario, out))
+        if fallback := _with_fallback(scenario, out):
+            trials.run(*fallback)
+        _try_more_instances(trials, scenario, out)
         if failover := _with_failover(scenario, out):
             trials.run(*failover)
     leases = _with_leases(scenario, failed)
     if leases is not None and not trials.run(*leases):
         trials.found.pop()  # a lease needs another kind of service, so only its success matters
     callers = [each for each in scenario.callers if _had_a_choice(each, failed)]
-    changes = _changes(callers)
+    changes = _changes(callers, has_zones=len(scenario.zones) > 1)
     if changes and trials.run(listed([*changes]), _calling(scenario, callers, changes)):
         together = trials.found[-1]
         alone = [
@@ -115,6 +120,36 @@ class _Trials:
 
 def _missed(rows: Sequence[Reach]) -> float:
     return sum(each.unreached * each.calls for each in rows)
+
+
+def _try_more_instances(trials: _Trials, scenario: Scenario, failed: Sequence[Reach]) -> None:
+    zones = {zone.name for zone in scenario.zones} | {""}
+    if not (failed := [row for row in failed if row.down and row.zone in zones]):
+        return
+    change, changed = _more_instances(scenario, failed)
+    first = len(trials.found)
+    trials.run(change, changed)
+    remaining = _missed([row for advice in trials.found[first:] for row in advice.reach])
+    far = [caller for caller in scenario.callers if not caller.prefer_zone]
+    if remaining and far and scenario.zones:
+        trials.run(f"{change}, and {_NEAR}", _calling(changed, far, {_NEAR: {"prefer_zone": True}}))
+        trials.found[first:] = [min(trials.found[first:], key=lambda advice: _missed(advice.reach))]
+
+
+def _with_fallback(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, Scenario] | None:
+    unlisted = {row.service for row in failed if row.reason == "unlisted"}
+    bound = [
+        item
+        for item in scenario.services
+        if item.name in unlisted and item.lease and item.fallback not in (None, ("all",))
+    ]
+    if not bound:
+        return None
+    services = [replace(s, fallback=("all",)) if s in bound else s for s in scenario.services]
+    names = listed(sorted({item.name for item in bound}))
+    return f'fallback = "all" for the leases of {names}', replace(
+        scenario, services=tuple(services)
+    )
 
 
 def _more_instances(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, Scenario]:
@@ -182,10 +217,11 @@ def _with_leases(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, Scen
 
 def _had_a_choice(caller: ServiceCaller, failed: Sequence[Reach]) -> bool:
     patience = (caller.retries + 1) * caller.timeout
-    return any(each.service == caller.service and each.outage < patience for each in failed)
+    rows = [row for row in failed if row.service == caller.service]
+    return any(row.outage < patience or not row.down for row in rows)
 
 
-def _changes(callers: Sequence[ServiceCaller]) -> dict[str, dict[str, Any]]:
+def _changes(callers: Sequence[ServiceCaller], *, has_zones: bool) -> dict[str, dict[str, Any]]:
     """Return the changes that are one for at least one of the callers, by their names."""
     found: dict[str, dict[str, Any]] = {}
     if any(each.timeout > _TIMEOUT for each in callers):
@@ -194,6 +230,8 @@ def _changes(callers: Sequence[ServiceCaller]) -> dict[str, dict[str, Any]]:
         found[f"{_RETRIES} retries"] = {"retries": _RETRIES}
     if any(each.policy != _POLICY for each in callers):
         found[f"the policy {_POLICY}"] = {"policy": _POLICY}
+    if has_zones and not all(each.prefer_zone for each in callers):
+        found[_NEAR] = {"prefer_zone": True}
     return found
 
 

@@ -89,7 +89,9 @@ def simulated_rate(loss: float, timeout: float) -> float:
         workload=WorkloadSettings(instances=0, lookups=0),
         services=(NamedService(name="db", peers=("p0",)),),
         callers=(
-            ServiceCaller(service="db", peers=("p1",), lookups=10, retries=0, timeout=timeout),
+            ServiceCaller(
+                service="db", peers=("p1",), lookups=10, retries=0, deadline=timeout, keep_alive=0
+            ),
         ),
     )
     [calls] = simulate(scenario).reach

@@ -18,6 +18,7 @@ from gossamer.simulations.report import (
     Work,
     accused_finding,
     bounded,
+    cause_findings,
     digits,
     duration,
     many,
@@ -25,6 +26,7 @@ from gossamer.simulations.report import (
     percent,
     reach_findings,
     size,
+    unobserved_findings,
 )
 
 from ._charts import convergence_curve, over_time
@@ -84,7 +86,7 @@ def show_details(report: SimulationReport) -> None:
     show_labelled(_answers(report) + _background(report))
     if findings := reach_findings(report, whole=True):
         show_heading("Calls, with all names and times")
-        for finding in findings:
+        for finding in [*findings, *unobserved_findings(report), *cause_findings(report)]:
             show_wrapped(finding)
     if report.services:
         show_heading("Lookups of each service")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 import sys
+from math import isnan
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -24,6 +25,12 @@ if TYPE_CHECKING:
 _SHOWN = 5
 
 
+def _refuse_nan(_ctx: click.Context, _param: click.Parameter, share: float | None) -> float | None:
+    if share is not None and isnan(share):
+        raise click.BadParameter("nan is not a share from 0 to 1.")
+    return share
+
+
 @click.command("find-outages", cls=Command, short_help="Find the faults that break your mesh.")
 @click.argument("file", shell_complete=suggest_files)
 @click.option(
@@ -33,6 +40,13 @@ _SHOWN = 5
     show_default=True,
     metavar="T",
     help="Report outages longer than this.",
+)
+@click.option(
+    "--max-failed",
+    type=click.FloatRange(0, 1),
+    callback=_refuse_nan,
+    metavar="SHARE",
+    help="Also report faults that fail a larger share of a zone's calls, such as 0.1.",
 )
 @click.option(
     "--depth",
@@ -61,6 +75,7 @@ _SHOWN = 5
 def find_outages(
     file: str,
     max_outage: float,
+    max_failed: float | None,
     depth: int,
     budget: float,
     workers: int | None,
@@ -83,7 +98,8 @@ def find_outages(
     from gossamer.simulations.outages import OutageSearch
 
     with sweep_errors(), ProgressLine() as line:
-        search = OutageSearch(file, max_outage, out, choose_backend(workers, scheduler), line.show)
+        backend = choose_backend(workers, scheduler)
+        search = OutageSearch(file, max_outage, out, backend, line.show, max_failed)
         try:
             report = search.run(budget if depth > 1 else None)
         except KeyboardInterrupt:
@@ -115,15 +131,20 @@ def _show(report: OutageReport) -> None:
         show_wrapped(f"INCONCLUSIVE after {tried}", "bold yellow")
     else:
         limit = f"{report.max_outage:g} s"
-        show_wrapped(f"OK: no outage over {limit} and no lost write in {tried}", "bold green")
+        passed = f"OK: no outage over {limit} and no lost write in {tried}"
+        show_wrapped("; ".join(filter(None, (passed, report.worst_failed))), "bold green")
     for rank, (path, finding) in enumerate(report.findings.items(), 1):
         show_line("")
         show_wrapped(f"{rank}. {finding.summary}", "bold")
         also = _rows("   also if", _shortened(list(finding.also)))
+        causes = _rows("   cause", _shortened(_causes(finding)))
         repeat = f"gossamer simulate {shlex.quote(path)}"
-        show_labelled([("   harm", _harm(finding)), *also, ("   repeat", repeat)])
+        show_labelled([("   harm", _harm(finding)), *causes, *also, ("   repeat", repeat)])
     show_line("")
-    rows = _rows("UNDECIDED", _shortened(report.undecided)) + _rows("not tried", report.not_tried)
+    rows = _rows("UNDECIDED", _shortened(report.undecided))
+    if report.worst_failed and not report.passed:
+        rows.append(("other runs", report.worst_failed))
+    rows += _rows("warning", report.warnings) + _rows("not tried", report.not_tried)
     show_labelled(rows + _rows("left out", [report.left_out] if report.left_out else []))
 
 
@@ -132,8 +153,16 @@ def _harm(finding: Finding) -> str:
         lost = ", ".join(number(count, kind) for kind, count in finding.verdict.lost.items())
         return f"{lost} that had reached a second peer or a disk"
     worst = max(finding.outages, key=lambda outage: outage.seconds)
+    if not worst.is_down:
+        share = f"{worst.failed * 100:.0f} %"
+        return f"{number(worst.callers, 'calling peer')}, in up to {share} of the calls"
     seconds = f"more than {int(worst.seconds)}" if worst.ongoing else f"{worst.seconds:.1f}"
     return f"{number(worst.callers, 'calling peer')}, for {seconds} s"
+
+
+def _causes(finding: Finding) -> list[str]:
+    causes = zip(finding.services, finding.outages, strict=True)
+    return [f"{service}: {outage.cause}" for service, outage in causes if outage.cause]
 
 
 def _shortened(lines: list[str]) -> list[str]:

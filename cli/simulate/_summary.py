@@ -12,6 +12,7 @@ from gossamer.simulations.report import (
     Checked,
     SimulationReport,
     advice_findings,
+    cause_findings,
     digits,
     duration,
     failed_calls,
@@ -22,6 +23,7 @@ from gossamer.simulations.report import (
     reach_findings,
     report_of,
     speed_findings,
+    unobserved_findings,
     verdict,
 )
 from gossamer.simulations.scenario import SHARES, is_time
@@ -42,6 +44,7 @@ SCENARIOS = (
 # Sentences about calls or regions: of the scenario's own services, and of the generated ones.
 SHOWN_FINDINGS = 5
 _SHOWN_OF_WORKLOAD = 1
+_SHOWN_CAUSES = 3
 _PIPE_WIDTH = 100
 _STYLES = {"OK": "bold green", "WARNING": "bold yellow", "FAILED": "bold red"}
 
@@ -74,7 +77,8 @@ def show_summary(
 def summary_lines(report: SimulationReport) -> list[tuple[str, str]]:
     """Return the label and text of each result; a continuation has an empty label."""
     checks = [_expectation(check) for check in report.expectations]
-    return [*_mesh(report), *_writes(report), *_calls(report), *_regions(report), *checks]
+    results = [*_mesh(report), *_writes(report), *_calls(report), *_regions(report)]
+    return [*results, *_labelled("assumed", report.assumptions), *checks]
 
 
 def show_scenarios(found: Sequence[ScenarioDescription]) -> None:
@@ -154,12 +158,13 @@ def _calls(report: SimulationReport) -> list[tuple[str, str]]:
         if total
         else "not measured"
     ]
+    shown = SHOWN_FINDINGS if report.services else _SHOWN_OF_WORKLOAD
     if report.services or any(row.callers_hit for row in rows):
         findings = reach_findings(report)
-        shown = SHOWN_FINDINGS if report.services else _SHOWN_OF_WORKLOAD
         lines += findings[:shown]
         if findings[shown:]:
             lines.append("--verbose shows the other services and zones")
+    lines += unobserved_findings(report)[:shown]
     if report.uncalled:
         lines.append(f"{listed(report.uncalled)}: not called, since there is no [[caller]]")
     if others := {row.service for row in report.reach} - {row.service for row in rows}:
@@ -168,7 +173,8 @@ def _calls(report: SimulationReport) -> list[tuple[str, str]]:
     advice = advice_findings(report)
     if report.advice_skipped:
         advice.append("--advise tries changes that could help; each takes as long as this run")
-    return _labelled("calls", lines) + _labelled("advice", advice)
+    causes = _labelled("causes", cause_findings(report)[: min(shown, _SHOWN_CAUSES)])
+    return _labelled("calls", lines) + causes + _labelled("advice", advice)
 
 
 def _regions(report: SimulationReport) -> list[tuple[str, str]]:

@@ -1,11 +1,41 @@
-"""What the fast model and the formulas ignore in a scenario, and how far off that can be.
+"""What a run assumes, and what the fast model and the formulas ignore in a scenario.
 
 The factors are those of the runs in `simulations/fast/comparison.md`, under "What it ignores".
 """
 
 from gossamer.gossip import GossipConfig
 from gossamer.simulations.report import listed
-from gossamer.simulations.scenario import CrashAction, RestartAction, Scenario
+from gossamer.simulations.scenario import (
+    CrashAction,
+    Layout,
+    RestartAction,
+    Scenario,
+    ServiceCaller,
+)
+
+
+def assumptions(scenario: Scenario, layout: Layout) -> list[str]:
+    """Return the client that a run plays, and the facts that its scenario does not give."""
+    clients = list(dict.fromkeys(map(_client, scenario.callers)))
+    lines = []
+    if clients:
+        settings = f" with {clients[0]}" if len(clients) == 1 else ", with their own settings"
+        lines.append(f"callers use attach() and the httpx transport{settings}")
+    elif scenario.workload.lookups:
+        lines.append("callers use an embedded peer and the httpx transport with zone=")
+    leased = [item.name for item in scenario.services if item.lease and item.fallback is None]
+    if names := list(dict.fromkeys(leased)):
+        lines.append(f"heartbeats of {listed(names)} fail over to any peer; set fallback")
+    unplaced = [item.name for item in scenario.services if not layout.is_located(item)]
+    if names := list(dict.fromkeys(unplaced)):
+        key = "zone" if scenario.zones else "host"
+        lines.append(f"no {key}'s fault hits the external instances of {listed(names)}; set {key}")
+    return lines
+
+
+def _client(caller: ServiceCaller) -> str:
+    preference = "zone=" if caller.prefer_zone else "no zone="
+    return f"timeout={caller.timeout:g}, retries={caller.retries} and {preference}"
 
 
 def fast_model_warning(scenario: Scenario, config: GossipConfig) -> str:

@@ -1,52 +1,113 @@
 """The calls that follow lookups: which instance a caller chooses, and whether it reaches one.
 
-A caller chooses with the code of `gossamer.balance`, and its own zone comes first. An attempt
-is a TCP request over the network that gossip uses, and fails if it is refused or times out. The
-caller then tries another instance, as long as it has retries and its budget allows them. A
-connection that needed a second SYN counts as a retry too.
-With regions, it chooses among the instances that the rule `failover` gives it; a retry that has
-tried all of them goes on in the next region, as in `Balancer`.
+Choice, retries and ejection are the code of the HTTP clients. An attempt is a `GET` over the
+network that gossip uses, on an idle connection if there is one, as in httpx. A connection that
+needed a second SYN counts as a retry too.
+With regions, a caller chooses among the instances that the rule `failover` gives it; a retry that
+has tried all of them goes on in the next region, as in `Balancer`.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections import deque
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cache, partial
 from heapq import merge
 from math import inf
+from operator import itemgetter
 from random import Random
 from typing import Final
 
-from gossamer.peers.balancing.policies import Pool, PoolRules, Target, read_policy
+from gossamer.peers.balancing.policies import (
+    FailureKind,
+    Pool,
+    PoolRules,
+    Target,
+    kind_of_break,
+    read_policy,
+    should_retry,
+)
 from gossamer.peers.model import Filter, Lookup, NoInstanceError
-from gossamer.peers.state.registry import Registry
-from gossamer.simulations.report import SHORTEST_OUTAGE, CallSeries, Reach
-from gossamer.simulations.scenario import Scenario, ServiceCaller
+from gossamer.simulations.report import SHORTEST_OUTAGE, CallSeries, Reach, Span
+from gossamer.simulations.scenario import Scenario
 
+from ._applications import Applications
+from ._callers import Caller
+from ._causes import Cause, diagnose
+from ._downtime import all_down
 from ._lookup_accuracy import Answer
-from ._network_model import worst_latency
-from ._outages import FIRST, RETRIED, UNREACHED, CallLog, summarize_calls
-from ._tcp_call import ONE_WAY_TRIPS, TcpCall
+from ._network_model import usual_rtt, worst_latency
+from ._outages import FIRST, RETRIED, UNREACHED, CallLog, Trouble, summarize_calls
+from ._tcp_call import ONE_WAY_TRIPS, Connection, Result, Server, TcpCall
+from ._truth import Provider
 from ._world import World
 
 # The most used services of the workload whose calls are measured; a workload can have 100,000.
 MEASURED: Final = 20
+# In seconds: a call that takes longer gets its cause, since the fault may be over when it ends.
+_STALLED: Final = 0.5
+# The latest calls without a choice that a client makes up for, when it needs its history.
+_REPLAYED: Final = 50
+_FAILURES: Final = {
+    Result.REFUSED: FailureKind.UNSENT,
+    Result.CONNECT_TIMEOUT: FailureKind.UNSENT,
+    Result.RESET: kind_of_break("GET", has_stream=False),
+    Result.READ_TIMEOUT: FailureKind.FINAL,
+    Result.RESPONSE: FailureKind.FINAL,
+}
+
+
+class _Client:
+    """What one life of a caller has learned, and its idle connections."""
+
+    __slots__ = ("_idle", "_keep_alive", "life", "pool", "skipped")
+
+    def __init__(self, caller: Caller, pool: Pool) -> None:
+        self.life = caller.life
+        self.pool = pool
+        self.skipped = deque[tuple[float, Lookup]](maxlen=_REPLAYED)
+        """The calls for which no instance was chosen yet, since any would have responded."""
+        self._keep_alive = caller.plan.keep_alive
+        self._idle: dict[str, deque[tuple[float, Connection]]] = {}
+
+    def take_connection(self, target: Target, now: float) -> Connection | None:
+        idle = self._idle.get(target.name)
+        while idle:
+            since, connection = idle.popleft()
+            if now - since < self._keep_alive:
+                return connection
+        return None
+
+    def keep_connection(self, target: Target, now: float, connection: Connection) -> None:
+        self._idle.setdefault(target.name, deque()).append((now, connection))
 
 
 @dataclass(slots=True, eq=False)
 class _Call:
-    caller: ServiceCaller
-    peer: int
-    registry: Registry
-    pool: Pool
+    caller: Caller
+    client: _Client
     log: CallLog
     began: float
     tried: list[str] = field(default_factory=list)
+    provider: Provider | None = None
+    """The instance of the latest attempt."""
+    cause: Cause | None = None
+    instance: str | None = None
+    """The id of the instance that `cause` is about."""
 
-    def time_left(self, now: float) -> float:
-        return self.began + (self.caller.deadline or inf) - now
+    @property
+    def deadline(self) -> float:
+        return self.began + (self.caller.plan.deadline or inf)
+
+    @property
+    def is_running(self) -> bool:
+        return self.client.life == self.caller.life and not self.caller.downtime.is_down
+
+    def record(self, outcome: int, now: float) -> None:
+        self.log.add(self.began, outcome, now, self.cause, self.instance)
 
 
 class Calls:
@@ -60,51 +121,45 @@ class Calls:
         named = {service.name for service in scenario.services}
         self._services = services[: len(named) + MEASURED]
         self._measured = frozenset(self._services)
-        self._zones = [*(zone.name for zone in scenario.zones), ""]
+        zones = [zone.name for zone in scenario.zones]
+        zones += [host.zone for host in world.layout.peerless_hosts.values()]
+        self._zones = [*filter(None, dict.fromkeys(zones)), ""]
         self._rng = Random(f"{scenario.seed} calls")
         self._fabric = world.mesh.fabric.overlay(Random(f"{scenario.seed} packets of calls"))
         self._slowest_call = ONE_WAY_TRIPS * worst_latency(scenario)
-        # By service and zone, then by peer and `[[caller]]`.
-        self._logs: dict[tuple[str, str], dict[tuple[int, ServiceCaller], CallLog]] = {}
-        self._rules: dict[tuple[str, str], PoolRules] = {}
-        # By peer: the registry of its process, whose end also ends the pools.
-        self._pools: dict[int, tuple[Registry, dict[tuple[str, str], Pool]]] = {}
+        self._usual_rtt = cache(partial(usual_rtt, scenario.network))
+        self._applications = Applications(world)
+        self._logs: dict[Caller, CallLog] = {}
+        self._clients: dict[Caller, _Client] = {}
+        self._rules: dict[tuple[str, str | None], PoolRules] = {}
         self._waiting: dict[_Call, None] = {}
-        # For each sample, the peers that ran.
-        self._running: list[frozenset[int]] = []
 
-    def sample(self) -> None:
-        """Note which callers run; call this at each sample of the report."""
-        running = self._running_peers()
-        # Mostly nothing has changed, and then the samples share one set.
-        self._running.append(self._running[-1] if [running] == self._running[-1:] else running)
-
-    def call(self, peer: int, answer: Answer, caller: ServiceCaller) -> None:
-        """Call an instance of the answer that a peer has just given to its caller."""
-        found, service = answer.found, answer.found.service
-        if service not in self._measured:
+    def call(self, caller: Caller, answer: Answer | None) -> None:
+        """Make one call; `answer` is what the caller's peer lists now, if it has one."""
+        if caller.service not in self._measured:
             return
-        registry = self._world.registries[peer]
-        assert registry is not None
-        logs = self._logs.setdefault((service, self._world.zone(peer)), {})
-        log = logs.get((peer, caller))
+        log = self._logs.get(caller)
         if log is None:
-            log = logs[peer, caller] = CallLog(peer)
-        pool = self._pool(peer, registry, service, caller.policy)
-        now = self._world.now
-        own, found = found, self._world.to_call(peer, found)
-        timeout = min(caller.timeout, caller.deadline or inf)
-        is_in_time = not self._world.impairments and self._slowest_call < timeout
-        if is_in_time and answer.sound and found is own and not pool.failures:
-            # Any choice reaches its instance, and the pool has no failures to forget. Most calls of
-            # a run end here, since a choice and its packets take longer than all the rest.
-            pool.budget.call(now)
+            log = self._logs[caller] = CallLog(caller)
+        client = self._clients.get(caller)
+        if client is None or client.life != caller.life:
+            client = self._clients[caller] = _Client(caller, self._new_pool(caller))
+        world, now, found = self._world, self._world.now, caller.lookup()
+        is_sound = answer is not None and answer.sound and found is answer.found
+        if is_sound and self._succeeds_anywhere(caller, client):
+            # Most calls of a run end here, since a choice and its packets take longer than all the
+            # rest.
+            client.skipped.append((now, found))
             if found.reasons:
                 log.doubted.append(now)
             log.add(now, FIRST, now)
-            self._world.called(peer, service, peer)
+            world.called(caller.peer, caller.service, caller.peer)
             return
-        self._attempt(_Call(caller, peer, registry, pool, log, now), found)
+        self._replay(caller, client)
+        call = _Call(caller, client, log, now)
+        self._attempt(call, found)
+        if call in self._waiting:
+            world.mesh.clock.call_at(now + _STALLED, self._explain_stall, call)
 
     def finish(
         self, zero: float, seconds: Sequence[float], all_clear: Sequence[float]
@@ -116,126 +171,172 @@ class Calls:
         """
         now = self._world.now
         for call in self._waiting:
-            if self._is_running(call) and now - call.began >= SHORTEST_OUTAGE:
-                call.log.add(call.began, UNREACHED, now)
+            if call.is_running and now - call.began >= SHORTEST_OUTAGE:
+                call.record(UNREACHED, now)
         self._waiting.clear()
-        running = self._running_peers()
+        rows: dict[tuple[str, str], list[CallLog]] = {}
+        for caller, log in self._logs.items():
+            if log.began:
+                rows.setdefault((caller.service, self._world.zone(caller.place)), []).append(log)
         reaches, series = [], []
-        for service in self._services:
-            for zone in self._zones:
-                if logs := [
-                    log for log in self._logs.get((service, zone), {}).values() if log.began
-                ]:
-                    reaches.append(
-                        summarize_calls(service, zone, logs, all_clear, zero, now, running)
-                    )
-                    series.append(self._series(service, zone, logs, zero, seconds))
+        for row in ((service, zone) for service in self._services for zone in self._zones):
+            if logs := rows.get(row):
+                unobserved = all_down((log.caller.downtime for log in logs), zero, now)
+                reaches.append(summarize_calls(*row, logs, all_clear, zero, now, unobserved))
+                series.append(_series(*row, logs, zero, seconds, unobserved))
         return reaches, series
 
-    def outcomes(self) -> Iterator[tuple[float, int, int, str]]:
-        """Yield the start, outcome, peer and service of each finished call, the earliest first."""
+    def outcomes(self) -> Iterator[tuple[float, int, Caller, Trouble | None]]:
+        """Yield the start, outcome, caller and trouble of each finished call, in order."""
 
-        def calls_of(log: CallLog, service: str) -> Iterator[tuple[float, int, int, str]]:
+        def calls_of(log: CallLog) -> Iterator[tuple[float, int, Caller, Trouble | None]]:
+            troubles = {trouble.began: trouble for trouble in log.troubled}
             for began, outcome in sorted(zip(log.began, log.outcomes, strict=True)):
-                yield began, outcome, log.peer, service
+                yield began, outcome, log.caller, troubles.get(began)
 
-        callers = [
-            calls_of(log, service)
-            for (service, _), logs in self._logs.items()
-            for log in logs.values()
-        ]
-        yield from merge(*callers)
+        yield from merge(*map(calls_of, self._logs.values()), key=itemgetter(0))
 
-    def _series(
-        self,
-        service: str,
-        zone: str,
-        logs: Sequence[CallLog],
-        zero: float,
-        seconds: Sequence[float],
-    ) -> CallSeries:
-        def sample_of(began: float) -> int:
-            # The last sample can be shortly before the end.
-            return min(bisect_left(seconds, began - zero), len(seconds) - 1)
+    def _succeeds_anywhere(self, caller: Caller, client: _Client) -> bool:
+        """Return whether the choice among reachable instances neither matters nor teaches."""
+        is_in_time = self._slowest_call < min(caller.plan.timeout, caller.plan.deadline or inf)
+        is_calm = not self._world.impairments and not client.pool.failures
+        return is_in_time and is_calm and (caller.is_direct or self._world.reach.whole)
 
-        *counts, failed_over = ([0] * len(seconds) for _ in range(4))
-        for log in logs:
-            for began, outcome in zip(log.began, log.outcomes, strict=True):
-                counts[outcome][sample_of(began)] += 1
-            for began in log.failed_over:
-                failed_over[sample_of(began)] += 1
-        callers = {log.peer for log in logs}
-        return CallSeries(
-            service=service,
-            zone=zone,
-            first=counts[FIRST],
-            retried=counts[RETRIED],
-            unreached=counts[UNREACHED],
-            idle=[n for n, running in enumerate(self._running) if running.isdisjoint(callers)],
-            failed_over=failed_over if any(failed_over) else [],
-        )
+    def _replay(self, caller: Caller, client: _Client) -> None:
+        """Give a client the successes and connections that its skipped calls would have left."""
+        zone = self._world.zone(caller.place)
+        while client.skipped:
+            began, found = client.skipped.popleft()
+            with suppress(NoInstanceError):
+                target = client.pool.begin_call(found, began, None, (), caller.plan.canary)
+                rtt = self._usual_rtt(zone, target.instance.zone or "")
+                client.take_connection(target, began)
+                client.keep_connection(target, began, Connection(rtt, rtt))
+                client.pool.give(target, began, rtt, True)
 
     def _attempt(self, call: _Call, found: Lookup) -> None:
-        now = self._world.now
-        if found.reasons or not found:
+        world, caller, now = self._world, call.caller, self._world.now
+        if found.reasons or not found or caller.is_detached:
             call.log.doubted.append(now)
-        target: Target | None
-        try:
-            target = call.pool.begin_call(found, now, None, call.tried, call.caller.canary)
-        except NoInstanceError:
-            others = self._world.for_retry(call.peer, found.service) if call.tried else ()
-            target = call.pool.begin_elsewhere(others, now, None, call.tried)
+        target = self._choose(call, found)
         if target is None:
-            call.log.add(call.began, UNREACHED, now)
+            self._explain(call)
+            call.record(UNREACHED, now)
             return
         call.tried.append(target.name)
+        call.provider = provider = world.truth.latest(caller.service, target.instance.id)
         self._waiting[call] = None
-        done = partial(self._on_result, call, target)
-        TcpCall(self._world, self._fabric, call.peer, target.instance, done).start(
-            min(call.caller.timeout, call.time_left(now))
-        )
+        server = partial(self._applications.state_of, provider)
+        connection = call.client.take_connection(target, now)
+        # A process that has ended has closed its connections, if its host could tell the caller.
+        if (
+            connection
+            and server() is Server.CLOSED
+            and world.connects(caller.place, provider.place)
+        ):
+            connection = None
+        done = partial(self._on_result, call, target, provider)
+        attempt = TcpCall(world, self._fabric, (caller.place, provider.place), server, done)
+        self._applications.watch(provider, caller.place)
+        attempt.start(caller.plan.timeout, call.deadline, connection)
 
-    def _on_result(self, call: _Call, target: Target, attempt: TcpCall, succeeded: bool) -> None:
-        world, peer, now = self._world, call.peer, self._world.now
-        del self._waiting[call]
-        if not self._is_running(call):
-            call.pool.give(target, now, 0.0, None)
+    def _choose(self, call: _Call, found: Lookup) -> Target | None:
+        pool, caller, now = call.client.pool, call.caller, self._world.now
+        try:
+            return pool.begin_call(
+                found, now, None, call.tried, caller.plan.canary, caller.elsewhere
+            )
+        except NoInstanceError:
+            others = caller.elsewhere() if call.tried else ()
+            return pool.begin_elsewhere(others, now, None, call.tried)
+
+    def _on_result(
+        self, call: _Call, target: Target, provider: Provider, attempt: TcpCall, result: Result
+    ) -> None:
+        pool, now = call.client.pool, self._world.now
+        self._waiting.pop(call, None)
+        succeeded = self._applications.count(provider, call.caller.place, result)
+        if not call.is_running:
+            pool.give(target, now, 0.0, None)
             return
-        call.pool.give(target, now, now - attempt.began, succeeded)
+        timed_out = result in (Result.CONNECT_TIMEOUT, Result.READ_TIMEOUT)
+        pool.give(target, now, now - attempt.began, succeeded, timed_out=timed_out)
+        if result is Result.RESPONSE:
+            call.client.keep_connection(target, now, attempt.connection())
         if succeeded:
-            is_first = len(call.tried) == 1 and not attempt.retransmitted
-            call.log.add(call.began, FIRST if is_first else RETRIED, now)
-            owner = attempt.home
-            world.called(peer, target.instance.service, owner)
-            if world.reach.meshes[owner] != world.reach.meshes[peer] and is_first:
-                call.log.failed_over.append(call.began)
-        elif self._may_retry(call, now):
-            own = call.registry.lookup(target.instance.service)
-            self._attempt(call, world.to_call(peer, own))
+            self._succeed(
+                call, provider, is_first=len(call.tried) == 1 and not attempt.retransmitted
+            )
+            return
+        self._explain(call)
+        if should_retry(
+            _FAILURES[result],
+            attempts=len(call.tried),
+            retries=call.caller.plan.retries,
+            seconds_left=call.deadline - now,
+            take_from_budget=partial(pool.budget.retry, now),
+        ):
+            self._attempt(call, call.caller.lookup())
         else:
-            call.log.add(call.began, UNREACHED, now)
+            call.record(UNREACHED, now)
 
-    def _running_peers(self) -> frozenset[int]:
-        return frozenset(peer for peer, active in enumerate(self._world.active) if active)
+    def _succeed(self, call: _Call, provider: Provider, *, is_first: bool) -> None:
+        world, peer = self._world, call.caller.peer
+        call.record(FIRST if is_first else RETRIED, world.now)
+        # A caller without a peer cannot learn that its region fails over, or back.
+        if not call.caller.is_detached:
+            world.called(peer, provider.service, provider.owner)
+        if is_first and world.reach.meshes[provider.owner] != world.reach.meshes[peer]:
+            call.log.failed_over.append(call.began)
 
-    def _is_running(self, call: _Call) -> bool:
-        return self._world.registries[call.peer] is call.registry and self._world.active[call.peer]
+    def _explain_stall(self, call: _Call) -> None:
+        if call in self._waiting and call.is_running:
+            self._explain(call)
 
-    @staticmethod
-    def _may_retry(call: _Call, now: float) -> bool:
-        is_allowed = len(call.tried) <= call.caller.retries and call.time_left(now) > 0
-        return is_allowed and call.pool.budget.retry(now)
+    # The first cause of an attempt stays; a retry that fails too has its own.
+    def _explain(self, call: _Call) -> None:
+        instance = None if call.provider is None else call.provider.id
+        if call.cause is None or instance != call.instance:
+            call.cause = diagnose(self._world, call.caller, call.caller.lookup(), call.provider)
+            call.instance = instance
 
-    def _pool(self, peer: int, registry: Registry, service: str, policy: str) -> Pool:
-        known = self._pools.get(peer)
-        if known is None or known[0] is not registry:
-            known = self._pools[peer] = registry, {}
-        pool = known[1].get((service, policy))
-        if pool is None:
-            zone = self._world.zone(peer)
-            rules = self._rules.get((policy, zone))
-            if rules is None:
-                rules = PoolRules(read_policy(policy), filter=Filter(near=zone or None))
-                self._rules[policy, zone] = rules
-            pool = known[1][service, policy] = Pool(rules, self._rng)
-        return pool
+    def _new_pool(self, caller: Caller) -> Pool:
+        near = self._world.registered_zone(caller.place) if caller.plan.prefer_zone else None
+        rules = self._rules.get((caller.plan.policy, near))
+        if rules is None:
+            rules = PoolRules(read_policy(caller.plan.policy), filter=Filter(near=near))
+            self._rules[caller.plan.policy, near] = rules
+        return Pool(rules, self._rng)
+
+
+def _series(
+    service: str,
+    zone: str,
+    logs: Sequence[CallLog],
+    zero: float,
+    seconds: Sequence[float],
+    unobserved: Sequence[Span],
+) -> CallSeries:
+    def sample_of(began: float) -> int:
+        # The last sample can be shortly before the end.
+        return min(bisect_left(seconds, began - zero), len(seconds) - 1)
+
+    *counts, failed_over = ([0] * len(seconds) for _ in range(4))
+    for log in logs:
+        for began, outcome in zip(log.began, log.outcomes, strict=True):
+            counts[outcome][sample_of(began)] += 1
+        for began in log.failed_over:
+            failed_over[sample_of(began)] += 1
+    return CallSeries(
+        service=service,
+        zone=zone,
+        first=counts[FIRST],
+        retried=counts[RETRIED],
+        unreached=counts[UNREACHED],
+        idle=[
+            sample
+            for sample, time in enumerate(seconds)
+            if any(span.at < time <= span.until for span in unobserved)
+        ],
+        failed_over=failed_over if any(failed_over) else [],
+    )

@@ -130,6 +130,19 @@ def pause(world: World, peers: Sequence[int]) -> Undo:
     return undo
 
 
+def pause_hosts(world: World, places: Sequence[int]) -> Undo:
+    """Pause all programs at these places."""
+    peers = [place for place in places if place < world.capacity and world.active[place]]
+    resume = pause(world, peers) if peers else lambda: None
+    world.power.freeze(places, 1)
+
+    def undo() -> None:
+        world.power.freeze(places, -1)
+        resume()
+
+    return silence(world, places, undo)
+
+
 def slow(world: World, peers: Sequence[int], seconds: float) -> Undo:
     """Let the peers need `seconds` for each packet."""
     world.impairments += 1

@@ -356,9 +356,8 @@ class AnswerChecks:
     def _serves(self, peer: int, owner: int, subject: Subject) -> bool:
         reach = self._reach
         is_near = reach.meshes[peer] == reach.meshes[owner]
-        if subject in self._truth.external:
-            return is_near
-        return is_near and reach.direct(peer, owner, beside=subject in self._truth.standalone)
+        provider = self._truth.latest(*subject)
+        return is_near and reach.direct(peer, provider.place, beside=provider.is_standalone)
 
     def _record_errors(self, peer: int, service: str, wrong: dict[str, WrongKind]) -> None:
         services = self._open[peer]

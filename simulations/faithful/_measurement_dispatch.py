@@ -157,6 +157,11 @@ class Measures:
         """The number of changes that some peer lacks."""
         return self._changes.pending + self._first_joins.pending
 
+    @property
+    def changes_made(self) -> int:
+        """The number of changes so far that had a peer to reach."""
+        return self._changes.times.counts["made"]
+
     def find_silent_arrivals(self) -> None:
         """Look for changes that caused no event, since a later one had undone them."""
         for observer, owner in self._changes.waits():

@@ -56,6 +56,15 @@ def worst_latency(scenario: Scenario) -> float:
     return max(map(_worst_ms, latencies)) / 1000
 
 
+def usual_rtt(network: NetworkSettings, one: str, other: str) -> float:
+    """Return the median seconds of a round trip between two zones, without events."""
+    paths = (path.latency for path in network.paths if {*path.zones} == {one, other})
+    latency = next(paths, network.latency)
+    return (
+        latency.low_ms + (latency.high_ms if latency.kind == "uniform" else latency.low_ms)
+    ) / 1000
+
+
 def _worst_ms(latency: Latency) -> float:
     if latency.kind == "lognormal":
         # Twice the deviation of the 99th percentile: two packets in a million take longer.

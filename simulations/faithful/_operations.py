@@ -40,10 +40,16 @@ class Operations:
         """Set instances to `OUT_OF_SERVICE`."""
         return self._mark(providers, self._truth.overridden, self._set_status)
 
-    def power_off(self, sites: frozenset[str]) -> Undo:
-        """Silence the instances at these hosts and zones, without telling a peer."""
-        providers = [provider for provider in self._truth if provider.sites & sites]
-        return self._mark(providers, self._truth.powered_off)
+    def break_applications(self, providers: Sequence[Provider], *, hang: bool) -> Undo:
+        """Let instances respond with errors, or not at all, without telling a peer."""
+        repair = self._mark(providers, self._truth.hanging if hang else self._truth.erring)
+        self._world.impairments += 1
+
+        def undo() -> None:
+            self._world.impairments -= 1
+            repair()
+
+        return undo
 
     def drain(self, group: Group, peers: Sequence[int]) -> Undo:
         """Drain the zones that `group` names, and the hosts of its other `peers`."""
@@ -53,11 +59,13 @@ class Operations:
             zone = world.zone(peer)
             selector = Selector.read("zone", zone) if zone in group else Selector("host", host)
             writers.setdefault((world.reach.meshes[peer], selector.key), peer)
+        zones = {world.zone(peer) for peer in peers}.intersection(group)
+        places = {*peers, *(n for n in world.layout.peerless_hosts if world.zone(n) in zones)}
 
         def change(step: int) -> None:
-            for peer in peers:
-                self._truth.drained[peer] += step
-                self._refresh(self._truth.of(peer))
+            for place in places:
+                self._truth.drained[place] += step
+            self._refresh([provider for provider in self._truth if provider.place in places])
             for (mesh, key), peer in writers.items():
                 self._drains[mesh, key] += step
                 self._request(peer, partial(self._write_drain, key))

@@ -16,8 +16,9 @@ from gossamer.simulations.scenario import Scenario
 
 from ._calls import Calls
 from ._outages import FIRST, RETRIED, UNREACHED
+from ._probes import FAMILY as PROBES
 from ._timeline import Timeline
-from ._truth import ALIVE, DEAD, LEFT, SUSPECT, UNKNOWN
+from ._truth import ALIVE, DEAD, LEFT, SUSPECT, UNKNOWN, Provider
 from ._world import World
 
 _STATUSES: Final = {
@@ -41,12 +42,18 @@ class Recorder:
         self._regions = [region.name for region in scenario.regions] or [""]
         for peer in range(len(world.peers)):
             self._process_changed(peer, "running" if scenario.start == "settled" else "started")
+        self._named = {service.name for service in scenario.services}
+        self._runs: dict[str, bool] = {}
+        for provider in world.truth:
+            self._instance_changed(provider)
+        world.on_instance = self._instance_changed
         world.process_changed = self._process_changed
         world.measures.views.on_change = self._view_changed
         world.measures.follow_changes(self)
 
     def finish(self, timeline: Timeline, calls: Calls) -> None:
         """Add the faults and the calls, whose outcomes are known only at the end."""
+        capacity = self._world.capacity
         for happening, action, groups in timeline.targets():
             self._log.add(
                 happening.at,
@@ -54,11 +61,14 @@ class Recorder:
                 action=action,
                 description=happening.what,
                 until=None if happening.until is None else round(happening.until, 6),
-                groups=[[self._name(peer) for peer in group] for group in groups],
+                groups=[[self._name(n) for n in group if n < capacity] for group in groups],
+                hosts=[[self._name(n) for n in group if n >= capacity] for group in groups],
             )
-        for began, outcome, peer, service in calls.outcomes():
-            fields = {"peer": self._name(peer), "service": service, "outcome": _OUTCOMES[outcome]}
-            self._log.add(began - self._zero, "call", **fields)
+        for began, outcome, caller, trouble in calls.outcomes():
+            fields: dict[str, object] = {"service": caller.service, "outcome": _OUTCOMES[outcome]}
+            if trouble is not None and trouble.cause is not None:
+                fields |= {"instance": trouble.instance, "reason": trouble.cause.reason}
+            self._log.add(began - self._zero, "call", peer=self._name(caller.peer), **fields)
 
     def change_made(self, change: int, origin: int, keys: Collection[str], targets: int) -> None:
         descriptions = sorted({self._describe(origin, key) for key in keys}) or ["join"]
@@ -76,6 +86,21 @@ class Recorder:
         region = self._regions[self._world.reach.meshes[peer]]
         self._add("peer", peer, status=status, zone=self._world.zone(peer), region=region)
 
+    def _instance_changed(self, provider: Provider) -> None:
+        world, place = self._world, provider.place
+        runs = provider in world.truth and place not in world.truth.dark
+        if provider.service in self._named and runs != self._runs.get(provider.id, False):
+            self._runs[provider.id] = runs
+            self._add(
+                "instance",
+                provider.owner,
+                service=provider.service,
+                instance=provider.id,
+                status="running" if runs else "stopped",
+                host=self._name(place),
+                zone=world.zone(place),
+            )
+
     def _view_changed(self, observer: int, subject: int, status: int) -> None:
         self._add("member", observer, member=self._name(subject), status=_STATUSES[status])
 
@@ -87,6 +112,8 @@ class Recorder:
             return (
                 f"{'deregister' if value is None else 'publish'} {'/'.join(names_in(key, value))}"
             )
+        if family == PROBES:
+            return "probe change"
         if family == kv.FAMILY:
             return f"update the key {kv.split_record_key(key)[0]}"
         if family in KEY_VALUES:
@@ -96,5 +123,10 @@ class Recorder:
     def _add(self, kind: str, peer: int, **fields: object) -> None:
         self._log.add(self._world.now - self._zero, kind, peer=self._name(peer), **fields)
 
-    def _name(self, peer: int) -> str:
-        return self._world.peers[peer].name
+    def _name(self, place: int) -> str:
+        layout = self._world.layout
+        if name := layout.name(place):
+            return name
+        host = layout.peerless_hosts[place]
+        where = f" in {host.zone or host.region}" if host.zone or host.region else ""
+        return f"{'callers' if host.of_callers else 'hosts'}{where or ' outside'}"

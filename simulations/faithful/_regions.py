@@ -74,13 +74,12 @@ class RegionWorld(World):
         super().__init__(scenario, self.links)
         self._scenario = scenario
         self._names = names = [region.name for region in scenario.regions]
-        self._region_of = [names[mesh] for mesh in self.reach.meshes]
-        for peer, region in enumerate(self._region_of):
-            hosts[self._address(peer)[0]] = region
+        self._region_of = [names[mesh] for mesh in self.reach.meshes[: self.capacity]]
+        for place, mesh in enumerate(self.reach.meshes):
+            hosts[self.address(place)[0]] = names[mesh]
         bridges = [peer for name in names for peer in self.groups[name + BRIDGES]]
         self._ports = {
-            peer: (self._address(peer)[0], _FIRST_PORT + place)
-            for place, peer in enumerate(bridges)
+            peer: (self.address(peer)[0], _FIRST_PORT + place) for place, peer in enumerate(bridges)
         }
         self._outer: dict[int, SimulatedPeer] = {}
         self._rules = {each.name: each.failover for each in scenario.services if each.failover}

@@ -27,10 +27,10 @@ from gossamer.simulations.report import (
 )
 from gossamer.simulations.scenario import Layout, Scenario
 
-from ._blind_spots import theory_warning
-from ._key_writers import KeyWriters
+from ._blind_spots import assumptions, theory_warning
 from ._measurement_dispatch import Measures
 from ._network_model import network_rules
+from ._probes import Probes
 from ._recorder import Recorder
 from ._samples import EventPeriods, Sampler, TrafficMeter
 from ._theory import theory
@@ -68,7 +68,6 @@ def run_faithful(
     else:
         world = World(scenario, latency)
     workload = Workload(world, scenario)
-    writers = workload.writers
     with _few_collections():
         measures = _warm_up(world, workload, scenario, rules)
         recorder = None if events is None else Recorder(events, world, scenario)
@@ -77,20 +76,21 @@ def run_faithful(
             workload.prepare()
     zero = world.now
     meter = TrafficMeter(world.mesh, _zones(scenario))
-    sampler = Sampler(world, measures, meter, workload.calls, zero, scenario.duration)
+    sampler = Sampler(world, measures, meter, zero, scenario.duration)
     chapters = EventPeriods(
         measures.answers, measures.accusations, world.mesh.fabric, lambda: world.now, zero
     )
     timeline = Timeline(world, scenario, zero, chapters, workload)
     workload.schedule_until(zero + scenario.duration)
-    writers.schedule_until(workload.quiet_from)
+    workload.writers.schedule_until(workload.quiet_from)
+    probes = Probes(world, scenario)
     if progress is not None:
         progress(Progress(0.0, f"mesh of {scenario.peers} peers is ready"))
         _ProgressReporter(world.mesh, zero, scenario.duration, progress)
     with _few_collections():
         world.mesh.clock.run_until(zero + scenario.duration)
     report = _report(
-        scenario, reason, world, workload, writers, measures, meter, sampler, timeline, chapters
+        scenario, reason, world, workload, probes, measures, meter, sampler, timeline, chapters
     )
     if recorder is not None:
         recorder.finish(timeline, workload.calls)
@@ -99,8 +99,8 @@ def run_faithful(
 
 def _zones(scenario: Scenario) -> dict[str, str]:
     layout = Layout(scenario)
-    peers = zip(peer_addresses(layout), layout.zones, strict=True)
-    return {ip: zone for (ip, _), zone in peers if zone}
+    zones = {ip: layout.zone(place) for place, (ip, _) in enumerate(peer_addresses(layout))}
+    return {ip: zone for ip, zone in zones.items() if zone}
 
 
 @contextmanager
@@ -163,7 +163,7 @@ def _report(
     reason: str,
     world: World,
     workload: Workload,
-    writers: KeyWriters,
+    probes: Probes,
     measures: Measures,
     meter: TrafficMeter,
     sampler: Sampler,
@@ -172,13 +172,14 @@ def _report(
 ) -> Callable[[float, float], SimulationReport]:
     joins = measures.joins.result()
     convergence = measures.finish_changes(with_joins=scenario.start == "together")
+    convergence = replace(convergence, probes=probes.made)
     detection = measures.finish_crashes()
     traffic = meter.result()
     processor = meter.processor_time(scenario)
     config = GossipConfig.profile(scenario.profile, name="p0", **dict(scenario.settings))
     fingerprint = blake2b(world.mesh.digest.encode(), digest_size=16)
-    fingerprint.update(workload.digest + writers.digest)
-    keys = writers.result()
+    fingerprint.update(workload.digest + workload.writers.digest)
+    keys = workload.writers.result()
 
     events = chapters.result()
     series = sampler.result()
@@ -241,6 +242,7 @@ def _report(
             ),
             cost_table=scenario.costs.name if scenario.costs else "none",
             theory_warning=theory_warning(scenario, config),
+            assumptions=assumptions(scenario, world.layout),
         )
         return replace(report, expectations=check_expectations(scenario.expectations, report))
 

@@ -13,7 +13,6 @@ from gossamer.simulations.mesh import WORK
 from gossamer.simulations.report import EventTotals, ProcessorTime, Series, Traffic
 from gossamer.simulations.scenario import Scenario
 
-from ._calls import Calls
 from ._detection import AccusationCounter
 from ._lookup_accuracy import AnswerChecks, LookupTallies, WrongKind
 from ._measurement_dispatch import Measures
@@ -198,11 +197,9 @@ class Sampler:
         world: World,
         measures: Measures,
         meter: TrafficMeter,
-        calls: Calls,
         zero: float,
         duration: float,
     ) -> None:
-        self._calls = calls
         self._world = world
         self._measures = measures
         self._meter = meter
@@ -259,7 +256,6 @@ class Sampler:
             runs = world.present[peer]
             letter = views.letter(peer, sizes[meshes[peer]] - runs)
             band.append((_RUNS if runs else _GONE).get(letter, letter))
-        self._calls.sample()
         self._count += 1
         following = self._zero + self._count * self._interval
         if following <= self._zero + self._duration:

@@ -1,18 +1,18 @@
-"""One request over a new TCP connection, packet by packet, with the timers of Linux.
+"""One request over TCP, packet by packet, with the timers of Linux.
 
-Four packets must arrive: SYN, SYN-ACK, request and response. Each passes the rules of the network,
-and is retransmitted until it has arrived.
+On a new connection four packets must arrive: SYN, SYN-ACK, request and response. Each passes the
+rules of the network, and is retransmitted until it has arrived.
 `benchmarks/simulator/reality_loss.py` compares this with real TCP.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from enum import IntEnum
+from enum import Enum, IntEnum, auto
 from functools import partial
-from typing import Final
+from math import inf
+from typing import Final, NamedTuple
 
-from gossamer.peers.model import Instance
 from gossamer.simulations import Address, Carrier, Fabric, Packet, PacketKind
 
 from ._world import World
@@ -23,8 +23,36 @@ _HANDSHAKE_TIMEOUT: Final = 1.0
 _MIN_RTO: Final = 0.2
 # SYN timeouts before the backoff begins (net.ipv4.tcp_syn_linear_timeouts).
 _LINEAR_TIMEOUTS: Final = 4
-# Seconds between two checks whether a paused server runs again.
-_PAUSE_POLL: Final = 0.25
+# The weight of a new sample in the smoothed round trip (RFC 6298).
+_RTT_GAIN: Final = 1 / 8
+# Seconds between two checks whether a stuck server runs again.
+_STUCK_POLL: Final = 0.25
+
+
+class Server(Enum):
+    """What a server does with requests."""
+
+    RESPONDS = auto()
+    CLOSED = auto()
+    STUCK = auto()
+    """Its kernel accepts them, but it does not respond."""
+
+
+class Result(Enum):
+    """How a request ended."""
+
+    RESPONSE = auto()
+    REFUSED = auto()
+    CONNECT_TIMEOUT = auto()
+    RESET = auto()
+    READ_TIMEOUT = auto()
+
+
+class Connection(NamedTuple):
+    """An established connection, with the round trip that each end has estimated."""
+
+    client_rtt: float
+    server_rtt: float
 
 
 class _Step(IntEnum):
@@ -59,48 +87,70 @@ class _Segment(Packet):
 
 
 class TcpCall:
-    """An attempt of the peer `client` to call an instance; `done` gets it, and its success."""
+    """A request from one place to a server at another; `done` gets it, and its result."""
 
     def __init__(
         self,
         world: World,
         fabric: Fabric,
-        client: int,
-        instance: Instance,
-        done: Callable[[TcpCall, bool], None],
+        places: tuple[int, int],
+        server: Callable[[], Server],
+        done: Callable[[TcpCall, Result], None],
     ) -> None:
         self.began = world.now
         self.retransmitted = False
+        """Whether the connection needed a second SYN."""
         self._world = world
         self._fabric = fabric
-        self._client = client
-        self._subject = instance.service, instance.id
-        home = world.truth.standalone.get(self._subject)
-        self.home = world.number[instance.owner] if home is None else home
-        """The peer that registered the instance, whichever owns its record now."""
-        # No fault lies on the path to an external instance, as on loopback.
-        self._server = client if self._subject in world.truth.external else self.home
+        self._client, self._host = places
+        self._server = server
         self._done = done
         self._is_over = False
         self._awaited = _Step.SYN
+        self._reused: Connection | None = None
+        self._timeout = self._deadline = self._expires_at = inf
         # When the first copy of each step that arrived was sent, and when it arrived.
         self._sent: dict[_Step, float] = {}
         self._arrived: dict[_Step, float] = {}
 
-    def start(self, timeout: float) -> None:
-        """Connect; the attempt fails unless the response arrives within `timeout` seconds."""
-        self._fabric.clock.call_at(self.began + timeout, self._finish, False)
-        self._transmit((_Step.SYN, 0))
+    def start(self, timeout: float, deadline: float, reused: Connection | None = None) -> None:
+        """Send the request; `timeout` limits the time to connect, and then that to the response."""
+        self._timeout, self._deadline, self._reused = timeout, deadline, reused
+        self._awaited = _Step.SYN if reused is None else _Step.REQUEST
+        self._restart_timeout()
+        self._fabric.clock.call_at(self._expires_at, self._check_timeout, None)
+        self._transmit((self._awaited, 0))
+
+    def connection(self) -> Connection:
+        """Return the connection for another request; call this after a response."""
+        trips = (self._arrived[step] - self._sent[step] for step in _PAYLOADS)
+        sample = sum(trips)
+        return Connection(*(rtt + (sample - rtt) * _RTT_GAIN for rtt in map(self._rtt, _PAYLOADS)))
 
     def deliver(self, step: _Step, sent_at: float) -> None:
         """Take a packet that has reached its host."""
         self._sent.setdefault(step, sent_at)
         self._arrived.setdefault(step, self._world.now)
-        receiver = self._server if step in _FROM_CLIENT else self._client
+        receiver = self._host if step in _FROM_CLIENT else self._client
         if delay := self._world.slowness(receiver):
             self._fabric.clock.call_at(self._world.now + delay, self._receive, step)
         else:
             self._receive(step)
+
+    def _restart_timeout(self) -> None:
+        self._expires_at = min(self._world.now + self._timeout, self._deadline)
+
+    def _check_timeout(self, _: None) -> None:
+        if self._is_over:
+            return
+        if self._world.now < self._expires_at:
+            self._fabric.clock.call_at(self._expires_at, self._check_timeout, None)
+        else:
+            self._finish(Result.READ_TIMEOUT if self._is_connected else Result.CONNECT_TIMEOUT)
+
+    @property
+    def _is_connected(self) -> bool:
+        return self._awaited >= _Step.REQUEST
 
     def _transmit(self, transmission: tuple[_Step, int]) -> None:
         step, earlier = transmission
@@ -113,20 +163,24 @@ class TcpCall:
         self._fabric.clock.call_at(self._world.now + timeout, self._transmit, (step, earlier + 1))
         self._send(step)
 
-    # RFC 6298, from the round trip of the handshake. Losses there inflate it, since it is measured
-    # with the timestamp that the other side echoes.
     def _rto(self, step: _Step) -> float:
-        if step is _Step.REQUEST:
-            rtt = self._arrived[_Step.SYN_ACK] - self._sent[_Step.SYN]
-        elif step is _Step.RESPONSE:
-            acknowledged = self._arrived.get(_Step.ACK, self._arrived[_Step.REQUEST])
-            rtt = acknowledged - self._sent[_Step.SYN_ACK]
-        else:
+        if step not in _PAYLOADS:
             return _HANDSHAKE_TIMEOUT
+        rtt = self._rtt(step)
         return rtt + max(_MIN_RTO, 2 * rtt)
 
+    # Losses in the handshake inflate it, since it is measured with the timestamp that the other
+    # side echoes.
+    def _rtt(self, step: _Step) -> float:
+        if self._reused is not None:
+            return self._reused.client_rtt if step is _Step.REQUEST else self._reused.server_rtt
+        if step is _Step.REQUEST:
+            return self._arrived[_Step.SYN_ACK] - self._sent[_Step.SYN]
+        acknowledged = self._arrived.get(_Step.ACK, self._arrived[_Step.REQUEST])
+        return acknowledged - self._sent[_Step.SYN_ACK]
+
     def _send(self, step: _Step) -> None:
-        source, target = (self._world.peers[peer].address for peer in (self._client, self._server))
+        source, target = self._world.address(self._client), self._world.address(self._host)
         if step not in _FROM_CLIENT:
             source, target = target, source
         now = self._world.now
@@ -136,28 +190,26 @@ class TcpCall:
             self._fabric.send(_Segment(self, step, source, target, now))
 
     def _receive(self, step: _Step) -> None:
-        if self._is_over or self._world.truth.powered_off[self._subject]:
+        if self._is_over:
             return
-        if step in (_Step.RESPONSE, _Step.RESET):
-            self._finish(step is _Step.RESPONSE)
-        elif step in _FROM_CLIENT and not self._world.truth.accepts_calls(self.home, self._subject):
+        server = self._server() if step in _FROM_CLIENT else None
+        if step is _Step.RESPONSE:
+            self._finish(Result.RESPONSE)
+        elif step is _Step.RESET:
+            self._finish(Result.RESET if self._is_connected else Result.REFUSED)
+        elif server is Server.CLOSED:
             self._send(_Step.RESET)
-        elif step is _Step.REQUEST and self._is_server_paused():
-            self._fabric.clock.call_at(self._world.now + _PAUSE_POLL, self._receive, step)
+        elif step is _Step.REQUEST and server is Server.STUCK:
+            self._fabric.clock.call_at(self._world.now + _STUCK_POLL, self._receive, step)
         elif step is self._awaited:
             if step is _Step.SYN_ACK:
                 self._send(_Step.ACK)
+                self._restart_timeout()
             self._awaited = _Step(step + 1)
             self._transmit((self._awaited, 0))
         elif step is _Step.SYN:
             self._send(_Step.SYN_ACK)
 
-    def _is_server_paused(self) -> bool:
-        return not (
-            self._world.active[self._server] or self._subject in self._world.truth.standalone
-        )
-
-    def _finish(self, succeeded: bool) -> None:
-        if not self._is_over:
-            self._is_over = True
-            self._done(self, succeeded)
+    def _finish(self, result: Result) -> None:
+        self._is_over = True
+        self._done(self, result)

@@ -21,8 +21,10 @@ from gossamer.simulations.scenario import (
     CutAction,
     DisturbAction,
     DrainAction,
+    ErrorsAction,
     Event,
     Group,
+    HangAction,
     HealAction,
     HoldAction,
     JoinAction,
@@ -37,13 +39,25 @@ from gossamer.simulations.scenario import (
     SlowAction,
     StopAction,
     UnhealthyAction,
+    affects_hosts,
     event_name,
     is_group_word,
     place_later_peers,
     resolve,
 )
 
-from ._faults import Undo, add_rules, block, disturb, partition, pause, silence, skew, slow
+from ._faults import (
+    Undo,
+    add_rules,
+    block,
+    disturb,
+    partition,
+    pause,
+    pause_hosts,
+    silence,
+    skew,
+    slow,
+)
 from ._operations import Operations
 from ._samples import HEAL, EventPeriods
 from ._workload import Workload
@@ -130,11 +144,11 @@ class Timeline:
         ]
 
     def targets(self) -> Iterator[tuple[Happening, str, list[list[int]]]]:
-        """Yield each happening with its action, and its groups of peers if they are fixed."""
-        joined = len(self._world.peers)
+        """Yield each happening with its action, and its groups of places if they are fixed."""
+        absent = range(len(self._world.peers), self._world.capacity)
         for happening, entry in zip(self.happenings(), self._entries, strict=True):
             drawn = self._drawn.get(entry.number, ())
-            groups = [[peer for peer in group if peer < joined] for group in drawn]
+            groups = [[place for place in group if place not in absent] for group in drawn]
             yield happening, event_name(entry.action), groups
 
     def active_faults(self) -> list[_TimelineEntry]:
@@ -274,6 +288,10 @@ class Timeline:
             case OverrideAction():
                 entry.what = f"took {instances} out of service"
                 return self.operations.override(providers)
+            case ErrorsAction() | HangAction():
+                hang = isinstance(action, HangAction)
+                entry.what = f"{instances} {'hung' if hang else 'responded with errors'}"
+                return self.operations.break_applications(providers, hang=hang)
 
     def _network_fault(self, action: _NetworkAction, entry: _TimelineEntry) -> Undo:
         world, groups = self._world, _groups(action)
@@ -283,8 +301,7 @@ class Timeline:
             entry.what = _partition_label(labels, one_way=action.one_way)
             return partition(world, sides, one_way=action.one_way)
         peers, hosts = sides[0], world.addresses(sides[0])
-        for peer in peers:
-            world.touched[peer] = True
+        self._touch(peers)
         match action:
             case HoldAction():
                 entry.what = f"held all packets of {labels[0]}"
@@ -304,18 +321,23 @@ class Timeline:
         self, action: PauseAction | SlowAction | SkewAction, entry: _TimelineEntry
     ) -> Undo:
         world = self._world
-        peers = [peer for peer in self._same(entry, (action.who,))[0] if peer < len(world.peers)]
+        absent = range(len(world.peers), world.capacity)
+        peers = [peer for peer in self._same(entry, (action.who,))[0] if peer not in absent]
         label = self._label(action.who, peers)
         if isinstance(action, SkewAction):
             entry.what = f"set the clocks of {label} {action.seconds:+g} s"
             return skew(world, peers, action.seconds)
-        for peer in peers:
-            world.touched[peer] = True
+        self._touch(peers)
         if isinstance(action, PauseAction):
-            entry.what = f"paused {label} (SIGSTOP)"
-            return pause(world, peers)
+            entry.what = f"paused {'all programs at ' * action.host}{label} (SIGSTOP)"
+            return (pause_hosts if action.host else pause)(world, peers)
         entry.what = f"slowed {label}: {action.each_ms:g} ms for each packet"
         return slow(world, peers, action.each_ms / 1000)
+
+    def _touch(self, places: Sequence[int]) -> None:
+        for place in places:
+            if place < self._world.capacity:
+                self._world.touched[place] = True
 
     def _check_hosts(self, sides: Sequence[Sequence[int]]) -> None:
         side_of: dict[str, int] = {}
@@ -332,9 +354,8 @@ class Timeline:
 
     def _crash(self, action: CrashAction, entry: _TimelineEntry, *, returns: bool) -> Undo | None:
         world, who, host = self._world, action.who, action.host
-        # A host can also run a service with a lease after its peer has ended.
         alive = [
-            present or (host and bool(world.truth.of(peer)))
+            present or (host and self._workload.has_programs(peer))
             for peer, present in enumerate(world.present)
         ]
         peerless = [name for name in who if name in world.layout.peerless]
@@ -345,7 +366,8 @@ class Timeline:
         kind = "hosts" if host else "processes"
         labels = [f"{kind} of {self._label(who, numbers)}"] if who else []
         entry.what = f"{listed(labels + peerless)} died"
-        power_on = self.operations.power_off(world.layout.sites(action.who if host else ()))
+        others = world.layout.sharing_power(action.who) if host else []
+        world.power.cut(others, 1)
         if action.lose_disk:
             self._note_disk_loss(numbers, entry)
         for peer in numbers:
@@ -357,10 +379,10 @@ class Timeline:
             return None
 
         def undo() -> None:
-            power_on()
+            world.power.cut(others, -1)
             for peer in numbers:
-                if world.peers[peer].state is ProcessState.CRASHED:
-                    world.start(peer)
+                if host or world.peers[peer].state is ProcessState.CRASHED:
+                    world.power_on(peer)
 
         return undo
 
@@ -413,26 +435,33 @@ class Timeline:
     def _leave(self, peer: int, entry: _TimelineEntry) -> None:
         if not self._world.active[peer]:
             raise entry.error(f"{self._world.peers[peer].name} is not running at its turn")
-        self._world.leave(peer)
+        self._world.retire(peer)
         self._fault_ended(self._world.now)
 
     # Groups
 
     def _same(self, entry: _TimelineEntry, groups: Sequence[Group]) -> list[list[int]]:
-        """Return the peers of each group, with those that join it later; once for each event."""
+        """Return the places of each group, with peers that join it later; once for each event."""
         if entry.number in self._drawn:
             return self._drawn[entry.number]
         world, names = self._world, list(self._zones)
         current, future = names[: len(world.peers)], names[len(world.peers) :]
-        of_hosts = isinstance(entry.action, _NetworkAction | SkewAction | DrainAction)
-        drawn = self._resolve(groups, current, whole_hosts=of_hosts)
-        sides = [[self._number(name) for name in side] for side in drawn]
+        of_programs = affects_hosts(entry.action)
+        of_hosts = of_programs or isinstance(entry.action, SkewAction | DrainAction)
+        named = groups
+        groups = [tuple(w for w in group if w not in world.layout.peerless) for group in named]
+        drawn = iter(self._resolve(list(filter(None, groups)), current, whole_hosts=of_hosts))
+        sides = [list(map(self._number, next(drawn))) if group else [] for group in groups]
         if of_hosts:
             self._check_hosts(sides)
             sides = [world.at_hosts_of(side) for side in sides]
         later = place_later_peers(groups, future, self._zones, world.hosts, world.groups)
         for side, joining in zip(sides, later, strict=True):
             side.extend(map(self._number, joining))
+        if of_programs:
+            is_cut = isinstance(entry.action, CutAction)
+            peerless = world.layout.peerless_in(named, sides if is_cut else ())
+            sides = [peers + hosts for peers, hosts in zip(sides, peerless, strict=True)]
         self._drawn[entry.number] = sides
         return sides
 
@@ -454,6 +483,9 @@ class Timeline:
     def _label(self, group: Group, peers: Sequence[int]) -> str:
         joined = self._world.peers
         names = [joined[peer].name for peer in peers if peer < len(joined)]
+        if peerless := [word for word in group if word in self._world.layout.peerless]:
+            others = tuple(word for word in group if word not in peerless)
+            return listed([self._label(others, peers), *peerless] if others else peerless)
         # Zones and hosts have names that users know.
         names_peers = any(is_group_word(word) or word in names for word in group)
         if names_peers and len(names) <= _NAMES_SHOWN:

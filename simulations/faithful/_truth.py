@@ -12,19 +12,21 @@ from gossamer.simulations.scenario import Layout
 
 
 def peer_addresses(layout: Layout) -> list[Address]:
-    """Return the address of each peer; peers of one host have consecutive ports."""
+    """Return the address of each place; peers of one host have consecutive ports."""
     addresses: dict[int, Address] = {}
     for host, peers in enumerate(layout.on_host.values()):
         ip, first_port = host_address(host)
         addresses |= {peer: (ip, port) for port, peer in enumerate(peers, first_port)}
-    return [addresses[peer] for peer in sorted(addresses)]
+    for host, place in enumerate(layout.peerless_hosts, len(layout.on_host)):
+        addresses[place] = host_address(host)
+    return [addresses[place] for place in sorted(addresses)]
 
 
 Subject = tuple[str, str]
 """A service, and the id of one of its instances."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Provider:
     """The true state of one instance.
 
@@ -41,8 +43,23 @@ class Provider:
     metadata: dict[str, str] = field(default_factory=dict)
     up: bool = True
     permanent: bool = False
-    external: bool = False
-    sites: frozenset[str] = frozenset()
+    remote_place: int | None = None
+    """Where it runs, if not on its owner's host."""
+    fallback: Sequence[int] | None = None
+    """The other peers that it knows; None for all."""
+    helper: bool = False
+    is_retired: bool = False
+    """Whether the workload has deregistered it for good."""
+    renewed_at: int = field(init=False)
+    """The peer that got its last heartbeat, or else its registration."""
+
+    def __post_init__(self) -> None:
+        self.renewed_at = self.owner
+
+    @property
+    def place(self) -> int:
+        """Where it runs."""
+        return self.owner if self.remote_place is None else self.remote_place
 
     @property
     def subject(self) -> Subject:
@@ -59,21 +76,24 @@ class GroundTruth:
     """The running instances of each peer, independent of the peers' records.
 
     An instance runs from its registration until its deregistration, or until its peer's process
-    ends; a standalone one until its host loses power. An external one is only ever `powered_off`.
+    ends; a standalone one until its host loses power. One on another host than its peer's then
+    stays here, but is not up.
     """
 
     def __init__(self) -> None:
         self._providers: dict[int, dict[Subject, Provider]] = {}
         # The owner of each instance that lookups should return, by service and id.
         self._up: dict[str, dict[str, int]] = {}
-        self.standalone: dict[Subject, int] = {}
-        """The peer on whose host each standalone instance runs, or ran."""
-        self.external: set[Subject] = set()
+        # The latest life of every instance, by service and id.
+        self._latest: dict[str, dict[str, Provider]] = {}
         # These count the active events; `put` an instance again after a change.
         self.unhealthy = Counter[Subject]()
         self.overridden = Counter[Subject]()
-        self.powered_off = Counter[Subject]()
+        self.erring = Counter[Subject]()
+        self.hanging = Counter[Subject]()
         self.drained = Counter[int]()
+        self.dark: set[int] = set()
+        """The places without power."""
 
     def __iter__(self) -> Iterator[Provider]:
         for owned in self._providers.values():
@@ -91,6 +111,14 @@ class GroundTruth:
         """Return an instance if it runs."""
         return self._providers.get(owner, {}).get(subject)
 
+    def latest(self, service: str, id: str) -> Provider:
+        """Return an instance, even if it has ended."""
+        return self._latest[service][id]
+
+    def known(self, service: str) -> list[Provider]:
+        """Return the instances of a service that have ever run."""
+        return list(self._latest[service].values())
+
     def accepts_calls(self, owner: int, subject: Subject) -> bool:
         """Return whether an instance runs and is healthy, also if it is out of service."""
         return self.find(owner, subject) is not None and not self.unhealthy[subject]
@@ -107,11 +135,8 @@ class GroundTruth:
         """Add or change an instance."""
         owned = self._providers.setdefault(provider.owner, {})
         owned[provider.service, provider.id] = provider
-        if provider.is_standalone:
-            self.standalone[provider.subject] = provider.owner
-        if provider.external:
-            self.external.add(provider.subject)
-        if self._is_in_service(provider):
+        self._latest.setdefault(provider.service, {})[provider.id] = provider
+        if self.is_in_service(provider):
             self._up.setdefault(provider.service, {})[provider.id] = provider.owner
         else:
             self._hide(provider)
@@ -124,11 +149,12 @@ class GroundTruth:
             del self._providers[provider.owner]
         self._hide(provider)
 
-    def _is_in_service(self, provider: Provider) -> bool:
+    def is_in_service(self, provider: Provider) -> bool:
+        """Return whether lookups should return a running instance."""
         subject = provider.subject
-        if self.unhealthy[subject] or self.overridden[subject] or self.powered_off[subject]:
+        if self.unhealthy[subject] or self.overridden[subject] or provider.place in self.dark:
             return False
-        return provider.up and (provider.external or not self.drained[provider.owner])
+        return provider.up and not self.drained[provider.place]
 
     def _hide(self, provider: Provider) -> None:
         service = self._up.get(provider.service)
@@ -237,10 +263,14 @@ class Partition:
 
 
 class Reachability:
-    """Computes which peers, given by their numbers, can reach one another."""
+    """Computes which peers, given by their numbers, can reach one another.
 
-    def __init__(self, peers: int, meshes: Sequence[int] = ()) -> None:
-        self._peers = peers
+    The hosts without a peer follow the peers; they relay no updates.
+    """
+
+    def __init__(self, peers: int, meshes: Sequence[int] = (), peerless: int = 0) -> None:
+        self._relays = peers
+        self._peers = peers = peers + peerless
         self.meshes = meshes or [0] * peers
         """The number of each peer's mesh; there is one for each region."""
         self._barriers: list[Partition] = []
@@ -303,11 +333,13 @@ class Reachability:
         """Remove one of the reasons."""
         self._streamless[peer] -= 1
 
-    def stream(self, one: int, other: int, *, beside: bool = False) -> bool:
-        """Return whether one peer can open a stream to the other, or to a program beside it."""
-        if one != other and (self._streamless[one] or self._streamless[other]):
-            return False
-        return self.direct(one, other, beside=beside)
+    def stream(self, one: int, other: int) -> bool:
+        """Return whether programs on two different hosts can connect, even if a peer is paused."""
+        for place in (one, other):
+            if self._streamless[place] or self._silences[place] > self._pauses[place]:
+                return False
+        here, there = self._class[one], self._class[other]
+        return self._direct[here][there] and self._direct[there][here]
 
     @property
     def whole(self) -> bool:
@@ -351,7 +383,7 @@ class Reachability:
             for row, here in zip(self._direct, keys, strict=True)
         ]
         count = range(len(keys))
-        for via in count:
+        for via in sorted(set(self._class[: self._relays])):
             for source in count:
                 if self._path[source][via]:
                     for target in count:

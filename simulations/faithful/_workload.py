@@ -1,16 +1,17 @@
-"""The load of a scenario: registrations, changes, heartbeats and lookups."""
+"""The load of a scenario: registrations, changes and lookups."""
 
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from hashlib import blake2b
 from itertools import accumulate
 from random import Random
 from typing import Literal, assert_never
 
-from gossamer.peers.model import KnownStatus, NotFound, Registration, Unavailable
+from gossamer.peers.model import BadInput, KnownStatus, NotFound, Registration
 from gossamer.peers.state.registry import Registry
 from gossamer.simulations.scenario import (
     NamedService,
@@ -19,7 +20,9 @@ from gossamer.simulations.scenario import (
     ServiceCaller,
 )
 
+from ._callers import Caller, Callers
 from ._calls import Calls
+from ._heartbeats import Heartbeats
 from ._key_writers import KeyWriters
 from ._truth import Provider, Subject
 from ._world import World
@@ -32,22 +35,19 @@ _PORTS = 50_000
 # Changes stop this many seconds before the end, or for this share of a short scenario.
 _QUIET = 1.0
 _QUIET_SHARE = 0.05
-# The heartbeats in one lease.
-_HEARTBEATS = 3
+# With packet loss, the probe intervals in which a peer that has missed a change gets it.
+_QUIET_PROBES = 3
 # The seconds after which a service tries again to register at a peer that does not answer.
 _RETRY = 1.0
-# The workload's callers call as those of a `[[caller]]` with defaults do.
-_ANY = ServiceCaller(service="")
-# No drain of a peer's host or zone covers these.
-_EXTERNAL_ADDRESS, _EXTERNAL_ZONE = "192.0.2.1", "outside-the-mesh"
+# The workload's callers are clients with `zone=`.
+_ANY = ServiceCaller(service="", prefer_zone=True)
 
 
 @dataclass(frozen=True, slots=True)
-class _LookingPeers:
-    """Peers that look up one service."""
+class _CallerGroup:
+    """The programs of one `[[caller]]`."""
 
-    plan: ServiceCaller
-    peers: list[int]
+    callers: list[Caller]
     rate: float
     rng: Random
 
@@ -69,7 +69,7 @@ class Workload:
         self._rng = {stream: Random(f"{seed} {stream}") for stream in _STREAMS}
         self._names = [f"service-{rank}" for rank in range(1, plan.services + 1)]
         self._ranks = list(accumulate(1 / rank**plan.zipf for rank in range(1, plan.services + 1)))
-        self._heartbeats = Random(f"{seed} heartbeats")
+        self._heartbeats = Heartbeats(world, seed, partial(self._publish, action="register"))
         self._owned: dict[int, dict[Subject, Provider]] = {}
         self._made = 0
         # By `_offer`: the instances that their owners want to be called, also if their peers ended.
@@ -80,15 +80,17 @@ class Workload:
         self._hash = blake2b(digest_size=16)
         # A service may have several items, one for each zone.
         self._named = dict.fromkeys(service.name for service in scenario.services)
+        self._programs = Callers(world, seed)
         self._callers = []
         self.callers: dict[str, set[int]] = {}
         """The peers that look up each named service."""
         for place, caller in enumerate(scenario.callers):
+            peers = world.layout.calling_peers(place)
+            programs = [self._programs.attached(caller, peer) for peer in peers]
             rng = Random(f"{seed} caller {place}")
-            peers = world.layout.select(caller.peers, rng)
-            rate = caller.lookups * len(peers)
-            self._callers.append(_LookingPeers(caller, peers, rate, rng))
-            self.callers.setdefault(caller.service, set()).update(peers)
+            self._callers.append(_CallerGroup(programs, caller.lookups * len(peers), rng))
+            asked = self.callers.setdefault(caller.service, set())
+            asked.update(peers, world.layout.in_order(caller.fallback))
         self.calls = Calls(world, scenario, [*self._named, *self._names])
         self.writers = KeyWriters(world, scenario)
         self._actions: dict[str, Callable[[Random], None]] = {
@@ -112,8 +114,10 @@ class Workload:
         for place in range(count):
             self._register(place * peers // count, NamedService(name=self._service(rng)))
         for service in self._scenario.services:
+            known = service.fallback
+            fallback = None if known is None else self._world.layout.in_order(known)
             for owner in self._world.layout.owners(service):
-                self._register(owner, service)
+                self._register(owner, service, fallback)
         self.writers.prepare()
 
     def schedule_until(self, ends_at: float) -> None:
@@ -122,11 +126,23 @@ class Workload:
         Otherwise a change in the last milliseconds could prevent convergence at the end.
         """
         self._ends_at = ends_at
-        self.quiet_from = ends_at - min(_QUIET, (ends_at - self._world.now) * _QUIET_SHARE)
+        quiet = _QUIET
+        if self._scenario.network.loss:
+            quiet = max(quiet, _QUIET_PROBES * self._world.peers[0].config.probe_interval)
+        self.quiet_from = ends_at - min(quiet, (ends_at - self._world.now) * _QUIET_SHARE)
+        self._programs.connect()
         for stream in _STREAMS:
             self._plan_next(stream)
         for caller in self._callers:
             self._plan_call(caller)
+
+    def has_programs(self, peer: int) -> bool:
+        """Return whether the host of a peer that has ended still runs instances or callers."""
+        world = self._world
+        if peer >= len(world.peers) or peer in world.truth.dark:
+            return False
+        has_callers = any(peer in peers for peers in self.callers.values())
+        return bool(has_callers or peer in world.layout.guest_hosts or world.truth.of(peer))
 
     def stop(self, stopped: Sequence[Provider]) -> Callable[[], None]:
         """End instances at running peers, and return a function that starts them again."""
@@ -217,13 +233,14 @@ class Workload:
             case _:
                 revision = int(provider.metadata.get("revision", "0"))
                 provider.metadata = {"revision": str(revision + 1)}
-        self._publish(provider, "change")
+        self._publish(provider, action="change")
 
     def _on_deregistration(self, rng: Random) -> None:
         provider = self._some_provider(rng)
         if provider is None:
             return
         self._offered[self._offer(provider.service, provider.owner)] -= provider.up
+        provider.is_retired = True
         self._deregister(provider)
 
     def _deregister(self, provider: Provider) -> None:
@@ -240,36 +257,44 @@ class Workload:
 
     def _on_lookup(self, rng: Random) -> None:
         peer = rng.randrange(len(self._world.peers))
-        self._look_up(peer, self._service(rng), _ANY)
+        service = self._service(rng)
+        if self._world.active[peer]:
+            self._look_up(self._programs.embedded(_ANY, service, peer))
 
     # Callers of named services
 
-    def _plan_call(self, caller: _LookingPeers) -> None:
+    def _plan_call(self, caller: _CallerGroup) -> None:
         if caller.rate > 0:
             when = self._world.now + caller.rng.expovariate(caller.rate)
             if when < self._ends_at:
                 self._world.mesh.clock.call_at(when, self._call, caller)
 
-    def _call(self, caller: _LookingPeers) -> None:
-        self._look_up(caller.rng.choice(caller.peers), caller.plan.service, caller.plan)
-        self._plan_call(caller)
+    def _call(self, group: _CallerGroup) -> None:
+        caller = group.rng.choice(group.callers)
+        if caller.can_call:
+            self._look_up(caller)
+        self._plan_call(group)
 
-    def _look_up(self, peer: int, service: str, caller: ServiceCaller) -> None:
-        world = self._world
-        if world.active[peer] and world.measures is not None:
-            answer = world.measures.answers.look_up(peer, service)
+    def _look_up(self, caller: Caller) -> None:
+        peer, service, answer = caller.serving_peer(), caller.service, None
+        if peer is not None and self._world.measures is not None:
+            answer = self._world.measures.answers.look_up(peer, service)
             self._note("lookup", peer, service, f"{len(answer.found)} {answer.wrong}")
-            if self._offered[self._offer(service, peer)]:
-                self.calls.call(peer, answer, caller)
+        if self._offered[self._offer(service, caller.peer)]:
+            self.calls.call(caller, answer)
 
     # Instances
 
-    def _register(self, peer: int, service: NamedService) -> None:
+    def _register(
+        self, peer: int, service: NamedService, fallback: Sequence[int] | None = None
+    ) -> None:
         self._made += 1
         port = _FIRST_PORT + self._made % _PORTS
         provider = Provider(service.name, f"{service.name}-{self._made}", peer, port, service.lease)
-        provider.permanent, provider.external = service.permanent, service.external
-        provider.sites = service.sites
+        provider.permanent, provider.helper = service.permanent, service.helper
+        provider.fallback = fallback
+        if (place := self._world.layout.place(service, peer)) != peer:
+            provider.remote_place = place
         if service.version:
             provider.metadata = {"version": service.version}
         if service.status == "DOWN":
@@ -289,52 +314,12 @@ class Workload:
 
     def _start(self, provider: Provider) -> None:
         self._owned.setdefault(provider.owner, {})[provider.service, provider.id] = provider
-        self._publish(provider, "register")
+        self._publish(provider, action="register")
         if provider.lease is not None:
-            # Services do not start at the same moment, so their heartbeats are spread.
-            self._plan_heartbeat(provider, self._heartbeats.random())
+            self._heartbeats.start(provider, provider.lease)
 
-    # Services with a lease
-
-    def _plan_heartbeat(self, provider: Provider, share: float = 1.0) -> None:
-        assert provider.lease is not None
-        when = self._world.now + share * provider.lease / _HEARTBEATS
-        self._world.mesh.clock.call_at(when, self._send_heartbeat, provider)
-
-    def _send_heartbeat(self, provider: Provider) -> None:
-        if provider not in self._world.truth:
-            return
-        self._plan_heartbeat(provider)
-        peer = self._peer_for(provider)
-        if peer is None or self._world.truth.powered_off[provider.subject]:
-            return
-        self._note("heartbeat", peer, provider.service, provider.id)
-        with suppress(Unavailable):  # the peer is full; the next heartbeat may reach another one
-            try:
-                self._world.act(
-                    peer,
-                    lambda registry, now: registry.heartbeat(provider.service, provider.id, now),
-                )
-            except NotFound:
-                self._publish(provider, "register", peer)
-
-    # The service's own peer, or any other of its region if this one does not answer.
-    def _peer_for(self, provider: Provider) -> int | None:
-        world, own = self._world, provider.owner
-        if world.active[own]:
-            return own
-        others = [
-            peer
-            for peer, active in enumerate(world.active)
-            if active
-            and world.reach.meshes[peer] == world.reach.meshes[own]
-            and (provider.external or world.reach.stream(peer, own, beside=True))
-        ]
-        return self._heartbeats.choice(others) if others else None
-
-    def _publish(self, provider: Provider, action: str, peer: int | None = None) -> None:
+    def _publish(self, provider: Provider, peer: int | None = None, *, action: str) -> None:
         """Register an instance, or its new values, at its own peer or at another one."""
-        home = self._world.peers[provider.owner]
         at = provider.owner if peer is None else peer
         status: KnownStatus = "UP" if provider.up else "OUT_OF_SERVICE"
 
@@ -349,8 +334,8 @@ class Workload:
                     status="DOWN" if self._world.truth.unhealthy[provider.subject] else status,
                     ttl=provider.lease,
                     permanent=provider.permanent or None,
-                    address=_EXTERNAL_ADDRESS if provider.external else home.address[0],
-                    zone=_EXTERNAL_ZONE if provider.external else home.config.zone or None,
+                    address=self._world.address(provider.place)[0],
+                    zone=self._world.registered_zone(provider.place),
                 ),
                 now,
             )
@@ -358,7 +343,10 @@ class Workload:
         self._world.truth.put(provider)
         self._note(action, at, provider.service, provider.id)
         self._world.instance_changed(provider)
-        self._world.act(at, register)
+        try:
+            self._world.act(at, register)
+        except BadInput as error:
+            raise ScenarioError(f"peers refuse the service {provider.service!r}: {error}") from None
         if provider.permanent:
             self._world.writes.add_instance(at, provider.subject, self._world.now, exists=True)
 

@@ -6,10 +6,10 @@ from random import Random
 from typing import Any, TypeVar
 
 from gossamer.gossip import Event, GossipConfig, LeaveCompleted, Observer, SettingError
-from gossamer.peers.model import Lookup, RegistryConfig
+from gossamer.peers.model import Lookup, RegistryConfig, is_starting
 from gossamer.peers.state.assembly import SILENT, PeerState, StateSettings
 from gossamer.peers.state.registry import Registry
-from gossamer.simulations import Address, Mesh, Rule, SimulatedPeer
+from gossamer.simulations import Address, Mesh, ProcessState, Rule, SimulatedPeer
 from gossamer.simulations.mesh.disks import TimedDisks
 from gossamer.simulations.report import RegionTotals, WriteTotals
 from gossamer.simulations.scenario import (
@@ -20,7 +20,9 @@ from gossamer.simulations.scenario import (
     resolve,
 )
 
+from ._downtime import Downtime, HostPower
 from ._measurement_dispatch import Measures
+from ._network_model import worst_latency
 from ._truth import GroundTruth, Provider, Reachability, peer_addresses
 from ._write_ledger import WriteLedger
 
@@ -31,6 +33,8 @@ T = TypeVar("T")
 _SEEDS = 3
 # The limit for settling, in seconds; normally it takes a fraction of one.
 _SETTLE_LIMIT = 60.0
+# A request to a peer needs no packets if none can take longer than these seconds.
+_PROMPT = 0.1
 Callers = Mapping[str, Collection[int]]
 NO_CALLERS: Callers = {}
 
@@ -59,7 +63,11 @@ class World:
             )
         except SettingError as error:
             raise ScenarioError(str(error)) from error
-        self._address = peer_addresses(layout).__getitem__
+        addresses = peer_addresses(layout)
+        self.address = addresses.__getitem__
+        """Returns the address of a place."""
+        self.zone = layout.zone
+        self.control_fabric = self.mesh.fabric.overlay(Random(f"{scenario.seed} requests to peers"))
         self.hosts = layout.shared_hosts
         self.peers: list[SimulatedPeer] = []
         self.number: dict[str, int] = {}
@@ -80,20 +88,20 @@ class World:
         self.groups = dict(layout.groups)
         """The peers of regions, bridges, members and hosts, by their words in groups."""
         self._regions = [self.groups[region.name] for region in scenario.regions]
-        meshes = [mesh for mesh, peers in enumerate(self._regions) for _ in peers]
-        if meshes:
-            # Peers that join later without a zone go to the regions in turn.
-            mesh_of = dict(zip(self._zones, meshes, strict=False))
-            later = enumerate(self._zones[scenario.peers :])
-            meshes += [mesh_of.get(zone, turn % len(self._regions)) for turn, zone in later]
-            for mesh, region in enumerate(scenario.regions):
-                self.groups[region.name] = [n for n, each in enumerate(meshes) if each == mesh]
-        self.reach = Reachability(capacity, meshes)
+        meshes = self._assign_regions(scenario)
+        self.reach = Reachability(capacity, meshes, len(layout.peerless_hosts))
+        self.peer_downtime = [Downtime(is_down=True) for _ in range(capacity)]
+        self.power = HostPower(self.mesh.fabric, addresses, self._power_changed)
+        self._is_lossless = worst_latency(scenario) < _PROMPT
         self.truth = GroundTruth()
         self.measures: Measures | None = None
         self.restarted: Callable[[int], None] = lambda peer: None
         """Called with each peer that has restarted."""
         self.process_changed: Callable[[int, str], None] = lambda peer, status: None
+        self.stops_serving: Callable[[int], None] = lambda peer: None
+        """Called with a peer right before it stops or is paused."""
+        self.listing_changed: Callable[[int, str], None] = lambda peer, service: None
+        self.on_instance: Callable[[Provider], None] = lambda provider: None
         self._then: dict[int, Callable[[], None]] = {}
         self._costs = scenario.costs
         self._cores = scenario.cores
@@ -105,6 +113,20 @@ class World:
         with_disks = self._names_with_disks(scenario)
         self.disks = TimedDisks(lambda peer: peer.name in with_disks)
         self.disks.install(self.mesh)
+
+    def _assign_regions(self, scenario: Scenario) -> list[int]:
+        """Return the region of each place, and add later peers to its group; empty for one mesh."""
+        meshes = [mesh for mesh, peers in enumerate(self._regions) for _ in peers]
+        if not meshes:
+            return []
+        # Peers that join later without a zone go to the regions in turn.
+        mesh_of = dict(zip(self._zones, meshes, strict=False))
+        later = enumerate(self._zones[scenario.peers :])
+        meshes += [mesh_of.get(zone, turn % len(self._regions)) for turn, zone in later]
+        names = [region.name for region in scenario.regions]
+        for mesh, name in enumerate(names):
+            self.groups[name] = [n for n, each in enumerate(meshes) if each == mesh]
+        return meshes + [names.index(host.region) for host in self.layout.peerless_hosts.values()]
 
     def _names_with_disks(self, scenario: Scenario) -> set[str]:
         if not scenario.disks:
@@ -121,13 +143,40 @@ class World:
         """Virtual seconds on the mesh's clock."""
         return self.mesh.now
 
-    def zone(self, peer: int) -> str:
-        """Return the zone of a peer; empty if it has none."""
-        return self._zones[peer] if peer < len(self._zones) else ""
+    def registered_zone(self, place: int) -> str | None:
+        """Return the zone that programs at a place give to peers."""
+        if place < self.capacity:
+            return self.zone(place) or None
+        zone = self.zone(place)
+        # Peers may refuse the name of a zone without one, and take no zone for their own.
+        return zone if zone and zone in self._zones else f"outside-{zone.encode().hex()[:40]}"
 
-    def addresses(self, peers: Sequence[int]) -> list[str]:
-        """Return the IP address of each peer, even if it has not joined yet."""
-        return [self._address(peer)[0] for peer in peers]
+    def addresses(self, places: Sequence[int]) -> list[str]:
+        """Return the IP address of each place, even if its peer has not joined yet."""
+        return [self.address(place)[0] for place in places]
+
+    def connects(self, one: int, other: int) -> bool:
+        """Return whether a program at one place can open a connection to another place."""
+        if self.address(one)[0] == self.address(other)[0]:
+            return True
+        return other not in self.truth.dark and self.reach.stream(one, other)
+
+    def is_lossless(self, one: int, other: int) -> bool:
+        """Return whether packets between two places arrive promptly, if they have a path."""
+        return one == other or (self._is_lossless and not self.impairments)
+
+    def is_ready(self, peer: int) -> bool:
+        """Return whether a peer serves attached programs."""
+        if not self.active[peer]:
+            return False
+        return not is_starting(reason.code for reason in self.states[peer].registry.reasons)
+
+    def is_paused(self, provider: Provider) -> bool:
+        """Return whether a running instance is paused, with its host or in its peer's process."""
+        if self.power.is_frozen(provider.place):
+            return True
+        is_embedded = not provider.is_standalone and provider.remote_place is None
+        return is_embedded and not self.active[provider.owner]
 
     def slowness(self, peer: int) -> float:
         """Return the seconds that a peer needs for each packet."""
@@ -161,6 +210,7 @@ class World:
         """Update the measurements; call this after each change of the truth."""
         if self.measures is not None:
             self.measures.answers.instance_changed(provider.service, provider.id)
+            self.on_instance(provider)
 
     # Setup
 
@@ -169,7 +219,7 @@ class World:
         self.peers = self.mesh.settle(
             peers,
             zone_of=self.zone,
-            address_of=self._address,
+            address_of=self.address,
             apart=self._regions,
             names=self.layout.names,
             seeds=self.layout.seeds,
@@ -233,7 +283,7 @@ class World:
         else:
             seeds = self._some_seeds(number)
         name = self.layout.names[number]
-        self.mesh.add(name, seeds=seeds, address=self._address(number), zone=self.zone(number))
+        self.mesh.add(name, seeds=seeds, address=self.address(number), zone=self.zone(number))
         return number
 
     def at_hosts_of(self, peers: Sequence[int]) -> list[int]:
@@ -244,16 +294,32 @@ class World:
     def crash(self, peer: int, *, host: bool = False) -> None:
         """Kill a process, or its whole host with all programs."""
         if self.peers[peer].running:
+            self._stop_serving(peer)
             self.peers[peer].crash(host=host)
             self._stopped(peer, crashed=True)
         if host:
             self.mesh.fabric.power_off(self.peers[peer].address[0])
             self._end_standalone(peer)
+            self.power.update(peer)
+
+    def power_on(self, peer: int) -> None:
+        """Start a peer's host again, and the peer too unless it had left."""
+        if self.peers[peer].state is ProcessState.CRASHED:
+            self.start(peer)
+        else:
+            self.mesh.fabric.power_on(self.address(peer)[0])
+            self.power.update(peer)
+
+    def retire(self, peer: int) -> None:
+        """Let a peer leave for good, and end the callers on its host."""
+        self.leave(peer)
+        self.power.retire(peer)
 
     def leave(self, peer: int, then: Callable[[], None] | None = None) -> None:
         """Let a peer leave; call `then` when its process has ended."""
         if then is not None:
             self._then[peer] = then
+        self._stop_serving(peer)
         self._stopped(peer, crashed=False)
         self.peers[peer].leave()
 
@@ -270,6 +336,7 @@ class World:
 
     def pause(self, peer: int) -> None:
         """Pause a process."""
+        self._stop_serving(peer)
         self.peers[peer].pause()
         self.active[peer] = False
         self.reach.pause(peer)
@@ -279,6 +346,7 @@ class World:
         """Resume a paused process."""
         self.reach.resume(peer)
         self.active[peer] = True
+        self.peer_downtime[peer].note(self.now, is_down=False)
         self.process_changed(peer, "running")
         self.peers[peer].resume()
 
@@ -309,6 +377,7 @@ class World:
         registry = state.registry
         self.registries[number], self.states[number] = registry, state
         self.present[number] = self.active[number] = True
+        self.peer_downtime[number].note(self.now, is_down=False)
         registry.subscribe(None, partial(self._view_changed, number))
         peer.followers += [
             Observer(partial(self._on_events, number)),
@@ -318,6 +387,20 @@ class World:
         if self.measures is not None:
             self.process_changed(number, "started")
             self.measures.started(number)
+            for neighbor in self.layout.on_host[self.layout.hosts[number]]:
+                self.power.update(neighbor)
+
+    def _stop_serving(self, peer: int) -> None:
+        if self.active[peer]:
+            self.stops_serving(peer)
+        self.peer_downtime[peer].note(self.now, is_down=True)
+
+    def _power_changed(self, place: int, *, is_off: bool) -> None:
+        (self.truth.dark.add if is_off else self.truth.dark.remove)(place)
+        if place in self.layout.guest_hosts:
+            for provider in [guest for guest in self.truth if guest.remote_place == place]:
+                self.truth.put(provider)
+                self.instance_changed(provider)
 
     def _on_events(self, number: int, events: Sequence[Event], _: float) -> None:
         self.writes.note_events(number, events)
@@ -365,7 +448,7 @@ class World:
 
     def _end_standalone(self, number: int) -> None:
         for provider in self.truth.of(number):
-            if provider.is_standalone and not provider.external:
+            if provider.is_standalone and provider.remote_place is None:
                 self.truth.remove(provider)
                 self.instance_changed(provider)
 
@@ -374,6 +457,7 @@ class World:
             self.peers[number].spend(self._costs.watcher * self._watchers)
         if self.measures is not None:
             self.measures.answers.view_changed(number, service)
+            self.listing_changed(number, service)
 
     def mesh_of(self, number: int) -> list[int]:
         """Return the peers so far in the region of a peer."""

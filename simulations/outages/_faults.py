@@ -30,20 +30,25 @@ class Fault:
     event: Mapping[str, object] = field(compare=False)
     """Its `[[event]]`, without `at`."""
     gray: bool = False
-    sites: frozenset[str] = frozenset()
-    """The hosts and zones whose external instances die."""
+    peerless: frozenset[int] = frozenset()
+    """The places of the hosts without a peer that it covers."""
+
+    @property
+    def places(self) -> frozenset[int]:
+        """All places that it touches."""
+        return self.peers | self.peerless
 
     @property
     def victims(self) -> frozenset[int]:
-        """The peers on faulty hosts, whose calls do not count."""
-        return frozenset() if self.scope == "link" else self.peers
+        """The places on faulty hosts, whose calls do not count."""
+        return frozenset() if self.scope == "link" else self.places
 
     def hides(self, other: Fault) -> bool:
         """Return whether `other` adds nothing to this fault."""
         is_as_severe = other.gray or not self.gray
         if self.scope == other.scope == "link":
-            return is_as_severe and other.peers == self.peers
-        return is_as_severe and other.peers <= self.victims and other.sites <= self.sites
+            return is_as_severe and other.places == self.places
+        return is_as_severe and other.places <= self.victims
 
 
 def guessed_regions(scenario: Scenario, layout: Layout) -> list[str]:
@@ -64,11 +69,11 @@ def single_faults(scenario: Scenario, layout: Layout) -> list[Fault]:
     places: dict[object, Fault] = {}
 
     def add(scope: Scope, label: str, group: str, peers: frozenset[int]) -> None:
-        sites, crash = layout.sites((group,)), {"crash": group, "host": True}
-        places.setdefault((peers, sites), Fault(f"{label} dies", scope, peers, crash, sites=sites))
-        if peers:
-            lossy = {"disturb": group, "loss": GRAY_LOSS}
-            places.setdefault(peers, Fault(f"{label} {_LOSES}", scope, peers, lossy, gray=True))
+        peerless = frozenset(layout.sharing_power((group,)))
+        crash, lossy = {"crash": group, "host": True}, {"disturb": group, "loss": GRAY_LOSS}
+        for text, event in (("dies", crash), (_LOSES, lossy)):
+            fault = Fault(f"{label} {text}", scope, peers, event, event is lossy, peerless)
+            places.setdefault((fault.places, fault.gray), fault)
 
     for host, on_host in layout.on_host.items():
         names = [layout.names[peer] for peer in on_host]
@@ -79,23 +84,28 @@ def single_faults(scenario: Scenario, layout: Layout) -> list[Fault]:
         add("region", f"region {name}", name, peers)
     for name, peers in zones.items():
         add("zone", f"zone {name}", name, peers)
-    hosts = layout.peerless & {service.host for service in scenario.services}
+    hosts = layout.peerless & {host.name for host in layout.peerless_hosts.values()}
     for name in sorted(hosts):
         add("host", name, name, frozenset())
     for name in sorted(layout.peerless - hosts):
         add("zone", f"zone {name}", name, frozenset())
     faults = list(places.values())
     for linked in [region.zones for region in scenario.regions] or [tuple(zones)]:
-        faults += _links(linked, zones)
-    faults += _links(list(regions), regions)
+        faults += _links(linked, zones, layout)
+    faults += _links(list(regions), regions, layout)
     power_failure = {"crash": "all", "host": True, "for": _POWER_OFF_SECONDS}
     everybody = frozenset(range(scenario.peers))
-    return [*faults, Fault("everything restarts", "restart", everybody, power_failure)]
+    peerless = frozenset(layout.sharing_power(("all",)))
+    restart = Fault("everything restarts", "restart", everybody, power_failure, peerless=peerless)
+    return [*faults, restart]
 
 
-def _links(names: Sequence[str], peers: Mapping[str, frozenset[int]]) -> Iterator[Fault]:
+def _links(
+    names: Sequence[str], peers: Mapping[str, frozenset[int]], layout: Layout
+) -> Iterator[Fault]:
     for one, other in combinations(names, 2):
         label, ends = f"the link between {one} and {other}", peers[one] | peers[other]
-        yield Fault(f"{label} fails", "link", ends, {"cut": [one, other]})
+        peerless = frozenset(layout.peerless_in([(one, other)])[0])
+        yield Fault(f"{label} fails", "link", ends, {"cut": [one, other]}, peerless=peerless)
         lossy = {"disturb": one, "to": other, "loss": GRAY_LOSS}
-        yield Fault(f"{label} {_LOSES}", "link", ends, lossy, gray=True)
+        yield Fault(f"{label} {_LOSES}", "link", ends, lossy, gray=True, peerless=peerless)

@@ -7,13 +7,13 @@ faults that harm it are listed there, and services that share all this share a f
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
-from gossamer.simulations.report import listed
+from gossamer.simulations.report import listed, percent
 from gossamer.simulations.scenario import toml_lines
 
-from ._verdict import Outage, Verdict
+from ._verdict import FailedCalls, Outage, Verdict
 
 FILE_HEADER = "# Written by gossamer simulate find-outages."
 
@@ -41,13 +41,16 @@ class Finding:
             return f"{listed([f'{kind}s' for kind in self.verdict.lost])} are lost {cause}"
         callers = _callers(self.outages[0])
         verb = "are" if self.services[1:] else "is"
-        return f"{listed(self.services)} {verb} down for {callers} {cause}"
+        state = "down" if self.outages[0].is_down else "degraded"
+        return f"{listed(self.services)} {verb} {state} for {callers} {cause}"
 
-    def scenario_text(self, max_outage: float) -> str:
+    def scenario_text(self, max_outage: float, max_failed: float | None = None) -> str:
         """Return a scenario that repeats the run, with an expectation that it misses."""
         expect: dict[str, object] = {"measure": "lost_safe_writes", "at_most": 0}
         if self.services:
             expect = {"measure": "outage", "service": self.services[0], "at_most": max_outage}
+            if not self.outages[0].is_down:
+                expect |= {"measure": "unreached", "at_most": max_failed}
         document = {"expect": [expect], **self.verdict.trial.document}
         return "\n".join([FILE_HEADER, f"# {self.summary}.", *toml_lines(document), ""])
 
@@ -74,6 +77,25 @@ class OutageReport:
     undecided: list[str]
     not_tried: list[str]
     left_out: str
+    max_failed: float | None = None
+    warnings: list[str] = field(default_factory=list)
+    """Weaknesses that the file shows without a run."""
+
+    @property
+    def worst_failed(self) -> str:
+        """The largest share of failed calls in the runs without a finding, in words."""
+        if (worst := self._worst_harmless()) is None:
+            return ""
+        (share, service, zone), fault = worst
+        if not share:
+            return "no call failed"
+        calls = f"the calls of {service}{f' from {zone}' if zone else ''}"
+        return f"at worst {percent(round(share, 2) or share)} of {calls} failed, if {fault}"
+
+    def _worst_harmless(self) -> tuple[FailedCalls, str] | None:
+        harmless = (verdict for verdict in self.verdicts if not verdict.outages)
+        measured = [(verdict.failed, verdict.trial.text) for verdict in harmless if verdict.failed]
+        return max(measured, key=lambda pair: pair[0].share, default=None)
 
     @property
     def passed(self) -> bool:
@@ -85,9 +107,13 @@ class OutageReport:
         by_fault: dict[object, list[Verdict]] = {}
         for verdict in self.verdicts:
             by_fault.setdefault(verdict.trial.faults, []).append(verdict)
+        worst = self._worst_harmless()
         return {
             "passed": self.passed,
             "max_outage": self.max_outage,
+            "max_failed": self.max_failed,
+            "worst_failed": worst and {**worst[0]._asdict(), "fault": worst[1]},
+            "warnings": self.warnings,
             "findings": [
                 {**finding.as_json(), "scenario": path} for path, finding in self.findings.items()
             ],
@@ -102,7 +128,14 @@ class OutageReport:
 def _fault_json(verdicts: Sequence[Verdict]) -> dict[str, Any]:
     first = verdicts[0]
     down = [service for verdict in verdicts for service in verdict.outages]
-    return {"fault": first.trial.text, "status": first.status, "down": down, "lost": first.lost}
+    failed = max((verdict.failed.share for verdict in verdicts if verdict.failed), default=None)
+    return {
+        "fault": first.trial.text,
+        "status": first.status,
+        "down": down,
+        "lost": first.lost,
+        "failed": failed,
+    }
 
 
 def rank_findings(verdicts: Sequence[Verdict]) -> list[Finding]:
@@ -127,7 +160,7 @@ def _outage_findings(verdicts: Sequence[Verdict]) -> Iterator[Finding]:
         lead, outage = harmful[0], harmful[0].outages[service]
         # Whether a gray fault passes the limit is partly chance, which must not split a finding.
         certain = frozenset(verdict.trial.faults for verdict in harmful if not _gray(verdict))
-        key = id(lead), outage.everywhere or outage.zones, certain
+        key = id(lead), outage.is_down, outage.everywhere or outage.zones, certain
         groups.setdefault(key, []).append(service)
     for services in groups.values():
         lead, *others = causes[services[0]]
@@ -153,7 +186,11 @@ def _causes(service: str, verdicts: Sequence[Verdict]) -> list[Verdict]:
     harmful = _minimal([verdict for verdict in verdicts if service in verdict.outages])
     return sorted(
         harmful,
-        key=lambda verdict: (len(verdict.trial.faults), not verdict.outages[service].everywhere),
+        key=lambda verdict: (
+            len(verdict.trial.faults),
+            not verdict.outages[service].is_down,
+            not verdict.outages[service].everywhere,
+        ),
     )
 
 

@@ -10,7 +10,6 @@ from pathlib import Path
 from time import monotonic
 from typing import Final
 
-from gossamer.simulations.report import listed
 from gossamer.simulations.sweep import (
     RUN_LIMIT,
     Backend,
@@ -22,7 +21,8 @@ from gossamer.simulations.sweep import (
     run_missing,
 )
 
-from ._faults import guessed_regions, single_faults
+from ._caveats import blind_spots, warnings
+from ._faults import single_faults
 from ._findings import FILE_HEADER, OutageReport, rank_findings
 from ._trials import Faults, Trial, TrialPlanner
 from ._verdict import Verdict, judge
@@ -43,6 +43,7 @@ class OutageSearch:
         directory: Path | None = None,
         backend: Backend | None = None,
         watcher: Watcher | None = None,
+        max_failed: float | None = None,
     ) -> None:
         """Raises `ScenarioError`, and `SweepError` for a mesh that cannot be searched."""
         self._planner = planner = TrialPlanner(file, max_outage)
@@ -59,6 +60,7 @@ class OutageSearch:
             )
         self._file = file
         self._max_outage = max_outage
+        self._max_failed = max_failed
         self._backend = backend
         self._watcher = watcher
         self.directory = directory or default_directory(plan_of(file, ()), "outages")
@@ -88,8 +90,10 @@ class OutageSearch:
                 },
                 verdicts=self._verdicts,
                 undecided=list(self._undecided(singles)),
-                not_tried=[*self._not_tried, *self._blind_spots(singles)],
+                not_tried=[*self._not_tried, *blind_spots(self._planner, singles)],
                 left_out=self._planner.mesh.left_out,
+                max_failed=self._max_failed,
+                warnings=list(warnings(self._planner)),
             )
             _write(report, self.directory)
         return report
@@ -121,7 +125,8 @@ class OutageSearch:
             if run.fingerprint in errors:
                 verdicts.append(Verdict(trial, error=errors[run.fingerprint]))
             elif run.fingerprint in store.results:
-                verdicts.append(judge(trial, store.results[run.fingerprint], self._max_outage))
+                result = store.results[run.fingerprint]
+                verdicts.append(judge(trial, result, self._max_outage, self._max_failed))
         return verdicts
 
     def _try_pairs(self, store: RunStore, deadline: float) -> None:
@@ -142,7 +147,7 @@ class OutageSearch:
 
         def rank(pair: Faults) -> tuple[int, bool, int]:
             victims = pair[0].victims | pair[1].victims
-            is_fatal = any(owners <= victims for owners in placements)
+            is_fatal = any(places <= victims for places in placements)
             return sum(fault.gray for fault in pair), not is_fatal, len(victims)
 
         candidates = islice(combinations(self._faults, 2), _RANKED_PAIRS)
@@ -159,31 +164,6 @@ class OutageSearch:
                 if service not in self._down:
                     yield f"{service} if {verdict.trial.text}: {reason}"
 
-    def _blind_spots(self, singles: Sequence[Trial]) -> Iterator[str]:
-        planner, mesh = self._planner, self._planner.mesh
-        external = [service for service in mesh.services if service.external or service.host]
-        unjudged = [
-            trial.text for trial in singles if not trial.callers and not trial.faults[0].gray
-        ]
-        for text, names in (
-            ("calls in faults that hit every caller ({})", unjudged),
-            ("calls of {}: no [[caller]]", planner.uncalled),
-            ("network faults at the external instances of {}", [item.name for item in external]),
-            (
-                "single hosts of the external instances of {}: the file names no host",
-                [item.name for item in external if not item.host],
-            ),
-            ("single hosts in {}: no [[member]] there", guessed_regions(mesh, planner.layout)),
-            ("the file's own {}", planner.ignored),
-        ):
-            if names:
-                yield text.format(listed([*dict.fromkeys(names)]))
-        if not planner.has_writes:
-            yield "lost writes: the mesh has no keys or permanent instances"
-        if any(0 < len(trial.callers) < len(planner.called) for trial in singles):
-            yield "in each run, most services that have no instance at the fault"
-        yield "more than one caller in each zone; slow hosts, lost disks, one-way links"
-
 
 def _write(report: OutageReport, directory: Path) -> None:
     try:
@@ -191,7 +171,9 @@ def _write(report: OutageReport, directory: Path) -> None:
             if stale.read_bytes().startswith(FILE_HEADER.encode()):
                 stale.unlink()
         for path, finding in report.findings.items():
-            Path(path).write_text(finding.scenario_text(report.max_outage), "utf-8")
+            Path(path).write_text(
+                finding.scenario_text(report.max_outage, report.max_failed), "utf-8"
+            )
         (directory / "outages.json").write_text(json.dumps(report.as_json(), indent=2) + "\n")
     except OSError as error:
         raise SweepError(

@@ -11,12 +11,18 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from math import ceil, log10
-from random import Random
 from typing import Any, Final
 
 from gossamer.gossip import GossipConfig
+from gossamer.peers.model import read_duration
 from gossamer.simulations import FAITHFUL_LIMIT, Costs, ScenarioError
-from gossamer.simulations.scenario import Layout, Scenario, from_document, load_document
+from gossamer.simulations.scenario import (
+    Layout,
+    Scenario,
+    ServiceCaller,
+    from_document,
+    load_document,
+)
 
 from ._faults import Fault
 
@@ -29,6 +35,8 @@ _EXTENSION: Final = 3
 _MIN_SERVICES: Final = 10
 # The calls of one caller within the outage limit, so that a pause between two is never an outage.
 _CALLS_PER_LIMIT: Final = 25
+# A trial outlasts the leases that its fault may end; longer ones are cut to this many seconds.
+MAX_LEASE: Final = 300
 
 Faults = tuple[Fault, ...]
 
@@ -56,10 +64,13 @@ class Trial:
 @dataclass(slots=True)
 class _Service:
     owners: set[int] = field(default_factory=set)
-    sites: set[str] = field(default_factory=set)
+    places: set[int] = field(default_factory=set)
+    """Where its instances run."""
+    remote_leases: dict[int, float] = field(default_factory=dict)
+    """By peer: the longest lease that it renews for an instance on another host."""
     fails_over: bool = False
-    callers: list[tuple[Mapping[str, Any], list[int]]] = field(default_factory=list)
-    """Each `[[caller]]` with its peers."""
+    callers: list[tuple[Mapping[str, Any], ServiceCaller, list[int]]] = field(default_factory=list)
+    """Each `[[caller]]`, as in the file and as read, with its peers."""
 
 
 class TrialPlanner:
@@ -72,6 +83,7 @@ class TrialPlanner:
         for key in ("name", "summary", "start", "duration"):
             document.pop(key, None)
         document.setdefault("workload", {})["lookups"] = 0
+        self.guessed_fallback, self.shortened_leases = _assume_leases(document)
         self.mesh = mesh = from_document(document, "mesh")
         if mesh.peers > FAITHFUL_LIMIT:
             raise ScenarioError(
@@ -83,15 +95,21 @@ class TrialPlanner:
         services: dict[str, _Service] = {}
         for item in mesh.services:
             service = services.setdefault(item.name, _Service())
-            service.owners.update(layout.owners(item))
-            service.sites.update(item.sites)
+            for owner in dict.fromkeys(layout.owners(item)):
+                place = layout.place(item, owner)
+                service.owners.add(owner)
+                service.places.add(place)
+                if item.lease and place != owner:
+                    longest = max(item.lease, service.remote_leases.get(owner, 0.0))
+                    service.remote_leases[owner] = longest
             service.fails_over |= bool(item.failover)
         tables = document.pop("caller", ())
         for number, caller in enumerate(mesh.callers):
             if caller.lookups:
-                peers = layout.select(caller.peers, Random(f"{mesh.seed} caller {number}"))
-                services[caller.service].callers.append((tables[number], peers))
+                peers = layout.calling_peers(number)
+                services[caller.service].callers.append((tables[number], caller, peers))
         self._services = {name: service for name, service in services.items() if service.callers}
+        self._all_services = services
         self.called = list(self._services)
         self.uncalled = [name for name in services if name not in self._services]
         has_keys = mesh.workload.stored_keys or mesh.workload.writes
@@ -99,61 +117,101 @@ class TrialPlanner:
 
     def plan(self, faults: Faults) -> Trial:
         """Return the shortest trial that can show an outage."""
-        touched = {peer for fault in faults for peer in fault.peers}
-        sites = {site for fault in faults for site in fault.sites}
+        touched = {place for fault in faults for place in fault.places}
         exposed = {
             name
             for name, service in self._services.items()
-            if not faults or service.fails_over or service.owners & touched or service.sites & sites
+            if not faults or service.fails_over or (service.owners | service.places) & touched
         }
         ranked = sorted(self._services, key=lambda name: name not in exposed)
-        return self._trial(faults, ranked[: max(len(exposed), _MIN_SERVICES)], self._seconds())
+        return self._trial(faults, ranked[: max(len(exposed), _MIN_SERVICES)], extended=False)
 
     def extend(self, trial: Trial, services: Collection[str]) -> Trial:
         """Return a longer trial, in which only `services` are called."""
         called = [name for name in trial.callers if name in services]
-        longer = self._trial(trial.faults, called, _EXTENSION * self._seconds())
-        return replace(longer, extended=True)
+        return self._trial(trial.faults, called, extended=True)
+
+    def single_owners(self) -> dict[str, str]:
+        """Return the peer of each service whose instances run elsewhere, but all depend on it."""
+        unleased = {item.name for item in self.mesh.services if not item.lease or item.fallback}
+        return {
+            name: self.layout.names[min(service.owners)]
+            for name, service in self._all_services.items()
+            if name not in unleased and len(service.owners) == 1 and service.remote_leases
+        }
 
     def redundant_placements(self, faults: Sequence[Fault]) -> set[frozenset[int]]:
-        """Return the owners of each service that none of these faults covers alone."""
-        placements = {frozenset(service.owners) for service in self._services.values()}
+        """Return the places of each service that none of these faults covers alone."""
+        placements = {frozenset(service.places) for service in self._services.values()}
         local = [fault.victims for fault in faults if fault.scope != "restart"]
-        return {owners for owners in placements if not any(owners <= peers for peers in local)}
+        return {places for places in placements if not any(places <= hit for hit in local)}
 
-    def _seconds(self) -> float:
-        # Some outages begin only when the faulty members are declared dead.
+    # Some outages begin only when the faulty members are declared dead.
+    def _detection_seconds(self) -> float:
         config = GossipConfig.profile(self.mesh.profile, name="p0", **self.mesh.settings)
         periods = 3 + config.suspicion_multiplier * max(1.0, log10(self.mesh.peers))
-        return max(self._max_outage, periods * config.probe_interval) + _MARGIN
+        return periods * config.probe_interval
 
-    def _trial(self, faults: Faults, services: Sequence[str], seconds: float) -> Trial:
-        victims = {peer for fault in faults for peer in fault.victims}
+    def _lease_seconds(self, faults: Faults, services: Sequence[str]) -> float:
+        """Return the time until the leases that the faults cut off from their peers have ended."""
+        touched = {peer for fault in faults if fault.scope != "restart" for peer in fault.peers}
+        leases = [
+            lease
+            for name in services
+            for owner, lease in self._services[name].remote_leases.items()
+            if owner in touched
+        ]
+        return max(leases) + self._detection_seconds() if leases else 0.0
+
+    def _trial(self, faults: Faults, services: Sequence[str], *, extended: bool) -> Trial:
+        layout, victims = self.layout, {place for fault in faults for place in fault.victims}
         rate = round(max(1.0, _CALLS_PER_LIMIT / self._max_outage), 1)
         tables, callers = [], {}
         for name in services:
             service = self._services[name]
-            outside: set[int] = set()
-            for table, peers in service.callers:
-                if healthy := [peer for peer in peers if peer not in victims]:
-                    probes = self._probes(healthy, service)
+            zones: dict[tuple[int, int], str] = {}
+            for table, caller, peers in service.callers:
+                places = {peer: layout.place(caller, peer) for peer in peers}
+                if healthy := {peer: at for peer, at in places.items() if at not in victims}:
+                    probes = self._probes(healthy, service, victims)
                     tables.append({**table, "peers": probes, "lookups": rate})
-                    outside.update(healthy)
-            if outside:
-                callers[name] = Counter(self.layout.zones[peer] for peer in sorted(outside))
+                    zones |= {program: layout.zone(program[1]) for program in healthy.items()}
+            if zones:
+                callers[name] = Counter(zone for _, zone in sorted(zones.items()))
+        seconds = max(self._max_outage, self._detection_seconds()) + _MARGIN
+        seconds = seconds * (_EXTENSION if extended else 1) + self._lease_seconds(faults, services)
         document = {
             "duration": ceil(_FAULT_AT + seconds),
             "event": [{"at": _FAULT_AT, **fault.event} for fault in faults],
             "caller": tables,
             **self._document,
         }
-        return Trial(faults, document, callers)
+        return Trial(faults, document, callers, extended)
 
-    def _probes(self, peers: Sequence[int], service: _Service) -> list[str]:
-        """Return one of the peers in each zone; if possible, one whose calls need the network."""
+    def _probes(self, places: Mapping[int, int], service: _Service, victims: set[int]) -> list[str]:
+        """Return the peer of one caller in each zone; `places` has their places by their peers.
+
+        If possible, it is a caller that loses its peer, and whose calls need the network.
+        """
         layout = self.layout
-        serving = {layout.hosts[owner] for owner in service.owners}
+        serving = {layout.hosts[place] for place in service.places if place < len(layout.hosts)}
         by_zone: dict[str, str] = {}
-        for peer in sorted(peers, key=lambda peer: layout.hosts[peer] in serving):
-            by_zone.setdefault(layout.zones[peer], layout.names[peer])
+        for peer in sorted(places, key=lambda n: (n not in victims, layout.hosts[n] in serving)):
+            by_zone.setdefault(layout.zone(places[peer]), layout.names[peer])
         return list(by_zone.values())
+
+
+def _assume_leases(document: dict[str, Any]) -> tuple[list[str], list[str]]:
+    """Give remote leases no fallback by default, and cut long ones; return both kinds' names."""
+    guessed, shortened = [], []
+    services = (table for table in document.get("service", ()) if "lease" in table)
+    for table in services:
+        is_remote = table.get("external") or table.get("host")
+        if is_remote and "fallback" not in table:
+            table["fallback"] = []
+            guessed.append(table["name"])
+        seconds = read_duration(table["lease"])
+        if is_remote and isinstance(seconds, int | float) and seconds > MAX_LEASE:
+            table["lease"] = MAX_LEASE
+            shortened.append(table["name"])
+    return guessed, shortened

@@ -13,7 +13,7 @@ _WRITES = "stored writes"
 
 
 class Outage(NamedTuple):
-    """A service that callers could not reach for longer than the limit."""
+    """A service that callers could not reach for too long, or in too many of their calls."""
 
     zones: tuple[str, ...]
     callers: int
@@ -21,6 +21,19 @@ class Outage(NamedTuple):
     everywhere: bool
     seconds: float
     ongoing: bool
+    failed: float = 0.0
+    """The largest share of failed calls in these zones."""
+    cause: str = ""
+    is_down: bool = True
+    """False if only the share of failed calls is too high."""
+
+
+class FailedCalls(NamedTuple):
+    """The share of a service's calls from a zone that failed in a trial."""
+
+    share: float
+    service: str
+    zone: str
 
 
 @dataclass(slots=True)
@@ -35,6 +48,8 @@ class Verdict:
     """The services or writes without a verdict, with the reason."""
     error: str = ""
     """Why the run has no result."""
+    failed: FailedCalls | None = None
+    """The worst of its services and zones; None if it made no calls."""
 
     @property
     def status(self) -> Literal["harmful", "undecided", "harmless"]:
@@ -44,21 +59,32 @@ class Verdict:
         return "undecided" if self.undecided or self.error else "harmless"
 
 
-def judge(trial: Trial, result: Mapping[str, Any], max_outage: float) -> Verdict:
+def judge(
+    trial: Trial, result: Mapping[str, Any], max_outage: float, max_failed: float | None = None
+) -> Verdict:
     """Return the verdict for the JSON report of a trial."""
     verdict = Verdict(trial)
     # Under packet loss, short outages come and go, so one may be open at the end of any run.
     may_end_open = trial.extended and any(fault.gray for fault in trial.faults)
     reach = {(row["service"], row["zone"]): row for row in result["reach"]}
+    shares = (FailedCalls(_failed(row), *key) for key, row in reach.items())
+    verdict.failed = max(shares, default=None)
     for service, callers in trial.callers.items():
         rows = [reach[service, zone] for zone in callers if (service, zone) in reach]
-        if hit := [row for row in rows if row["outage"] > max_outage]:
+        hit = [row for row in rows if row["outage"] > max_outage]
+        if not hit and max_failed is not None:
+            hit = [row for row in rows if _failed(row) > max_failed]
+        if hit:
+            worst = max(hit, key=lambda row: row["outage"])
             verdict.outages[service] = Outage(
                 zones=tuple(row["zone"] for row in hit),
                 callers=sum(callers[row["zone"]] for row in hit),
                 everywhere=len(hit) == len(callers),
-                seconds=max(row["outage"] for row in hit),
+                seconds=worst["outage"],
                 ongoing=any(map(_is_ongoing, hit)),
+                failed=max(map(_failed, hit)),
+                cause=worst.get("cause", ""),
+                is_down=worst["outage"] > max_outage,
             )
         elif len(rows) < len(callers):
             verdict.undecided[service] = "no call was measured"
@@ -74,6 +100,10 @@ def judge(trial: Trial, result: Mapping[str, Any], max_outage: float) -> Verdict
         if unlisted := writes["lost_safe"] - len(safe):
             verdict.lost["other write"] = unlisted
     return verdict
+
+
+def _failed(row: Mapping[str, Any]) -> float:
+    return float(row.get("unreached", 0.0))
 
 
 def _is_ongoing(row: Mapping[str, Any]) -> bool:

@@ -5,7 +5,12 @@ from ._convergence_summary import (
     accused_finding as accused_finding,
     speed_findings as speed_findings,
 )
-from ._durations import Duration as Duration, Durations as Durations
+from ._durations import (
+    Duration as Duration,
+    Durations as Durations,
+    Span as Span,
+    common_spans as common_spans,
+)
 from ._expectations import check_expectations as check_expectations
 from ._files import (
     document_text as document_text,
@@ -36,6 +41,7 @@ from ._results import (
     Detection as Detection,
     EventTotals as EventTotals,
     FailOver as FailOver,
+    FailureReason as FailureReason,
     FalseAccusations as FalseAccusations,
     Happening as Happening,
     HealingTimes as HealingTimes,
@@ -68,10 +74,12 @@ from ._style import (
 )
 from ._verdict import (
     advice_findings as advice_findings,
+    cause_findings as cause_findings,
     failed_calls as failed_calls,
     left_out_finding as left_out_finding,
     reach_findings as reach_findings,
     unmet_finding as unmet_finding,
+    unobserved_findings as unobserved_findings,
     verdict as verdict,
 )
 from ._wording import (

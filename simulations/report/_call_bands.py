@@ -109,6 +109,14 @@ def _divided(counts: tuple[int, int, int]) -> tuple[float, ...]:
 
 
 def _result(reach: Reach) -> str:
+    result = _observed_result(reach)
+    if not (seconds := sum(span.seconds for span in reach.unobserved)):
+        return result
+    gap = f"not measured for {duration(seconds)}"
+    return f"{result}; {gap}" if reach.unreached or _outage(reach) else gap
+
+
+def _observed_result(reach: Reach) -> str:
     if outage := _outage(reach):
         times = [f"{each.seconds:,.0f} s" for each in reach.outages]
         if len(times) > 2:

@@ -41,6 +41,9 @@ def _changes(report: SimulationReport) -> list[str]:
         lines += [
             f"{count:,} of {outcomes.made:,} {fate}" for fate, count in fates.items() if count
         ]
+    if changes.probes:
+        probes = many(changes.probes, "probe change")
+        lines.append(f"the simulator added {probes}, since the scenario made none")
     return lines or ["not measured: no service changed"]
 
 

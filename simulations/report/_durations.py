@@ -41,3 +41,25 @@ class Durations:
         p50, p99, longest = (Duration(best[rank], best[rank] < worst[rank]) for rank in ranks)
         mean = Duration(fmean(best), bool(unfinished))
         return cls(len(best), len(unfinished), mean, p50, p99, longest)
+
+
+@dataclass(frozen=True, slots=True)
+class Span:
+    """A period of a run."""
+
+    at: float
+    until: float
+
+    @property
+    def seconds(self) -> float:
+        """Its length."""
+        return self.until - self.at
+
+
+def common_spans(lists: Sequence[Sequence[Span]]) -> list[Span]:
+    """Return the periods that all of the lists cover."""
+    common = list(lists[0]) if lists else []
+    for spans in lists[1:]:
+        overlaps = (Span(max(a.at, b.at), min(a.until, b.until)) for a in common for b in spans)
+        common = [span for span in overlaps if span.seconds > 0]
+    return common

@@ -5,8 +5,9 @@ from dataclasses import asdict, replace
 
 from gossamer.simulations.scenario import OF_REGIONS, OF_WRITES, Expectation
 
+from ._coverage import calls_gap, lookups_gap
 from ._durations import Duration
-from ._results import Checked, LookupTotals, RegionTotals, ServiceLookups, SimulationReport
+from ._results import Checked, LookupTotals, Reach, RegionTotals, ServiceLookups, SimulationReport
 
 # A value, a time that may be only a lower bound, or the reason why nothing was measured.
 _Reading = float | Duration | str
@@ -45,14 +46,17 @@ def _of_the_run(wanted: Expectation, report: SimulationReport) -> _Reading:
         case "detection_max":
             return report.detection.reachable_times().max or "no reachable peer crashed"
         case "healing_max":
-            return _healing(report)
+            return _healing(wanted, report)
         case "false_suspicions":
             return alarms.suspicions - alarms.suspicions_by_cut
         case "false_deaths":
             return alarms.deaths - alarms.deaths_by_cut
         case "outage" | "unreached":
             return _of_calls(wanted, report)
-    return _of_lookups(wanted, [_totals(wanted, report.lookups, report.services)])
+    reading = _of_lookups(wanted, [_totals(wanted, report.lookups, report.services)])
+    if isinstance(reading, float) and reading <= wanted.at_most:
+        return lookups_gap(report, wanted.service) or reading
+    return reading
 
 
 def _of_writes(wanted: Expectation, report: SimulationReport) -> _Reading:
@@ -77,10 +81,21 @@ def _of_calls(wanted: Expectation, report: SimulationReport) -> _Reading:
     ]
     if not rows:
         return "no calls were made"
+    worst: float = max(getattr(row, wanted.measure) for row in rows)
+    if worst <= wanted.at_most and (gap := _unobserved(wanted, report, rows)):
+        return gap
     if wanted.measure == "unreached":
-        return max(row.unreached for row in rows)
+        return worst
     ongoing = any(outage.ongoing for row in rows for outage in row.outages)
-    return _so_far(wanted, max(row.outage for row in rows), ongoing=ongoing)
+    return _so_far(wanted, worst, ongoing=ongoing)
+
+
+def _unobserved(wanted: Expectation, report: SimulationReport, rows: Sequence[Reach]) -> str:
+    called = {row.service for row in rows}
+    silent = [row.service for row in report.services if row.service not in called]
+    if silent and not (wanted.service or wanted.zone):
+        return f"no call of {silent[0]} was made"
+    return calls_gap(report, rows)
 
 
 def _so_far(wanted: Expectation, seconds: float, *, ongoing: bool) -> Duration:
@@ -88,14 +103,18 @@ def _so_far(wanted: Expectation, seconds: float, *, ongoing: bool) -> Duration:
     return Duration(seconds, censored=ongoing and seconds <= wanted.at_most)
 
 
-def _healing(report: SimulationReport) -> _Reading:
-    if report.healing.unhealed:
-        return "a partition never healed"
-    if after_partitions := report.healing.all_times().max:
-        return after_partitions
-    if report.recovery.ongoing:
-        return "a fault never ended"
-    return report.recovery.times.max or "there was no fault to recover from"
+def _healing(wanted: Expectation, report: SimulationReport) -> _Reading:
+    times = [time for time in (report.healing.all_times().max, report.recovery.times.max) if time]
+    longest = max((time.seconds for time in times), default=0.0)
+    if longest <= wanted.at_most:
+        if report.healing.unhealed:
+            return "a partition never healed"
+        if report.recovery.ongoing:
+            return "a fault never ended"
+    if not times:
+        return "there was no fault to recover from"
+    is_open = report.healing.unhealed or report.recovery.ongoing > 0
+    return Duration(longest, is_open or any(time.censored for time in times))
 
 
 def _of_regions(measure: str, found: RegionTotals) -> list[float | None]:

@@ -14,10 +14,12 @@ from typing import Any, Final, Literal, Self
 from gossamer.simulations._shared import has_grown
 from gossamer.simulations.scenario import Value, ZonePath
 
-from ._durations import Duration, Durations
+from ._durations import Duration, Durations, Span
 from ._writes import BroadcastTotals, WriteTotals
 
 Model = Literal["faithful", "fast"]
+FailureReason = Literal["unlisted", "cut", "dead", "timeout", "error"]
+"""No instance was listed; or one was behind a cut, dead but listed, too slow, or broken."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +98,8 @@ class Convergence:
     to_all: Durations | None = None
     """The same for all running peers of the mesh, even behind a partition."""
     outcomes: ChangeOutcomes | None = None
+    probes: int = 0
+    """The changes that the simulator added, since the scenario made none."""
 
     def reachable_times(self) -> Durations:
         """Return `to_reachable`, or the closest that an older report has."""
@@ -259,6 +263,11 @@ class Outage:
     """The number of calling peers that it hit."""
     ongoing: bool = False
     """Whether it lasted until the end, so that `seconds` is a lower bound."""
+    reason: FailureReason | None = None
+    cause: str = ""
+    """Why most of its calls failed, such as `its 3 instances are in frankfurt, behind the cut`."""
+    down: bool = False
+    """Whether no instance could have served them."""
 
 
 @has_grown
@@ -287,6 +296,12 @@ class Reach:
     """The number of peers that made calls."""
     callers_hit: int = 0
     """Those that had an outage or a failed call."""
+    reason: FailureReason | None = None
+    cause: str = ""
+    down: bool = False
+    """These three are as in `Outage`, for all calls that failed or were late."""
+    unobserved: list[Span] = field(default_factory=list)
+    """The periods in which none of the callers ran."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -601,6 +616,8 @@ class SimulationReport:
     writes: WriteTotals | None = None
     """None if the scenario has no keys, drains or permanent instances."""
     broadcasts: BroadcastTotals | None = None
+    assumptions: list[str] = field(default_factory=list)
+    """The client that the callers stand for, and the facts that the scenario does not give."""
 
     def __repr__(self) -> str:
         from ._verdict import verdict  # it imports this module

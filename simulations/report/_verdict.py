@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from ._coverage import callers_gap
+from ._durations import Span
 from ._results import SHORTEST_OUTAGE, Outage, Reach, SimulationReport
 from ._wording import listed, many, percent
 
@@ -24,6 +26,27 @@ _TIMES: Final = 3
 
 def verdict(report: SimulationReport) -> tuple[str, str]:
     """Return `OK`, `WARNING` or `FAILED`, and why; only `FAILED` makes the command exit with 1."""
+    word, why = _judge(report)
+    rows = _offending_rows(report)
+    if not rows and word != "OK" and report.services and not unmet_finding(report):
+        rows = list(filter(is_outage, report.judged_reach()))
+    return word, "; ".join([why, *cause_findings(report, rows)[:1]])
+
+
+def _offending_rows(report: SimulationReport) -> list[Reach]:
+    """Return the rows that missed a limit."""
+    return [
+        row
+        for row in report.judged_reach()
+        for check in report.expectations
+        if check.measure in ("outage", "unreached")
+        and check.service in ("", row.service)
+        and check.zone in ("", row.zone)
+        and getattr(row, check.measure) > check.at_most
+    ]
+
+
+def _judge(report: SimulationReport) -> tuple[str, str]:
     mesh = "the mesh converged" if report.converged else "the mesh did not converge"
     if unmet := unmet_finding(report):
         return "FAILED", f"{unmet}; {mesh}"
@@ -46,6 +69,8 @@ def _harms(report: SimulationReport) -> dict[str, set[str]]:
         harms[f"{many(failed, 'call')} failed"] = {"outage", "unreached"}
     elif any(map(is_outage, rows)):
         harms["calls stalled"] = {"outage", "unreached"}
+    if gap := callers_gap(report, rows):
+        harms[gap] = {"outage", "unreached"}
     if (writes := report.writes) and writes.lost:
         harms["acknowledged writes were lost"] = {"lost_writes", "lost_safe_writes"}
     if writes and writes.offline:
@@ -97,6 +122,39 @@ def reach_findings(report: SimulationReport, *, whole: bool = False) -> list[str
             names = _callers(rest, zones, whole=False)
         said.append(f"{names}: {_outcome(rest, report.duration)}")
     return said
+
+
+def cause_findings(report: SimulationReport, rows: Sequence[Reach] | None = None) -> list[str]:
+    """Return why calls failed, the worst first: one sentence for each service and cause."""
+    judged = report.judged_reach()
+    zones = _zones_of(judged)
+    groups: dict[tuple[str, str, bool], dict[str, None]] = {}
+    for row in sorted(judged if rows is None else rows, key=_gravity, reverse=True):
+        outages = sorted(row.outages if is_outage(row) else (), key=lambda one: -one.seconds)
+        causes = [(outage.cause, outage.down) for outage in outages]
+        for cause, is_down in causes or [(row.cause, False)] * bool(row.unreached):
+            if cause:
+                groups.setdefault((row.service, cause, is_down), {})[row.zone] = None
+    sentences = []
+    for (service, cause, is_down), hit in groups.items():
+        callers = listed(sorted(zone or "peers without a zone" for zone in hit))
+        if {*hit} == {""} or (len(hit) > 1 and len(hit) == len(zones[service])):
+            callers = "all callers"
+        sentences.append(f"{service} is {'down' if is_down else 'degraded'} for {callers}: {cause}")
+    return sentences
+
+
+def unobserved_findings(report: SimulationReport) -> list[str]:
+    """Return one sentence for each period in which the callers of some zones did not run."""
+    zones: dict[Span, dict[str, None]] = {}
+    for row in report.judged_reach() if report.services else ():
+        for span in row.unobserved:
+            zones.setdefault(span, {})[row.zone] = None
+    return [
+        f"not measured from second {span.at:g} to {span.until:g}: callers"
+        f"{f' in {listed(list(hit))}' if all(hit) else ''} did not run"
+        for span, hit in sorted(zones.items(), key=lambda item: -item[0].seconds)
+    ]
 
 
 def advice_findings(report: SimulationReport) -> list[str]:

@@ -30,9 +30,11 @@ from ._model import (
     CutAction as CutAction,
     DisturbAction as DisturbAction,
     DrainAction as DrainAction,
+    ErrorsAction as ErrorsAction,
     Event as Event,
     Expectation as Expectation,
     Group as Group,
+    HangAction as HangAction,
     HealAction as HealAction,
     HoldAction as HoldAction,
     JoinAction as JoinAction,
@@ -57,6 +59,7 @@ from ._model import (
     WorkloadSettings as WorkloadSettings,
     Zone as Zone,
     ZonePath as ZonePath,
+    affects_hosts as affects_hosts,
     event_name as event_name,
 )
 from ._parameters import REGISTRY as REGISTRY

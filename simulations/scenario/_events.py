@@ -20,8 +20,10 @@ from ._model import (
     CutAction,
     DisturbAction,
     DrainAction,
+    ErrorsAction,
     Event,
     Group,
+    HangAction,
     HealAction,
     HoldAction,
     JoinAction,
@@ -34,6 +36,7 @@ from ._model import (
     SlowAction,
     StopAction,
     UnhealthyAction,
+    affects_hosts,
 )
 from ._table import ScenarioError, Table, shown, suggestion
 
@@ -57,7 +60,7 @@ ACTIONS: Final[Mapping[str, tuple[str, ...]]] = {
     "restart": ("down", "apart", "graceful", "keep_epoch", "lose_disk"),
     "leave": ("apart",),
     "join": ("apart", "zone"),
-    "pause": (),
+    "pause": ("host",),
     "slow": ("each_ms",),
     "hold": (),
     "block": ("transport", "above"),
@@ -67,11 +70,12 @@ ACTIONS: Final[Mapping[str, tuple[str, ...]]] = {
     "stop": ("peers",),
     "unhealthy": ("peers",),
     "override": ("peers",),
+    "errors": ("peers",),
+    "hang": ("peers",),
     "drain": (),
     "broadcast": (),
 }
 _WITHOUT_OPTIONS: Final[Mapping[str, Callable[..., Action]]] = {
-    "pause": PauseAction,
     "hold": HoldAction,
     "drain": DrainAction,
     "broadcast": BroadcastAction,
@@ -91,8 +95,10 @@ class PlannedMesh:
     regions: Sequence[str] = ()
     services: Sequence[str] = ()
     zones: Sequence[str] = ()
+    hosts: frozenset[str] = frozenset()
+    """The words that name the host of a peer."""
     sites: frozenset[str] = frozenset()
-    """The hosts and zones that services name."""
+    """The hosts and zones that services and callers name."""
 
 
 def read_events(document: Table, mesh: PlannedMesh) -> tuple[Event, ...]:
@@ -243,6 +249,8 @@ def _action(table: Table, key: str) -> Action:
                 keep_epoch=table.flag("keep_epoch"),
                 lose_disk=table.flag("lose_disk"),
             )
+        case "pause":
+            return PauseAction(who=_who(table, key), host=table.flag("host"))
         case "leave":
             return LeaveAction(who=_who(table, key), apart=table.seconds("apart", 0.0, most=DAY))
         case _ if key in _WITHOUT_OPTIONS:
@@ -339,6 +347,8 @@ _READERS: Final[Mapping[str, Callable[[Table, PlannedMesh], Action]]] = {
     "stop": partial(_of_service, StopAction),
     "unhealthy": partial(_of_service, UnhealthyAction),
     "override": partial(_of_service, OverrideAction),
+    "errors": partial(_of_service, ErrorsAction),
+    "hang": partial(_of_service, HangAction),
     "disturb": _disturb,
     "join": _join,
     "burst": _burst,
@@ -373,13 +383,14 @@ def _check_groups(table: Table, event: Event, mesh: PlannedMesh, later: int) -> 
             return
         case CutAction(groups=groups):
             pass
-        case CrashAction(who=who, host=True):
-            groups = (tuple(name for name in who if name in mesh.blocks or name not in mesh.sites),)
         case DisturbAction(who=who, to=to) if to:
             groups = (who, to)
         case action:
             groups = (action.who,)
-    if isinstance(event.action, CutAction) and mesh.peers + later < 2:
+    peerless = {name for group in groups for name in group if name in mesh.sites} - mesh.hosts
+    if affects_hosts(event.action) and (peerless := peerless.difference(mesh.blocks)):
+        groups = tuple(tuple(name for name in group if name not in peerless) for group in groups)
+    elif isinstance(event.action, CutAction) and mesh.peers + later < 2:
         raise table.error(key, "one peer cannot be cut from itself: give two peers", ("peers",))
     paths = []
     for place, group in enumerate(groups):

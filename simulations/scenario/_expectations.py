@@ -60,7 +60,7 @@ def read_expectations(
                     "event", f"no event {shown(event)} happens here; {suggestion(event, names)}"
                 )
         service = _service(table, measure, services, callers) if "service" in table else ""
-        zone = _zone(table, measure, zones) if "zone" in table else ""
+        zone = _zone(table, measure, zones, callers) if "zone" in table else ""
         read = table.seconds if is_time(measure) else table.number
         at_most = read("at_most", 0.0, most=1e9)
         found.append(
@@ -98,11 +98,13 @@ def _service(
     return name
 
 
-def _zone(table: Table, measure: str, zones: tuple[Zone, ...]) -> str:
+def _zone(
+    table: Table, measure: str, zones: tuple[Zone, ...], callers: tuple[ServiceCaller, ...]
+) -> str:
     if measure not in OF_CALLS:
         raise table.error("zone", f"{measure} is not about calls: remove zone")
     name = table.text("zone", "", limit=100)
-    names = [zone.name for zone in zones]
+    names = [zone.name for zone in zones] + [caller.zone for caller in callers if caller.zone]
     if name not in names:
         near = suggestion(name, names) if names else "add one with this name"
         raise table.error("zone", f"there is no [[zone]] named {shown(name)}; {near}")

@@ -2,14 +2,38 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from random import Random
+from typing import NamedTuple
 
 from ._groups import all_peer_zones, named_groups, peer_hosts, resolve
-from ._model import Group, NamedService, Scenario
+from ._model import Group, NamedService, Scenario, ServiceCaller
+
+Program = NamedService | ServiceCaller
+
+
+class PeerlessHost(NamedTuple):
+    """A host without a peer; one without a name stands for all such hosts of its zone."""
+
+    name: str
+    zone: str
+    """Empty if it is unknown."""
+    region: str
+    of_callers: bool = False
+    """Keeps callers off the unnamed hosts of instances, so that their calls cross the network."""
+
+    @property
+    def sites(self) -> tuple[str, ...]:
+        """The words that name it in a group, the most specific first."""
+        return tuple(filter(None, (self.name, self.zone, self.region)))
 
 
 class Layout:
-    """The name, host and zone of each peer by its number, including those that join later."""
+    """The name, host and zone of each peer by its number, including those that join later.
+
+    Programs run at *places*: a peer's number stands for its host, and the numbers after the last
+    peer are those of hosts without one.
+    """
 
     def __init__(self, scenario: Scenario) -> None:
         self._scenario = scenario
@@ -32,14 +56,87 @@ class Layout:
         self.on_host: dict[str, list[int]] = {}
         for number, host in enumerate(self.hosts):
             self.on_host.setdefault(host, []).append(number)
-        self._sites = frozenset(site for service in scenario.services for site in service.sites)
-        self.peerless = self._sites.difference(self.zones)
-        """The hosts and zones that have instances, but no peer."""
+        self._region_of = {zone: r.name for r in scenario.regions for zone in r.zones}
+        self._peer_at = {host: peers[0] for host, peers in self.on_host.items()}
+        for member in scenario.members:
+            self._peer_at |= dict.fromkeys(filter(None, (member.name, member.host)), member.number)
+        self.peerless_hosts: dict[int, PeerlessHost] = {}
+        """The hosts without a peer, by their places."""
+        self._places: dict[PeerlessHost, int] = {}
+        self._host_zones: dict[str, str] = {}
+        self.guest_hosts: set[int] = set()
+        """The places that have a program of another host's peer."""
+        self._place_programs()
+        sites = frozenset().union(*(host.sites for host in self._places))
+        self.peerless = sites.difference(self.zones, self.groups)
+        """The hosts and zones that have programs, but no peer."""
 
-    def sites(self, group: Group) -> frozenset[str]:
-        """Return the hosts and zones of services that a group names, also through a region."""
-        regions = [region for region in self._scenario.regions if region.name in group]
-        return self._sites & {*group, *(zone for region in regions for zone in region.zones)}
+    def _place_programs(self) -> None:
+        scenario = self._scenario
+        programs: list[tuple[Program, list[int]]] = [
+            (service, self.owners(service)) for service in scenario.services if _is_remote(service)
+        ]
+        programs += [
+            (caller, self.calling_peers(number))
+            for number, caller in enumerate(scenario.callers)
+            if _is_remote(caller)
+        ]
+        self._host_zones = {p.host: p.zone for p, _ in programs if p.host and p.zone}
+        for program, peers in programs:
+            self.guest_hosts.update(self.place(program, peer) for peer in dict.fromkeys(peers))
+
+    def place(self, program: Program, peer: int) -> int:
+        """Return where the instance or caller of a peer runs."""
+        if not _is_remote(program):
+            return peer
+        if (neighbor := self._peer_at.get(program.host)) is not None:
+            return peer if self.hosts[neighbor] == self.hosts[peer] else neighbor
+        zone = program.zone or self._host_zones.get(program.host, "")
+        if not zone and isinstance(program, NamedService) and not program.external:
+            zone = self._host_zones[program.host] = self.zones[peer]
+        region = self._region_of.get(zone) or self._region_of.get(self.zones[peer], "")
+        of_callers = not program.host and isinstance(program, ServiceCaller)
+        host = PeerlessHost(program.host, zone, region, of_callers)
+        place = self._places.setdefault(host, len(self.zones) + len(self._places))
+        self.peerless_hosts[place] = host
+        return place
+
+    def is_located(self, service: NamedService) -> bool:
+        """Return whether the zone of instances is known, or their host in a mesh without zones."""
+        if not service.external:
+            return True
+        place = self.place(service, self.owners(service)[0])
+        return bool(self.zone(place) if self._scenario.zones else self.name(place))
+
+    def zone(self, place: int) -> str:
+        """Return the zone of a place; empty if it has none, or if that is unknown."""
+        return self.zones[place] if place < len(self.zones) else self.peerless_hosts[place].zone
+
+    def name(self, place: int) -> str:
+        """Return the name of a peer, or of a host without one; empty if that has none."""
+        return self.names[place] if place < len(self.names) else self.peerless_hosts[place].name
+
+    def peerless_in(
+        self, groups: Sequence[Group], sides: Sequence[Sequence[int]] = ()
+    ) -> list[list[int]]:
+        """Return the hosts without a peer in each group of an event; random draws take none.
+
+        `sides` has the peers of a cut. A host that no group names is on the side of its zone.
+        """
+        hosts: list[list[int]] = [[] for _ in groups]
+        zones = [{self.zones[peer] for peer in side} - {""} for side in sides]
+        for place, host in self.peerless_hosts.items():
+            words = [*host.sites, "all", "rest"]
+            naming = [n for word in words for n, group in enumerate(groups) if word in group]
+            beside = [n for n, inside in enumerate(zones) if host.zone in inside]
+            if naming or beside:
+                hosts[(naming or beside)[0]].append(place)
+        return hosts
+
+    def sharing_power(self, group: Group) -> list[int]:
+        """Return the hosts without a peer that die with a group; none of an unknown location."""
+        [places] = self.peerless_in([group])
+        return [place for place in places if self.name(place) or self.zone(place)]
 
     def select(self, group: Group, rng: Random) -> list[int]:
         """Return the initial peers that a group stands for."""
@@ -54,3 +151,17 @@ class Layout:
             peers = [peers[service.place % len(peers)]]
         count = service.instances or len(peers)
         return [peers[index * len(peers) // count] for index in range(count)]
+
+    def calling_peers(self, number: int) -> list[int]:
+        """Return the peer of each program of a `[[caller]]`, given by its index."""
+        rng = Random(f"{self._scenario.seed} caller {number}")
+        return self.select(self._scenario.callers[number].peers, rng)
+
+    def in_order(self, group: Group) -> list[int]:
+        """Return the initial peers of a group, in the order of its items."""
+        rng = Random(f"{self._scenario.seed} fallback")
+        return list(dict.fromkeys(peer for item in group for peer in self.select((item,), rng)))
+
+
+def _is_remote(program: Program) -> bool:
+    return bool(program.sites) or (isinstance(program, NamedService) and program.external)

@@ -126,6 +126,8 @@ class WorkloadSettings:
     """The number of keys that are written."""
     stored_keys: int = 0
     """The number of keys that are written before the scenario begins."""
+    probes: int = 20
+    """The most changes that the simulator adds if the scenario makes none."""
 
 
 @has_grown
@@ -150,26 +152,31 @@ class NamedService:
     permanent: bool = False
     """Whether the instances are registered once, and stay listed when their host dies."""
     external: bool = False
-    """Whether the instances run outside the mesh's hosts, and so survive their peer's host."""
+    """Whether the instances do not run on their peer's host, but at `host` or in `zone`."""
     status: str = "UP"
     """`DOWN` if the instances fail their health checks for the whole run."""
     version: str = ""
     """What the `canary` of a caller refers to."""
     host: str = ""
-    """The host without a peer on which the instances run."""
+    """The host on which the instances run; it need not have a peer."""
     zone: str = ""
     """The zone of external instances; it need not have a peer."""
+    fallback: Group | None = None
+    """The peers that get the heartbeats if the instance's own one does not respond, in order;
+    None for any that does."""
+    helper: bool = False
+    """Whether a server helper marks an instance as `failing` while it serves nothing."""
 
     @property
     def sites(self) -> frozenset[str]:
-        """Its `host` and `zone`; a host crash that names one of them takes the instances down."""
+        """Its `host` and `zone`."""
         return frozenset({self.host, self.zone} - {""})
 
 
 @has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServiceCaller:
-    """Peers that look up a named service, each `lookups` times per second, and then call it."""
+    """One program attached to each of `peers`, which calls a service `lookups` times per second."""
 
     service: str
     peers: Group = ("all",)
@@ -179,10 +186,24 @@ class ServiceCaller:
     retries: int = 3
     """Further instances that a call may try."""
     timeout: float = 5.0
-    """Seconds after which an attempt without a response fails."""
+    """Seconds for an attempt to connect, and again for its response, as in httpx."""
     deadline: float | None = None
     """Seconds for a call with all its retries, like the `timeout` of a traffic rule."""
     canary: Canary | None = None
+    prefer_zone: bool = False
+    """Whether instances in the caller's zone come first, as with a client's `zone=`."""
+    keep_alive: float = 5.0
+    """Seconds for which an idle connection is reused."""
+    fallback: Group = ()
+    """The peers that a caller uses if its own one does not respond, in order."""
+    host: str = ""
+    zone: str = ""
+    """With `host` or `zone`, the callers run there, and not on their peer's host."""
+
+    @property
+    def sites(self) -> frozenset[str]:
+        """Its `host` and `zone`."""
+        return frozenset({self.host, self.zone} - {""})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -242,11 +263,13 @@ class JoinAction:
     zone: str = ""
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PauseAction:
-    """Processes are paused, as by SIGSTOP, until the event ends."""
+    """Peers are paused, as by SIGSTOP; with `host`, all other programs on their hosts too."""
 
     who: Group
+    host: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -331,6 +354,22 @@ class OverrideAction:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ErrorsAction:
+    """The instances of a named service at these peers respond with 500, and stay `UP`."""
+
+    service: str
+    who: Group = ("all",)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HangAction:
+    """The instances of a named service at these peers accept requests, and do not respond."""
+
+    service: str
+    who: Group = ("all",)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class DrainAction:
     """An operator takes zones or hosts out of service."""
 
@@ -344,7 +383,7 @@ class BroadcastAction:
     who: Group
 
 
-ServiceAction = StopAction | UnhealthyAction | OverrideAction
+ServiceAction = StopAction | UnhealthyAction | OverrideAction | ErrorsAction | HangAction
 Action = (
     CutAction
     | HealAction
@@ -363,6 +402,13 @@ Action = (
     | BroadcastAction
     | BurstAction
 )
+
+
+def affects_hosts(action: Action) -> bool:
+    """Return whether an action hits all programs on its hosts, which need not have a peer."""
+    if isinstance(action, CrashAction | PauseAction):
+        return action.host
+    return isinstance(action, CutAction | HoldAction | BlockAction | DisturbAction)
 
 
 def event_name(action: Action) -> str:

@@ -108,10 +108,14 @@ def _read(
     groups = {**blocks, **named_groups(peers, zones, regions, members)}
     mesh = PlannedMesh(peers, duration, groups, [region.name for region in regions])
     mesh.zones = [zone.name for zone in zones]
+    mesh.hosts = frozenset(host_blocks(peers, hosts)).union(
+        *({member.name, member.host} - {""} for member in members)
+    )
     services = read_services(top, mesh)
     mesh.services = list(dict.fromkeys(service.name for service in services))
-    mesh.sites = frozenset(site for service in services for site in service.sites)
     callers = read_callers(top, mesh, services)
+    mesh.sites = frozenset().union(*(service.sites for service in services))
+    mesh.sites |= {site for caller in callers for site in caller.sites}
     events = read_events(top, mesh)
     left_out = [top.text("left_out", "", limit=LEFT_OUT_LIMIT), *members_left_out(members, hosts)]
     read = Scenario(
@@ -372,6 +376,7 @@ def _workload(table: Table) -> WorkloadSettings:
         writes=table.number("writes", default.writes, most=1e6),
         keys=table.whole("keys", default.keys, least=1, most=1_000_000),
         stored_keys=table.whole("stored_keys", default.stored_keys, least=0, most=100_000),
+        probes=table.whole("probes", default.probes, least=0, most=1000),
     )
 
 

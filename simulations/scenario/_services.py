@@ -8,8 +8,8 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
-from gossamer.peers.balancing.policies import PICKERS
-from gossamer.peers.model import TTL_LEAST, TTL_MOST, BadInput, Canary, check_name
+from gossamer.peers.balancing.policies import DEFAULT_RETRIES, PICKERS
+from gossamer.peers.model import TTL_LEAST, TTL_MOST, BadInput, Canary, check_name, check_visible
 
 from ._events import DAY, PlannedMesh, check_in_mesh, read_group
 from ._groups import PEER_LIMIT, can_name_zone
@@ -23,8 +23,9 @@ _TABLE_LIMIT: Final = 10 * SERVICE_LIMIT
 INSTANCE_LIMIT: Final = 10_000
 # The name is the beginning of the ids of its instances.
 NAME_LENGTH: Final = 60
-_STATE: Final = ("permanent", "external", "status", "version", "host", "zone")
-SERVICE: Final = ("name", "instances", "peers", "place", "lease", "failover", *_STATE)
+_STATE: Final = ("permanent", "external", "status", "version", "helper")
+_PLACE: Final = ("host", "zone", "fallback")
+SERVICE: Final = ("name", "instances", "peers", "place", "lease", "failover", *_STATE, *_PLACE)
 CALLER: Final = (
     "service",
     "lookups",
@@ -34,6 +35,9 @@ CALLER: Final = (
     "timeout",
     "deadline",
     "canary",
+    "prefer_zone",
+    "keep_alive",
+    *_PLACE,
 )
 RETRY_LIMIT: Final = 100
 _TEXT_LENGTH: Final = 300
@@ -42,7 +46,15 @@ _OF_THE_WORKLOAD: Final = re.compile(r"service-[0-9]+")
 
 def can_name_service(name: str) -> bool:
     """Return whether a service that peers accept can have this name in a scenario too."""
-    return len(name) <= NAME_LENGTH and not (name.startswith("$") or "/" in name or _is_taken(name))
+    try:
+        _check_name(name)
+    except BadInput:
+        return False
+    return not (name.startswith("$") or _is_taken(name))
+
+
+def _check_name(name: str) -> None:
+    check_visible("it", check_name("it", name, NAME_LENGTH))
 
 
 def _is_taken(name: str) -> bool:
@@ -92,17 +104,33 @@ def _with_state(table: Table, service: NamedService) -> NamedService:
         raise table.error("external", "needs permanent = true or a lease as well")
     status = table.choice("status", "UP", ("UP", "DOWN"))
     version = table.text("version", "", limit=_TEXT_LENGTH)
-    return replace(service, version=version, permanent=permanent, external=external, status=status)
+    service = replace(service, version=version, status=status, helper=table.flag("helper"))
+    return replace(service, permanent=permanent, external=external)
 
 
 def _with_sites(table: Table, service: NamedService, mesh: PlannedMesh) -> NamedService:
-    host, zone = (table.text(key, "", limit=_TEXT_LENGTH) for key in ("host", "zone"))
-    if zone and not service.external:
+    if table.values.get("zone") and not service.external:
         raise table.error("zone", "needs external = true; place other instances with peers")
-    for key, name in (("host", host), ("zone", "" if zone in mesh.zones else zone)):
-        if name and (name in mesh.blocks or not can_name_zone(name)):
+    if "fallback" in table and service.lease is None:
+        raise table.error("fallback", "needs a lease: only heartbeats move to another peer")
+    host, zone = _sites(table, mesh)
+    return replace(service, host=host, zone=zone, fallback=_fallback(table, mesh))
+
+
+def _sites(table: Table, mesh: PlannedMesh) -> tuple[str, str]:
+    host, zone = (table.text(key, "", limit=_TEXT_LENGTH) for key in ("host", "zone"))
+    if host and zone and host in mesh.hosts:
+        raise table.error("zone", f"{shown(host)} has the zone of its peer: remove zone")
+    for key, name, known in (("host", host, mesh.hosts), ("zone", zone, mesh.zones)):
+        if name and name not in known and (name in mesh.blocks or not can_name_zone(name)):
             raise table.error(key, f"{shown(name)} is a group of peers: choose another name")
-    return replace(service, host=host, zone=zone)
+    return host, zone
+
+
+def _fallback(table: Table, mesh: PlannedMesh) -> Group | None:
+    if "fallback" not in table:
+        return None
+    return () if table.values["fallback"] == [] else read_initial_group(table, "fallback", mesh)
 
 
 # As in `instances = { north = 3, south = 1 }`.
@@ -130,16 +158,22 @@ def read_callers(
         table.allow(CALLER)
         if "service" not in table:
             raise table.error("service", "is missing: name the [[service]] to call")
+        host, zone = _sites(table, mesh)
         found.append(
             ServiceCaller(
                 service=read_service_name(table, names),
                 peers=_peers(table, mesh),
                 lookups=table.number("lookups", 1.0, most=1e6),
                 policy=table.choice("policy", "p2c", PICKERS),
-                retries=table.whole("retries", 3, least=0, most=RETRY_LIMIT),
+                retries=table.whole("retries", DEFAULT_RETRIES, least=0, most=RETRY_LIMIT),
                 timeout=table.seconds("timeout", 5.0, most=DAY, open=True),
                 deadline=table.seconds("deadline", 0.0, most=DAY, open=True) or None,
                 canary=_canary(table) if "canary" in table else None,
+                prefer_zone=table.flag("prefer_zone"),
+                keep_alive=table.seconds("keep_alive", 5.0, most=DAY),
+                fallback=_fallback(table, mesh) or (),
+                host=host,
+                zone=zone,
             )
         )
     return tuple(found)
@@ -164,7 +198,7 @@ def read_service_name(table: Table, names: Collection[str]) -> str:
 def _name(table: Table) -> str:
     name = table.text("name", "", limit=NAME_LENGTH)
     try:
-        check_name("it", name, NAME_LENGTH)
+        _check_name(name)
     except BadInput as error:
         raise table.error("name", str(error).removeprefix("it ")) from None
     if _is_taken(name):

@@ -36,10 +36,12 @@ def test_an_instance_in_the_zone_is_proposed_after_a_run_with_it() -> None:
     report = advise(SCENARIO, simulate(SCENARIO))
 
     [found] = report.advice
-    assert found.change == "one more instance of pay in dublin"
+    assert (
+        found.change == "one more instance of pay in dublin, and prefer_zone = true for the callers"
+    )
     assert found.helps
     assert [(each.service, each.zone) for each in found.reach] == [("pay", "dublin")]
-    assert found.reach[0].unreached < 0.1
+    assert found.reach[0].unreached == 0
 
 
 @pytest.mark.long
@@ -49,6 +51,7 @@ def test_retries_are_proposed_if_there_was_another_instance() -> None:
         SCENARIO,
         duration=8.0,  # each caller loses about one call, which must exceed 1 % of its calls
         zones=(),
+        callers=(replace(SCENARIO.callers[0], keep_alive=0.0),),
         services=(NamedService(name="pay", instances=3),),
         events=(Event(at=2, action=CrashAction(who=("p2",), host=True)),),
     )
@@ -96,3 +99,16 @@ def test_a_single_failed_call_needs_no_advice() -> None:
     rows = [replace(each, calls=50, unreached=0.02) for each in report.reach]
     once = replace(report, reach=rows)
     assert advise(SCENARIO, once) == once
+
+
+@pytest.mark.long
+def test_a_fallback_is_proposed_if_leases_ended_with_their_peer() -> None:
+    pay = replace(SCENARIO.services[0], lease=2.0, external=True, zone="dublin", fallback=())
+    scenario = replace(
+        SCENARIO, services=(pay,), events=(Event(at=1, action=CrashAction(who=("p3",))),)
+    )
+
+    advice = advise(scenario, simulate(scenario)).advice[0]
+
+    assert (advice.change, advice.helps) == ('fallback = "all" for the leases of pay', True)
+    assert not any(row.unreached for row in advice.reach)

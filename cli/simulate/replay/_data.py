@@ -73,6 +73,7 @@ def _band(band: CallBand) -> Json:
         "service": band.reach.service,
         "zone": band.reach.zone,
         "result": band.result,
+        "cause": band.reach.cause if band.reach.unreached or band.reach.outages else "",
         "failed": bool(band.reach.unreached or band.reach.outages),
         "layers": [[round(share, 3) for share in shares] for shares in band.layers],
     }
@@ -80,7 +81,8 @@ def _band(band: CallBand) -> Json:
 
 def _index_events(names: list[str], events: EventLog) -> Json:
     index = {name: number for number, name in enumerate(names)}
-    peers: list[Json] = [{"name": name, "process": [], "view": []} for name in names]
+    peers: list[Json] = [_new_host(name) for name in names]
+    hosts = _Hosts(peers, index)
     faults = []
     # Replaced, never mutated, since changes share it.
     present: list[int] = []
@@ -99,7 +101,11 @@ def _index_events(names: list[str], events: EventLog) -> Json:
                 peers[peer]["view"].append((time, index[event["member"]], status))
             case "fault":
                 groups = [[index[name] for name in group] for group in event["groups"]]
+                for group, peerless in zip(groups, event["hosts"], strict=True):
+                    group += [hosts.index[name] for name in peerless if name in hosts.index]
                 faults.append({**event, "groups": groups})
+            case "instance":
+                hosts.add_instance(event)
             case "change":
                 changes[event["change"]].update(event, peer=peer, present=present)
             case "arrival":
@@ -110,6 +116,29 @@ def _index_events(names: list[str], events: EventLog) -> Json:
                 changes[event["change"]].update(outcome=outcome, delay=delay, took=took)
     complete = [change for change in changes.values() if _is_fully_recorded(change, events)]
     return {"peers": peers, "faults": faults, "changes": _select_changes(complete)}
+
+
+def _new_host(name: str) -> Json:
+    return {"name": name, "process": [], "view": [], "instances": []}
+
+
+class _Hosts:
+    """Puts instances on their hosts; those without a peer are appended to the peers."""
+
+    def __init__(self, peers: list[Json], index: dict[str, int]) -> None:
+        self._peers = peers
+        self.index = dict(index)
+
+    def add_instance(self, event: Json) -> None:
+        if event["host"] not in self.index:
+            self.index[event["host"]] = len(self._peers)
+            self._peers.append(
+                {**_new_host(event["host"]), "zone": event["zone"], "peerless": True}
+            )
+        change = 1 if event["status"] == "running" else -1
+        self._peers[self.index[event["host"]]]["instances"].append(
+            (event["time"], event["service"], change)
+        )
 
 
 def _is_fully_recorded(change: Json, events: EventLog) -> bool:

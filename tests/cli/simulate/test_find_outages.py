@@ -179,3 +179,44 @@ def test_a_file_with_nothing_to_measure_is_refused():
     Path("mine.toml").write_text("peers = 3")
     result = gossamer("simulate", "find-outages", "mine.toml")
     assert (result.code, "no calls or writes" in result.err) == (2, True)
+
+
+CENTRAL = """
+workload = { instances = 0 }
+zone = [{ name = "a" }, { name = "b" }]
+member = [
+  { name = "a1", zone = "a", seed = true },
+  { name = "b1", zone = "b" },
+  { name = "b2", zone = "b" },
+]
+service = [{ name = "cart", peers = "a1", lease = 20, external = true, zone = "b" }]
+caller = [{ service = "cart", peers = "b1" }]
+"""
+
+
+@pytest.mark.long
+def test_leases_and_seeds_that_depend_on_one_peer_are_named():
+    report = search(CENTRAL)
+    [finding] = report.findings.values()
+    assert finding.summary == "cart is down for all callers if a1 dies"
+    assert "no heartbeat gets through a1" in finding.outages[0].cause
+    assert report.warnings[0].startswith("all leases of cart depend on a1")
+    assert report.warnings[-1].startswith("all seeds (a1) are in zone a")
+
+    report = search(CENTRAL.replace("lease = 20", 'lease = 20, fallback = "b1"'))
+    assert "a1 dies" not in str(summaries(report))
+    assert len(report.warnings) == 1
+
+
+@pytest.mark.long
+def test_the_worst_share_of_failed_calls_is_shown_and_can_be_limited():
+    mesh = REDUNDANT.replace('"db" }]', '"db", retries = 0, timeout = 1 }]')
+    report = search(mesh)
+    worst = report.as_json()["worst_failed"]
+    assert report.passed
+    assert worst["share"] > 0.02
+    assert report.worst_failed.endswith(f"of the calls of db failed, if {worst['fault']}")
+
+    limited = OutageSearch("mine.toml", 15, Path("out"), failing, max_failed=0.02).run()
+    assert summaries(limited)[0].startswith("db is degraded for all callers")
+    assert gossamer("simulate", "out/finding-1.toml", "--no-advise").code == 1

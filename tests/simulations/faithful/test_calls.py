@@ -58,17 +58,18 @@ def test_a_partition_from_the_only_instance_is_an_outage() -> None:
 
 
 def test_an_instance_in_the_callers_zone_keeps_it_reachable() -> None:
-    """Callers prefer their own zone, so the partition takes nothing from them."""
-    found = reach(CUT, ("p0", "p4"))
+    """The partition takes nothing from callers that prefer their own zone."""
+    found = reach(CUT, ("p0", "p4"), prefer_zone=True)
 
     assert (found.first, found.outage, found.told_after) == (1, 0, None)
+    assert reach(CUT, ("p0", "p4"), retries=0, duration=5.0).unreached
 
 
 @pytest.mark.long
 def test_calls_to_a_dead_host_reach_another_instance_on_a_retry() -> None:
     """Without retries, the same calls reach nothing."""
-    retried = reach(HOST_DIES, ("p0", "p1", "p2"), zones=())
-    given_up = reach(HOST_DIES, ("p0", "p1", "p2"), zones=(), retries=0)
+    retried = reach(HOST_DIES, ("p0", "p1", "p2"), zones=(), keep_alive=0.0)
+    given_up = reach(HOST_DIES, ("p0", "p1", "p2"), zones=(), keep_alive=0.0, retries=0)
 
     assert (retried.zone, retried.unreached) == ("", 0)
     assert retried.retried > 0
@@ -79,7 +80,7 @@ def test_calls_to_a_dead_host_reach_another_instance_on_a_retry() -> None:
 @pytest.mark.long
 def test_the_system_asks_for_a_connection_until_the_time_out() -> None:
     """The attempts that still wait when the cut ends reach their instance, which is a retry."""
-    found = reach(CUT, ("p0",), timeout=60.0, retries=0, duration=25.0)
+    found = reach(CUT, ("p0",), timeout=60.0, retries=0, keep_alive=0.0, duration=25.0)
 
     assert found.unreached == 0
     assert found.retried == pytest.approx(15 / 25, abs=0.05)
@@ -121,7 +122,8 @@ def test_each_outage_has_its_time() -> None:
 
 def test_samples_without_a_running_caller_are_noted() -> None:
     """The picture must not show calls there."""
-    report = run(Event(at=1, lasts=1, action=CrashAction(who=("b",))), ("p0",), duration=3.0)
+    power_failure = Event(at=1, lasts=1, action=CrashAction(who=("b",), host=True))
+    report = run(power_failure, ("p0",), duration=3.0)
 
     idle = [report.series.seconds[sample] for sample in report.series.calls[0].idle]
     assert (idle[0], idle[-1]) == pytest.approx((1, 2), abs=0.11)

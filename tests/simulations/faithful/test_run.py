@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -111,8 +112,8 @@ def test_progress_is_told_and_changes_nothing() -> None:
 
 
 def test_what_was_not_seen_is_none_and_not_zero() -> None:
-    """Without events, the report has None for all times."""
-    report = run()
+    """Without events and probes, the report has None for all times."""
+    report = run(workload=replace(CALM, probes=0))
     assert (report.convergence.changes, report.convergence.complete) == (0, 0)
     assert report.convergence.p50 is None
     assert report.convergence.max is None

@@ -112,7 +112,8 @@ def test_calls_to_a_dead_canary_fail_if_the_deadline_leaves_no_retry(rules, fail
     service = [{ name = "x", peers = "web-3" }, { name = "x", peers = "db-1", version = "v2" }]
     event = [{ at = 1, crash = "big", host = true }]
     """
-    caller = f'caller = [{{ service = "x", peers = "a", lookups = 5, timeout = 0.2, {rules} }}]'
+    client = "lookups = 5, timeout = 0.2, keep_alive = 0"
+    caller = f'caller = [{{ service = "x", peers = "a", {client}, {rules} }}]'
     [reach] = simulate(read(MESH + services + caller)).reach
     assert bool(reach.unreached) == fails
 

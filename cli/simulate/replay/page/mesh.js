@@ -3,16 +3,21 @@
 import { html, useMemo, useState } from "../dashboard/vendor/htm-preact.js";
 import { shorten } from "../dashboard/views/mesh_shapes.js";
 import { Picture } from "./picture.js";
-import { faultsAt, islands, isPresent, isRecorded, processAt, run, viewAt } from "./run.js";
+import { faultsAt, instancesAt, islands, isPresent, isRecorded, processAt, run, viewAt } from "./run.js";
 
 const TRUTH = -1;
+const SERVICES = [...new Set(run.peers.flatMap(({ instances }) => instances.map(([, service]) => service)))];
 
 export function Mesh({ time }) {
   const [chosen, choose] = useState(TRUTH);
-  const options = useMemo(() => run.peers.map(({ index, name }) => html`<option value=${index}>${name}</option>`), []);
+  const options = useMemo(() => run.peers.filter((peer) => !peer.peerless).map(({ index, name }) => html`<option value=${index}>${name}</option>`), []);
   const observer = run.peers[chosen];
   const { caption, statusOf } = perspective(observer, time);
-  const peers = run.peers.filter((peer) => processAt(peer, time)).map((peer) => ({ ...peer, status: statusOf(peer) }));
+  const peers = run.peers.filter((peer) => processAt(peer, time)).map((peer) => ({
+    ...peer,
+    status: peer.peerless ? processAt(peer, time) : statusOf(peer),
+    instanceCounts: instancesAt(peer, time),
+  }));
   const faults = isRecorded(time, "fault") ? faultsAt(time) : [];
   const groups = islands(peers, faults, time);
   return html`<section class="card" id="mesh">
@@ -26,8 +31,25 @@ export function Mesh({ time }) {
     </header>
     <${Picture} sides=${twoSides(groups, chosen)} faults=${faults.filter((fault) => !isShownAsRift(fault, groups))}
       own=${observer?.index} ownLabel=${observer && `View of ${shorten(observer.name, 24)}`}
-      onPick=${(index) => choose((current) => (current === index ? TRUTH : index))} />
+      onPick=${(index) => choose((current) => (current === index || run.peers[index].peerless ? TRUTH : index))} />
+    ${isRecorded(time, "instance") && html`<${Placement} peers=${peers} />`}
   </section>`;
+}
+
+/** Where the instances of each service run now, by zone; by host in a mesh without zones. */
+function Placement({ peers }) {
+  if (!SERVICES.length) return null;
+  const places = new Map(SERVICES.map((service) => [service, new Map()]));
+  for (const { name, zone, instanceCounts } of peers) {
+    for (const [service, count] of instanceCounts) {
+      const [where, counts] = [zone ? `in ${zone}` : `at ${name}`, places.get(service)];
+      counts.set(where, (counts.get(where) ?? 0) + count);
+    }
+  }
+  const text = (counts) => [...counts].map(([where, count]) => `${count} ${where}`).join(", ") || "none running";
+  return html`<dl class="facts placement small" tabindex="0" aria-label="Instances by service">
+    ${[...places].map(([service, counts]) => html`<dt><bdi>${service}</bdi></dt><dd>${text(counts)}</dd>`)}
+  </dl>`;
 }
 
 function perspective(observer, time) {

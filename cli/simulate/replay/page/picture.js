@@ -18,11 +18,12 @@ const STATES = {
   unknown: "left",
   "in another region": "left",
   "not tracked": "left",
+  "without a peer": "left",
 };
 const MAX_GLIDING = 300;
 
 /**
- * `sides` are one or two lists of peers, each with a `status`.  `own` is the index of the circled peer.
+ * `sides` are one or two lists of peers, each with a `status` and perhaps `instanceCounts`.  `own` is the index of the circled peer.
  * `faults` are drawn as rings around their peers, and as links between their groups.
  */
 export function Picture({ sides, own, ownLabel, faults = [], onPick }) {
@@ -30,7 +31,7 @@ export function Picture({ sides, own, ownLabel, faults = [], onPick }) {
   const size = useSize(stage);
   const peers = sides.flat();
   // Most frames change nothing, and thousands of peers take long to draw.
-  const looks = sides.map((side) => side.map(({ index, zone, status }) => [index, zone, status])).join("|");
+  const looks = sides.map((side) => side.map(({ index, zone, status, instanceCounts }) => [index, zone, status, instanceCounts])).join("|");
   const drawing = useMemo(() => {
     if (!(size?.width > 120 && peers.length)) return null;
     return html`<${Drawing} plan=${arrange(sides, size.width, size.height)} width=${size.width} ...${{ own, faults, onPick }} />`;
@@ -43,6 +44,7 @@ export function Picture({ sides, own, ownLabel, faults = [], onPick }) {
         const total = peers.filter((peer) => peer.status === status).length;
         return total > 0 && html`<span data-state=${state}>${icon(html`<path d=${SHAPES[state]} transform="scale(6)" />`)}${count(total)} ${status}</span>`;
       })}
+      ${peers.some(({ instanceCounts }) => instanceCounts?.length) && html`<span>${icon(html`<circle class="has-instances" r="3.5" />`)}runs instances</span>`}
       ${faults.length > 0 && html`<span>${icon(html`<circle class="mesh-fault ring" r="5.5" />`)}faulty host or link</span>`}
       ${own !== undefined && html`<span class="whose">${icon(html`<g class="mesh-own"><circle r="5.5" /></g>`)}${ownLabel}</span>`}
     </div>
@@ -60,14 +62,15 @@ function Drawing({ plan: { pitch, cards, sides, height }, width, own, faults, on
     <g>${sides.length > 1 && html`<${Rift} sides=${sides} cards=${cards} />`}</g>
     <g>${cards.map((card) => html`<${Zone} card=${card} isOnly=${cards.every(({ zone }) => !zone)} />`)}</g>
     <g>
-      ${placed.map(({ index, name, status, x, y }) => html`<g key=${index} class="mesh-member" data-member=${name} data-state=${STATES[status]}
+      ${placed.map(({ index, name, status, instanceCounts = [], x, y }) => html`<g key=${index} class="mesh-member" data-member=${name} data-state=${STATES[status]}
         style=${{ transform: `translate(${x}px, ${isNamed ? y - 6 : y}px)` }} onClick=${() => onPick?.(index)}>
-        <title>${name}: ${status}</title>
+        <title>${name}: ${status}${instanceCounts.length > 0 && `; runs ${instanceCounts.map(([service, total]) => `${total} of ${service}`).join(", ")}`}</title>
         <circle r=${radius * 1.2} />
         <path d=${SHAPES[STATES[status]]} transform=${`scale(${radius})`} />
         ${faulty.has(index) && html`<circle class="mesh-fault ring" r=${radius * 1.2 + 2} />`}
         ${index === own && html`<g class="mesh-own"><circle r=${Math.max(7, radius * 1.12 + 2)} /></g>`}
         ${isNamed && html`<text class="mesh-name" y=${radius * 1.2 + 12}>${shorten(name, pitch / 6.2)}</text>`}
+        ${instanceCounts.length > 0 && html`<circle class="has-instances" cx=${radius} cy=${-radius} r=${Math.max(2, radius / 4)} />`}
       </g>`)}
     </g>
     <g>${faults.flatMap(({ groups, description }) => groups.slice(1).map((group, before) => link(placed, [groups[before], group], description)))}</g>

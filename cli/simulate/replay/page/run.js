@@ -16,8 +16,18 @@ export function sampleAt(time) {
   return run.series.seconds.findLastIndex((at) => at <= time);
 }
 
-/** Return `running`, `paused`, `crashed` or `left`; undefined before the peer's first start. */
+/** Return each service that runs on a host, with the number of its instances there. */
+export function instancesAt(host, time) {
+  const counts = new Map();
+  for (const [at, service, change] of host.instances) {
+    if (at <= time) counts.set(service, (counts.get(service) ?? 0) + change);
+  }
+  return [...counts].filter(([, count]) => count > 0);
+}
+
+/** Return `running`, `paused`, `crashed`, `left` or `without a peer`; undefined before the peer's first start. */
 export function processAt(peer, time) {
+  if (peer.peerless) return "without a peer";
   const status = peer.process.findLast(([at]) => at <= time)?.[1];
   return status === "started" ? "running" : status;
 }

@@ -82,6 +82,7 @@ export function Calls({ time, seek }) {
         <p><bdi>${band.service}</bdi>${band.zone && html`<span class="quiet"> from <bdi>${band.zone}</bdi></span>`}</p>
         <p class=${band.failed ? "failed" : "quiet"}>${band.result}</p>
         <${Track} ...${{ time, seek }}><${Band} layers=${band.layers} /><//>
+        ${band.cause && html`<p class="quiet cause" title=${band.cause}>${band.cause}</p>`}
       </div>`)}
     </div>
     <div class="mesh-legend">

@@ -1,0 +1,87 @@
+"""What instances do with the requests that reach them, and the marks that their helpers set."""
+
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Final
+
+from gossamer.peers.model import GossamerError
+from gossamer.peers.model.failing import FIRST_LEASE, Counts, FailingRule, Mark, add_counts
+
+from ._tcp_call import Result, Server
+from ._truth import Provider
+from ._world import World
+
+# In seconds: between two updates of a helper's rule, and until it counts a request as stuck.
+_UPDATE_INTERVAL: Final = 0.2
+_STUCK_AFTER: Final = 1.0
+
+
+@dataclass(slots=True)
+class _Helper:
+    provider: Provider
+    rule: FailingRule = field(default_factory=FailingRule)
+    counts: list[Counts] = field(default_factory=list)
+    mark: Mark | None = None
+
+
+class Applications:
+    """Plays the servers of a run."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        # By id; a helper matters only from its first failure on.
+        self._helpers: dict[str, _Helper] = {}
+
+    def state_of(self, provider: Provider) -> Server:
+        """Return what an instance does with a request now; it may have restarted meanwhile."""
+        truth = self._world.truth
+        if not truth.accepts_calls(provider.owner, provider.subject):
+            return Server.CLOSED
+        is_stuck = self._world.is_paused(provider) or truth.hanging[provider.subject]
+        return Server.STUCK if is_stuck else Server.RESPONDS
+
+    def watch(self, provider: Provider, caller: int) -> None:
+        """Let the helper of a hanging instance notice a request from a place."""
+        world = self._world
+        is_hanging = provider.helper and world.truth.hanging[provider.subject]
+        if is_hanging and world.connects(caller, provider.place):
+            stuck = Counts(stuck=1, callers=frozenset({str(caller)}))
+            world.mesh.clock.call_at(world.now + _STUCK_AFTER, self._add, (provider, stuck))
+
+    def count(self, provider: Provider, caller: int, result: Result) -> bool:
+        """Count an attempt from a place at the instance's helper; return whether it succeeded."""
+        if result is not Result.RESPONSE:
+            return False
+        succeeded = not self._world.truth.erring[provider.subject]
+        if provider.helper:
+            failure = Counts(failed=1, callers=frozenset({str(caller)}))
+            self._add((provider, Counts(succeeded=1) if succeeded else failure))
+        return succeeded
+
+    def _add(self, counted: tuple[Provider, Counts]) -> None:
+        provider, counts = counted
+        helper = self._helpers.get(provider.id)
+        if helper is None:
+            if counts.succeeded:
+                return
+            helper = self._helpers[provider.id] = _Helper(provider)
+            self._world.mesh.clock.call_at(self._world.now, self._update, helper)
+        helper.counts.append(counts)
+
+    def _update(self, helper: _Helper) -> None:
+        world, provider = self._world, helper.provider
+        if provider not in world.truth:
+            del self._helpers[provider.id]
+            return
+        world.mesh.clock.call_at(world.now + _UPDATE_INTERVAL, self._update, helper)
+        before, helper.mark = helper.mark, helper.rule.update(world.now, add_counts(helper.counts))
+        helper.counts.clear()
+        peer = provider.renewed_at
+        if (before or helper.mark) and world.active[peer] and world.connects(provider.place, peer):
+            with suppress(GossamerError):  # the peer has lost the instance, or is full
+                world.act(
+                    peer,
+                    lambda registry, now: registry.set_failing(
+                        *provider.subject, helper.mark, FIRST_LEASE, now=now
+                    ),
+                )

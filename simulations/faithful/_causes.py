@@ -1,0 +1,127 @@
+"""Says why a call fails, from the true state of the service's instances at that moment."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from enum import Enum
+from typing import NamedTuple
+
+from gossamer.peers.model import Lookup
+from gossamer.simulations.report import FailureReason, listed
+
+from ._callers import Caller
+from ._truth import Provider
+from ._world import World
+
+
+class Cause(NamedTuple):
+    """Why a call failed or stalled."""
+
+    reason: FailureReason
+    text: str
+    """Completes "the service is down: …"."""
+    is_total: bool = False
+    """Whether no instance could have served the call."""
+
+
+class _Condition(Enum):
+    """The state of an instance for one caller; the text completes "2 instances are …"."""
+
+    CUT_OFF = "cut", "{where}, behind the cut"
+    DEAD_HOST = "dead", "{where}, on {hosts} without power"
+    DEAD_PEER = "dead", "{where}, down with {their} peer"
+    STOPPED = "dead", "stopped"
+    UNHEALTHY = "dead", "DOWN"
+    OUT_OF_SERVICE = "unlisted", "out of service"
+    EXPIRED = "unlisted", "running, but not listed: no heartbeat gets through {owners}"
+    UNLISTED = "unlisted", "running, but not listed for the caller"
+    PAUSED = "timeout", "{where}, paused"
+    HANGING = "timeout", "UP, but hanging"
+    ERRORS = "error", "UP, but responding with errors"
+
+    def __init__(self, reason: FailureReason, text: str) -> None:
+        self.reason: FailureReason = reason
+        self.text = text
+
+
+_TIMED_OUT = Cause("timeout", "calls time out on a lossy or slow path to a running instance")
+
+
+def diagnose(world: World, caller: Caller, found: Lookup, tried: Provider | None) -> Cause:
+    """Return the cause of a call that found no instance, or whose attempt at `tried` fails."""
+    shown = {instance.id for instance in found}
+    mesh = world.reach.meshes[caller.peer]
+    # It may have restarted since the attempt began.
+    tried = tried and world.truth.latest(tried.service, tried.id)
+    providers = [
+        provider
+        for provider in world.truth.known(caller.service)
+        if provider is tried
+        or provider.id in shown
+        or (world.reach.meshes[provider.owner] == mesh and not provider.is_retired)
+    ]
+    if not providers:
+        return Cause("unlisted", "it has no instance in the caller's region", is_total=True)
+    groups: dict[_Condition | None, list[Provider]] = {}
+    for provider in providers:
+        condition = _condition(world, caller, provider, is_listed=provider.id in shown)
+        groups.setdefault(condition, []).append(provider)
+    faulty = [condition for condition in _Condition if condition in groups]
+    main = _condition(world, caller, tried, is_listed=True) if tried else next(iter(faulty), None)
+    if main is None:
+        return _TIMED_OUT if tried else Cause("unlisted", "no listed instance is routed")
+    # While some instance works, the other faults did not fail this call.
+    named = [main] if None in groups else faulty
+    text = "; ".join(
+        _describe(world, condition, groups[condition], len(providers), shown) for condition in named
+    )
+    reason: FailureReason = "unlisted" if tried is None and main.reason != "cut" else main.reason
+    return Cause(reason, text, is_total=None not in groups)
+
+
+def _condition(
+    world: World, caller: Caller, provider: Provider, *, is_listed: bool
+) -> _Condition | None:
+    truth, subject = world.truth, provider.subject
+    has_ended = provider not in truth
+    is_reachable = world.connects(caller.place, provider.place)
+    expires = provider.lease is not None and not caller.is_detached
+    checks = (
+        (provider.place in truth.dark, _Condition.DEAD_HOST),
+        (has_ended and not world.present[provider.owner], _Condition.DEAD_PEER),
+        (has_ended, _Condition.STOPPED),
+        (world.is_paused(provider), _Condition.PAUSED),
+        (not is_reachable, _Condition.CUT_OFF),
+        (truth.unhealthy[subject], _Condition.UNHEALTHY),
+        (not (is_listed or truth.is_in_service(provider)), _Condition.OUT_OF_SERVICE),
+        (not is_listed, _Condition.EXPIRED if expires else _Condition.UNLISTED),
+        (truth.hanging[subject], _Condition.HANGING),
+        (truth.erring[subject], _Condition.ERRORS),
+    )
+    return next((condition for applies, condition in checks if applies), None)
+
+
+def _describe(
+    world: World, condition: _Condition, group: Sequence[Provider], total: int, shown: set[str]
+) -> str:
+    is_one, layout = len(group) == 1, world.layout
+    if len(group) < total:
+        subject = f"{len(group):,} of its {total:,} instances"
+    else:
+        subject = "its only instance" if is_one else f"its {total:,} instances"
+    places = list(dict.fromkeys(provider.place for provider in group))
+    state = condition.text.format(
+        where=_where(world, places),
+        hosts="hosts" if places[1:] else "a host",
+        their="its" if is_one else "their",
+        owners=listed(list(dict.fromkeys(layout.names[provider.owner] for provider in group))),
+    )
+    is_stale = condition.reason == "dead" and any(provider.id in shown for provider in group)
+    return f"{subject} {'is' if is_one else 'are'} {state}{', but still listed' * is_stale}"
+
+
+def _where(world: World, places: Sequence[int]) -> str:
+    if all(zones := list(dict.fromkeys(map(world.layout.zone, places)))):
+        return f"in {listed(zones)}"
+    names = list(map(world.layout.name, places))
+    return f"at {listed(names)}" if all(names) else "outside the mesh"

@@ -1,0 +1,64 @@
+"""Finds the times at which a run could not observe calls or lookups."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Sequence
+from typing import Final
+
+from ._durations import Span, common_spans
+from ._results import Reach, SimulationReport
+
+# In seconds. Calls come at random, so a shorter fault may pass without one.
+_SHORTEST_FAULT: Final = 5.0
+
+
+def callers_gap(report: SimulationReport, rows: Sequence[Reach]) -> str:
+    """Return when the callers of these rows did not run; empty if some always did."""
+    for service, group in _observers(report, rows).items():
+        if spans := common_spans([row.unobserved for row in group]):
+            longest = max(spans, key=lambda span: span.seconds)
+            who = f"no caller of {service}" if service else "no caller"
+            return f"{who} ran from second {longest.at:g} to {longest.until:g}"
+    return ""
+
+
+def calls_gap(report: SimulationReport, rows: Sequence[Reach]) -> str:
+    """Return why these rows have not observed all faults; empty if they have."""
+    if gap := callers_gap(report, rows):
+        return gap
+    seconds = report.series.seconds
+    series = {(calls.service, calls.zone): calls for calls in report.series.calls}
+    for service, group in _observers(report, rows).items():
+        sampled = [series[key] for row in group if (key := (row.service, row.zone)) in series]
+        counts = [n for calls in sampled for n in (calls.first, calls.retried, calls.unreached)]
+        for fault in _faults(report) if counts else ():
+            samples = slice(bisect_left(seconds, fault.at), bisect_left(seconds, fault.until) + 1)
+            if not any(any(calls[samples]) for calls in counts):
+                what = f"no call of {service}" if service else "no call"
+                return f"{what} was made during the fault at second {fault.at:g}"
+    return ""
+
+
+def lookups_gap(report: SimulationReport, service: str) -> str:
+    """Return the event after which nobody looked up a service, or any; empty if there is none."""
+    for period in report.events:
+        of_service = [row.lookups for row in period.services if row.service == service]
+        made = sum(totals.made for totals in of_service) if service else period.lookups.made
+        is_long = period.seconds >= _SHORTEST_FAULT * period.times
+        if is_long and not made and period.event not in ("start", "heal"):
+            return f"no lookup was made after the {period.event} at second {period.at:g}"
+    return ""
+
+
+# The workload's services are alike, and some are rarely called; so they observe together.
+def _observers(report: SimulationReport, rows: Sequence[Reach]) -> dict[str, list[Reach]]:
+    groups: dict[str, list[Reach]] = {}
+    for row in rows:
+        groups.setdefault(row.service if report.services else "", []).append(row)
+    return groups
+
+
+def _faults(report: SimulationReport) -> list[Span]:
+    spans = (Span(event.at, event.until or report.duration) for event in report.timeline)
+    return [span for span in spans if span.seconds >= _SHORTEST_FAULT]

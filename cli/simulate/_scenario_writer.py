@@ -108,6 +108,8 @@ def left_out(mesh: Mesh) -> list[str]:
         for gap, names in (gaps | mesh.gaps).items()
         if names
     ]
+    if any(kind.lease for service in mesh.services for kind in service.instances):
+        said.append("the other peers that get the heartbeats of leases; name them as fallback")
     if mesh.keys > _KEYS:
         said.append(f"all but {_KEYS} of {mesh.keys:,} keys")
     if (zones := len({peer.zone for peer in mesh.peers})) > ZONE_LIMIT:
@@ -275,6 +277,8 @@ def _workload(mesh: Mesh, kept: Sequence[Service], rest: Sequence[Service]) -> I
         yield ""
         yield "# Peers do not know the callers of a service. Here each peer looks it up. Name"
         yield "# others with peers = …, and another rate than once a second with lookups = …"
+        yield "# Callers without a peer take zone = … and fallback = …; clients with zone= take"
+        yield "# prefer_zone = true."
 
 
 def _with_sites(service: Service, hosts: Mapping[str, str], zones: Mapping[str, str]) -> Service:
@@ -304,6 +308,8 @@ def _service(
         yield "[[service]]"
         yield f"name = {toml_value(name)}{_renamed(service.name, name)}"
         yield from toml_lines(_given(instances=counts, **kind._asdict(), failover=failover))
+        if kind.lease:
+            yield 'fallback = []  # unknown: the other peers that these programs know, or "all"'
     if service.elsewhere and not failover:
         yield "# It has no failover rule, so one instance stands for all in another region."
 
@@ -408,7 +414,7 @@ def _named(
     found = {name: name for name in names if fits(name) and name not in reserved}
     for name in names:
         if name not in found:
-            new = name.replace("/", ".")
+            new = "".join(filter(str.isprintable, name.replace("/", ".")))
             if not fits(new) or new in reserved or len(new.encode()) > _LONGEST_NAME:
                 new = f"{prefix}{new}".encode()[:_LONGEST_NAME].decode("utf-8", "ignore").strip()
             new = new if name else _NO_ZONE

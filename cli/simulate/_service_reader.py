@@ -16,6 +16,10 @@ from gossamer.peers.model import FAILOVER_KEYS, TRAFFIC_KEYS, BadInput, Traffic,
 
 from ._mesh_facts import Gaps, Kind, Region, Service
 
+_INHERITED_ZONES = (
+    "the zones of instances outside the mesh that have only inherited their peer's; set zone"
+)
+
 
 def is_local(host: str) -> bool:
     """Return whether an address means "this machine"."""
@@ -98,7 +102,10 @@ class ServiceReader:
                 self._gaps["instances of members that are gone"].append(name)
                 continue
             zone = instance["zone"] if external and self._has_zones else None
-            if instance["zone"] not in (None, zone, self._members[member]["zone"]):
+            if zone and instance.get("zone_from"):
+                zone = None
+                self._gaps[_INHERITED_ZONES].append(name)
+            elif instance["zone"] not in (None, zone, self._members[member]["zone"]):
                 self._gaps["zones of instances that differ from their member's"].append(name)
             if instance.get("permanent") and instance.get("checks"):
                 self._gaps["health checks of permanent instances"].append(name)
@@ -111,7 +118,12 @@ class ServiceReader:
                 host=host,
                 zone=zone or "",
             )
-            counts[kind][member] += 1
+            owner = instance["owner"]
+            if kind.lease and owner != member and owner in self._members:
+                # Its lease depends on its owner, and its calls on the other member's host.
+                counts[kind._replace(external=True, host=_ip(instance))][owner] += 1
+            else:
+                counts[kind][member] += 1
         return counts
 
     def _only_host(self, instances: Sequence[Json]) -> str:
@@ -153,7 +165,8 @@ class ServiceReader:
             return owner, False
         outlives_owner = _outlives_owner(instance)
         if outlives_owner and neighbor is not None:
-            self._gaps["the owners of instances on another member's host"].append(name)
+            if not instance["ttl"]:
+                self._gaps["the owners of instances on another member's host"].append(name)
             return neighbor, False
         missing = "hosts" if neighbor is None else "owners or hosts"
         self._gaps[f"the {missing} of instances that are not at their owner's address"].append(name)

@@ -173,6 +173,28 @@ def test_external_instances_keep_their_zones(described):
     assert [item.zone for item in scenario.services] == ["z", "zone-all"]
 
 
+def test_an_inherited_zone_is_unknown(described):
+    instance = {"address": "10.0.0.9", "permanent": True, "zone": "z", "zone_from": "a"}
+    scenario = described([instance])
+    assert scenario.services[0].zone == ""
+    assert "inherited their peer's; set zone (db)" in scenario.left_out
+
+
+def test_a_lease_keeps_its_owner_and_its_host_and_gets_no_fallback(described):
+    scenario = described([{"address": "10.0.0.2", "ttl": 30}])
+    [service] = scenario.services
+    assert (service.peers, service.fallback) == (("a",), ())
+    assert Layout(scenario).place(service, 0) == 2
+    assert "heartbeats" in scenario.left_out
+
+
+def test_a_name_that_peers_no_longer_accept_is_changed(tmp_path):
+    scenario = scenario_of(
+        tmp_path, peers=[Peer("a", "")], services=[Service("👩\u200d💻", at(a=1))]
+    )
+    assert scenario.services[0].name == "👩💻"
+
+
 def test_a_canary_is_not_read_as_a_parameter(described):
     rule = {"key": "gossamer/traffic/db", "value": 'canary = "$v2 5%"'}
     responses = {routes.kv_items("gossamer/traffic/").path: {"items": [rule]}}

@@ -167,7 +167,7 @@ bench: $(VENV)/.installed
 	@$(BIN)/python -m benchmarks budget $${AGAINST:+--against "$$AGAINST"} $${ONLY:+--only $$ONLY} \
 		$${TRIALS:+--trials "$$TRIALS"} $${ALL:+--all} $${SHORT:+--short}
 
-# Nothing else may run on the machine meanwhile. It takes about twelve minutes.
+# Nothing else may run on the machine meanwhile. It takes about twenty minutes.
 reality: $(VENV)/.installed-test
 	@$(BIN)/python -m benchmarks reality
 

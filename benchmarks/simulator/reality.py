@@ -1,6 +1,6 @@
 """Compare meshes of real processes with the predictions of the simulator.
 
-    python -m benchmarks reality            # 32 and 64 peers: under eleven minutes, as root
+    python -m benchmarks reality            # 32 and 64 peers: about twenty minutes, as root
     python -m benchmarks reality --peers 32 --trials 3
 
 The peers share this machine. As root, half of them run on each of two hosts (network namespaces of
@@ -17,7 +17,7 @@ The figures are:
 - heal: the time from the end of a cut of 20 s until all peers list one another as alive.
 
 Every figure is the median over all trials.
-As root, a second table follows: the calls of programs during a partition, from `reality_calls.py`.
+As root, the tables of `reality_calls.py`, `reality_faults.py` and `reality_loss.py` follow.
 Run no other programs on the machine at the same time.
 """
 
@@ -36,6 +36,7 @@ from real.lab import Host, NetworkLab, open_network_lab
 from real.namespaces import unavailable
 
 from benchmarks.simulator.reality_calls import compare as compare_calls
+from benchmarks.simulator.reality_faults import compare as compare_faults
 from benchmarks.simulator.reality_loss import main as compare_loss
 from benchmarks.support.options import argument_parser
 from benchmarks.support.processes import clean_up_at_sigterm
@@ -255,7 +256,7 @@ def main() -> None:
                 predict(peers, costs, pool, simulated)
     sys.stdout.write(table(found))
     if unavailable() is None:
-        sys.stdout.write(f"\n{compare_calls()}\n")
+        sys.stdout.write(f"\n{compare_calls()}\n{compare_faults()}\n")
         compare_loss()
 
 

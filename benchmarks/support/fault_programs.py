@@ -1,8 +1,8 @@
 """The server and the caller of `reality_faults`, attached to the peers in their plan.
 
 Arguments: `serve` or `call`, and the plan as JSON. Both print a line when they are ready.
-The server responds with 500 from one SIGUSR1 to the next. The caller then reads the time of its end,
-and prints whether each call succeeded.
+The server responds with 500 from one SIGUSR1 to the next. The caller then reads the time of its
+end, and prints whether each call succeeded.
 """
 
 import json

@@ -66,6 +66,8 @@ _GRAVE = {
     "isolated": "is probably cut off",
     "disk": "cannot write to its disk",
 }
+# The components whose problem is no failure, each with its title.
+_COMPONENTS = {"restore": "has data that its mesh lacks", "installation": "needs a restart"}
 
 
 class ProblemJson(TypedDict):
@@ -480,6 +482,7 @@ def _this_peer(info: PeerInfo, said: Collection[str], past: Past) -> Iterator[Pr
         yield Problem("warning", "peer", f"{own} is leaving the mesh", "It was told to stop.")
     for each in info.failing:
         title = f"{each.name} of {own} {'has failed' if each.running else 'does not run'}"
+        title = f"{own} {_COMPONENTS[each.name]}" if each.name in _COMPONENTS else title
         yield Problem("warning", "peer", title, _sentence(each.reason), each.since)
     for text in info.nearly_full:
         yield Problem("warning", "peer", f"{own} is near a limit", _sentence(text))

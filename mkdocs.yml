@@ -84,6 +84,7 @@ nav:
       - Python: reference/reference.md
       - Scenarios: reference/scenarios.md
       - Limits: reference/limits.md
+      - Older releases: reference/rollback.md
       - Tested clients: reference/compatibility.md
   - Explanation:
       - How it works: explanation/how-it-works.md

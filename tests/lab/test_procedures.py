@@ -1,40 +1,57 @@
 """The manual's procedures on three hosts, under a stream of calls, DNS queries and KV reads.
 
 The commands come from the pages. Each host has its own root directory, `nobody` stands for the user
-`gossamer`, the package is already installed, and `Machine` plays systemd with the real unit file.
+`gossamer`, and `Machine` plays systemd with the real unit file. The hosts have no network, so pip
+installs only Gossamer, and its dependencies are those of the tests.
 """
 
 import http.client
+import itertools
+import json
 import pwd
 import re
 import shutil
+import ssl
 import sys
+import sysconfig
 import threading
+import tomllib
 from collections import Counter
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from textwrap import dedent
 
 import dns.resolver
 import pytest
 from manual import manual_page
 from real.command_line import gossamer
 from real.namespaces import needs_namespaces, only_lab
-from real.processes import GOSSAMER, eventually
+from real.needed import outside_ci
+from real.processes import eventually
+from releases.versions import earlier_version
+from samples.certificates import identity
 from samples.deployed import DEPLOY
 
+from gossamer import __version__
 from gossamer.client import Client
 
 pytestmark = [*needs_namespaces(), pytest.mark.long, only_lab]
 
 UNIT = (DEPLOY / "gossamer.service").read_text().replace("%N", "gossamer")
-INSTALLATION = ("python3 -m venv", "/opt/gossamer/bin/pip", "useradd")
+SOURCES = ("src", "gossip", "peers", "cli", "simulations")
+OFFLINE = "PIP_NO_INDEX=1 PIP_NO_DEPS=1 PIP_NO_BUILD_ISOLATION=0 PIP_DISABLE_PIP_VERSION_CHECK=1"
+# What deploy.md said in 0.13.0, in place of its first five lines.
+OLD_INSTALLATION = "python3 -m venv /opt/gossamer\n/opt/gossamer/bin/pip install .\n"
 TOKENS = "security.md", "Turn on tokens in a running mesh"
 
 
 def blocks(page, heading):
     section = manual_page(page).read_text().partition(f"# {heading}\n")[2]
-    return re.findall(r"```\w*\n(.*?)```", section.partition("\n## ")[0], re.DOTALL)
+    section = re.split(r"\n##+ ", section)[0]
+    fenced = re.findall(r"```(\w*)\n(.*?)```", section, re.DOTALL)
+    return [dedent(block) for language, block in fenced if language != "console"]
 
 
 class StepFailed(Exception):
@@ -51,33 +68,48 @@ class Machine:
         for directory in ("etc/systemd/system", "backup", "deploy", "www"):
             (root / directory).mkdir(parents=True)
         (root / "www/health").touch()
+        self.libraries = f"PYTHONPATH={root.parent / 'libraries'}"
+        self.exports = ""
+
+    def check_out(self, checkout):
+        for name in SOURCES:
+            shutil.rmtree(self.root / name, ignore_errors=True)
+            skipped = shutil.ignore_patterns("__pycache__", "results")
+            shutil.copytree(checkout / name, self.root / name, symlinks=True, ignore=skipped)
+        for name in ("pyproject.toml", "README.md", "LICENSE"):
+            shutil.copy(DEPLOY.parent / name, self.root)
 
     def localize(self, text):
-        text = re.sub(r"(?<![\w/])/(etc|var|backup)/", rf"{self.root}/\1/", text)
+        text = re.sub(r"(?<![\w/])/(etc|var|backup|opt)/", rf"{self.root}/\1/", text)
         text = text.replace("-o gossamer", "-o nobody")
         return text.replace("-g gossamer", f"-g {self.user.pw_gid}")
 
     def run(self, script):
-        for line in self.localize(script).splitlines():
-            if line.startswith("systemctl"):
-                self.systemctl(line.split()[1])
-            elif not line.startswith(INSTALLATION):
-                setup = f"cd {self.root}; PATH={Path(sys.executable).parent}:$PATH"
-                done = self.host.run("sh", "-c", f"{setup}; {line}", limit=120)
+        """Run commands in a shell until one fails; return their output."""
+        path = f"PATH=/opt/gossamer/bin:{Path(sys.executable).parent}:$PATH"
+        setup = f"cd {self.root}; export {path} {self.libraries} {OFFLINE}\n{self.exports}"
+        output = ""
+        for part in re.split(r"(?m)^(systemctl .*|useradd .*)$", script):
+            if part.startswith("systemctl"):
+                self.systemctl(part.split()[1])
+            elif part.strip() and not part.startswith("useradd"):
+                done = self.host.run("sh", "-ec", self.localize(setup + part), limit=300)
                 if done.returncode:
-                    raise StepFailed(f"{line}: {done.returncode}: {done.stderr[-1000:]}")
+                    raise StepFailed(f"{part.strip()}: {done.returncode}: {done.stderr[-1000:]}")
+                output += done.stdout
+        return output
 
     def systemctl(self, action):
         if action in ("stop", "restart"):
             self.peer.process.terminate()
             assert self.peer.wait() == 0
         if action != "stop":
-            flags = self.localize(re.search(r"ExecStart=\S+ run (.*)", UNIT)[1]).split()
+            command, _, *flags = self.localize(re.search(r"ExecStart=(.*)", UNIT)[1]).split()
             user = f"setpriv --reuid {self.user.pw_uid} --regid {self.user.pw_gid} --clear-groups"
             # The checkout may be in root's home directory.
             user += " --inh-caps +dac_read_search --ambient-caps +dac_read_search"
             environment = re.findall(r"Environment=(.*)", UNIT)
-            program = [*user.split(), "env", *environment, *GOSSAMER]
+            program = [*user.split(), "env", *environment, self.libraries, command]
             self.peer = self.host.peer("", *flags, program=program)
 
     def start_service(self):
@@ -129,9 +161,17 @@ def traffic(host, machines):
 
 @pytest.fixture
 def machines(lab):
-    """Three deployed hosts; all run `orders`, and only the last runs `db`."""
+    return deploy(lab, DEPLOY.parent, *blocks("deploy.md", "2. Start the peers"))
+
+
+def deploy(lab, checkout, commands):
+    """Return three deployed hosts; all run `orders`, and only the last runs `db`."""
     root = Path(lab.stack.enter_context(TemporaryDirectory()))
     root.chmod(0o755)
+    (root / "libraries").mkdir()
+    for library in Path(sysconfig.get_path("purelib")).iterdir():
+        if not library.name.startswith(("gossamer", "pip")):
+            (root / "libraries" / library.name).symlink_to(library)
     deployed = [Machine(lab.host(f"web-{n}"), root / f"web-{n}", lab.stack) for n in (1, 2, 3)]
     gossamer("keygen", str(root / "mesh.key"))
     settings = (DEPLOY / "gossamer.toml").read_text()
@@ -144,7 +184,8 @@ def machines(lab):
         shutil.copy(DEPLOY / "gossamer.service", machine.root / "deploy")
         (machine.root / "deploy/gossamer.toml").write_text(machine.localize(settings))
         machine.start_service()
-        machine.run(*blocks("deploy.md", "2. Start the peers"))
+        machine.check_out(checkout)
+        machine.run(commands)
         for name in ("orders", "db") if machine is deployed[-1] else ("orders",):
             file = machine.root / f"etc/gossamer/services/{name}.toml"
             file.write_text(service.replace("orders", name))
@@ -194,7 +235,7 @@ def test_no_procedure_fails_a_request(lab, machines, record_property):
         machine.peer.kill()
         shutil.rmtree(machine.root / "var")
     for machine in machines:
-        machine.run(*blocks("operations.md", "Restore"))
+        machine.run(*blocks("operations.md", "Restore a data directory"))
     wait_for_services(machines, orders=3)
     for machine in machines:
         machine.run("timeout 90 sh -c 'until gossamer kv get mode | grep live; do sleep 1; done'")
@@ -205,3 +246,116 @@ def test_an_upgrade_with_a_wrong_key_stops_at_the_first_host(machines):
     first.run("gossamer keygen wrong.key\ncp wrong.key /var/lib/gossamer/mesh.key")
     with pytest.raises(StepFailed, match=r"until gossamer ready.*: 124:"):
         first.run(*blocks("operations.md", "Upgrade"))
+
+
+def secure(machines):
+    """Turn on tokens and TLS as security.md says; return a function that sends a request."""
+    authority = identity("ca")
+    certificate = identity("127.0.0.1", authority)
+    [tokens, _] = blocks("security.md", "Create tokens")
+    token = tomllib.loads(tokens)["ops"]["token"]
+    files = {"ca.pem": authority.public, "peer.pem": certificate.public}
+    files |= {"peer.key": certificate.pem, "tokens.toml": tokens.encode()}
+    for machine in machines:
+        for name, content in files.items():
+            (machine.root / name).write_bytes(content)
+        machine.run(blocks("security.md", "Encrypt HTTP")[1])
+        for setting in (
+            'http-cert = "/etc/gossamer/peer.pem"',
+            'http-key = "/etc/gossamer/peer.key"',
+        ):
+            machine.run(f"sed -i '1i {setting}' /etc/gossamer/gossamer.toml")
+        [exports] = blocks("operations.md", "Operations: upgrade, rollback, backup")
+        machine.exports = exports.replace("=TOKEN", f"={token}")
+        machine.run(blocks(*TOKENS)[1])
+    context = ssl.create_default_context(cadata=authority.public.decode())
+
+    def send(method, path, body):
+        connection = http.client.HTTPSConnection("127.0.0.1", 8761, context=context, timeout=30)
+        with closing(connection):
+            connection.request(method, path, body, {"Authorization": f"Bearer {token}"})
+            response = connection.getresponse()
+            return response.status, response.read()
+
+    return lambda machine, method, path, body=None: machine.host.call(
+        partial(send, method, path, body)
+    )
+
+
+@contextmanager
+def writes(machines, ask):
+    """Write keys at each host in turn; yield those that were acknowledged."""
+    stop, acknowledged, statuses = threading.Event(), set(), Counter()
+
+    def loop():
+        for number, machine in enumerate(itertools.cycle(machines)):
+            if stop.wait(0.1):
+                return
+            with suppress(OSError, http.client.HTTPException):  # this peer restarts
+                status, _ = ask(machine, "PUT", f"/v1/kv/drill/{number}?replicas=1", b"written")
+                statuses[status] += 1
+                if status == 201:
+                    acknowledged.add(f"drill/{number}")
+
+    thread = threading.Thread(target=loop)
+    thread.start()
+    try:
+        yield acknowledged
+    finally:
+        stop.set()
+        thread.join()
+    assert statuses.keys() <= {201, 503}, statuses
+    assert statuses[201] > max(30, 10 * statuses[503]), statuses
+
+
+@outside_ci
+def test_the_drill(lab, tmp_path, record_property):
+    def read(machine, path):
+        return json.loads(ask(machine, "GET", path)[1])
+
+    def values(machine):
+        items = read(machine, "/v1/kv?recurse=true").get("items", ())
+        return {item["key"]: item["value"] for item in items}
+
+    def on_each_host(heading, release):
+        for machine in machines:
+            machine.run(*blocks("operations.md", heading))
+            assert read(machine, "/v1/info")["version"] == release
+
+    def old_files():
+        paths = (path for machine in machines for path in machine.root.glob("opt/*/lib/**/*.py"))
+        return {path: (path.stat().st_ino, path.stat().st_mtime_ns) for path in paths}
+
+    earlier_version(tmp_path / "old", "7790b951")
+    [commands] = blocks("deploy.md", "2. Start the peers")
+    machines = deploy(lab, tmp_path / "old", OLD_INSTALLATION + commands.split("\n", 5)[5])
+    ask, installed = secure(machines), old_files()
+    machines[0].run("gossamer register pg --id pg-1 --address 10.9.0.1 --port 5432 --permanent")
+    for machine in machines:
+        machine.check_out(DEPLOY.parent)
+
+    with writes(machines, ask) as acknowledged:
+        on_each_host("Upgrade", __version__)
+        on_each_host("Roll back", "0.13.0")
+        on_each_host("Upgrade", __version__)
+    record_property("writes", len(acknowledged))
+    assert old_files() == installed != {}
+    eventually(lambda: all(acknowledged <= values(machine).keys() for machine in machines), 60)
+    on_each_host("Back up", __version__)
+
+    for step in blocks("operations.md", "Rehearse"):
+        for machine in machines:
+            machine.run(step)
+    for machine in machines:
+        machine.run("timeout 60 sh -c 'until gossamer ready; do sleep 1; done'")
+        assert values(machine) == {}
+    machines[1].run("gossamer kv put mode newer --replicas 2")
+    merge, _ = blocks("operations.md", "Restore")
+    for machine in machines:
+        machine.run(merge)
+
+    for machine in machines:
+        eventually(lambda: acknowledged <= values(machine).keys(), 60)  # noqa: B023
+        assert values(machine)["mode"] == "newer"
+        assert "10.9.0.1" in machine.run("gossamer lookup pg")
+        eventually(lambda: "all is well" in machine.run("gossamer info"), 60)  # noqa: B023

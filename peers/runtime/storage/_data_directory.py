@@ -44,6 +44,8 @@ LOCK = "lock"
 FLUSH_REQUEST = "flush"
 # Marks a directory that was restored from a snapshot; see `_unmerged.py`.
 RESTORED = "restored"
+UNKNOWN_AGE = 3 * 24 * 3600
+"""The seconds that count for a backup without a timestamp: more than deletions are remembered."""
 # A peer's name and the ids of its mesh take less than a thousand bytes.
 _SIZE_LIMIT = 65_536
 # 2025-01-01, before the first release: a clock that shows less has not been set yet.
@@ -76,6 +78,8 @@ class DataDirectory(StoredIdentity):
         self.was_here = bool(self.epoch) and not self.is_of_another
         self.signed = _read_sign(lock)
         self.is_restored = (directory / RESTORED).exists()
+        self.had_lock = True
+        """False for a new directory, and for one that was copied without its timestamp."""
 
     @classmethod
     def open(
@@ -98,12 +102,13 @@ class DataDirectory(StoredIdentity):
         path = Path(directory)
         try:
             path.mkdir(parents=True, exist_ok=True)
+            had_lock = (path / LOCK).exists()
             lock = _open_lock(path / LOCK)
         except OSError as error:
             raise _unusable(path, error) from error
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            return cls(path, name, lock, cluster)
+            storage = cls(path, name, lock, cluster)
         except BlockingIOError:
             os.close(lock)
             raise ConfigError(
@@ -117,6 +122,8 @@ class DataDirectory(StoredIdentity):
         except ConfigError:
             os.close(lock)
             raise
+        storage.had_lock = had_lock
+        return storage
 
     def begin_epoch(self, wall_ms: int) -> int:
         """Begin a new life at this time of the clock; write and return its epoch."""

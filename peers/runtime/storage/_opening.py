@@ -26,7 +26,7 @@ from gossamer.peers.model import ConfigError
 from gossamer.peers.state.disk import SavedState, StoredState, disk_age, mesh_of
 from gossamer.peers.system.log import logger
 
-from ._data_directory import RESTORED, DataDirectory, kept_mesh, kept_sign
+from ._data_directory import RESTORED, UNKNOWN_AGE, DataDirectory, kept_mesh, kept_sign
 from ._database import (
     NAME,
     RegistryFile,
@@ -230,6 +230,8 @@ class EarlierLife(NamedTuple):
         cls, directory: Path, storage: DataDirectory, wall: float, worker: Worker
     ) -> Self:
         """Read the records with a worker, which then does all other work with the file."""
+        if not storage.had_lock and files_of(directory / NAME):
+            storage.signed = wall - UNKNOWN_AGE
         age = disk_age(storage.signed, wall)
         if storage.is_of_another:
             move = partial(set_mesh_aside, directory, storage, is_intended=not storage.is_restored)

@@ -37,6 +37,7 @@ from ._data_directory import (
     LOCK,
     RESTORED,
     STATE,
+    UNKNOWN_AGE,
     is_in_use,
     kept_mesh,
     kept_name,
@@ -51,8 +52,6 @@ _FORMAT = 1
 _MAX_TEXT_BYTES = 1 << 20
 _FLUSH_TIMEOUT = 10.0
 _SCRATCH = ".snapshot-"
-# In seconds. Peers remember a deletion for two days.
-_UNKNOWN_AGE = 3 * 24 * 3600
 
 
 class Snapshot(NamedTuple):
@@ -127,7 +126,7 @@ def restore_snapshot(file: Path, directory: Path) -> Snapshot:
         _require_unused(directory)
         with scratch_directory(directory, _SCRATCH) as staging:
             snapshot = _unpack(file, staging, label=str(file))
-            assumed_at = min(snapshot.saved_at, time.time() - _UNKNOWN_AGE)
+            assumed_at = min(snapshot.saved_at, time.time() - UNKNOWN_AGE)
             write_sign(staging, snapshot.data_at or assumed_at)
             (staging / RESTORED).touch()
             # The timestamp of an earlier peer would pass for the age of the restored data.

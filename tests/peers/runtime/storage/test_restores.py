@@ -202,7 +202,7 @@ def without_age(file):
             archive.add(unpacked / name, name)
 
 
-@pytest.mark.parametrize("source", ["copy", "snapshot", "snapshot of 0.13.0"])
+@pytest.mark.parametrize("source", ["copy", "copy without lock", "snapshot", "snapshot of 0.13.0"])
 async def test_an_old_snapshot_revives_nothing(autojump_clock, site, tmp_path, monkeypatch, source):
     await site.stop(3)
     first, other = site.peers[1], site.peers[2]
@@ -216,7 +216,9 @@ async def test_an_old_snapshot_revives_nothing(autojump_clock, site, tmp_path, m
         autojump_clock.jump(6 * HOUR)
     await trio.sleep(20)
     await site.stop(1)
-    if source == "copy":
+    if source == "copy without lock":  # as the command of 0.13.0 restored it
+        (tmp_path / "1.copy" / "lock").unlink()
+    if source.startswith("copy"):
         (tmp_path / "1.copy").rename(tmp_path / "d1")
     else:
         if source == "snapshot of 0.13.0":

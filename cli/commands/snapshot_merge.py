@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from gossamer.peers.runtime.storage.snapshots import Snapshot
     from gossamer.peers.state.backups import Backup
 
+_FIRST_RELEASE = (0, 14)
 # A batch takes the peer less than a second, and leaves room for the rest of the body.
 _BATCH_ENTRIES, _BATCH_BYTES = 500, routes.RESTORE_BYTES - 1024
 # The outcomes that are listed by name, each with its label.
@@ -77,7 +78,7 @@ def merge_snapshot(
     """Merge a snapshot into the mesh of a peer, and print the result."""
     _, backup = read_backup(source)
     entries = backup.entries(drains=drains)
-    require_all_keys(client, "Nothing was restored; try again when it has synced.")
+    _require_merging_peer(client)
     # All batches are checked first, so that a refusal changes nothing.
     result = _send(client, entries, backup.oldest_at, dry_run=True)
     is_refused = bool(result.may_be_deleted) and not force
@@ -103,6 +104,14 @@ def merge_snapshot(
         raise NegativeAnswer("This peer is full: repeat the command at another peer.")
     if result.entries("unreadable"):
         raise NegativeAnswer("The peer cannot read some entries: upgrade it, and try again.")
+
+
+def _require_merging_peer(client: PeerClient) -> None:
+    from gossamer.peers.model import is_older
+
+    require_all_keys(client, "Nothing was restored; try again when it has synced.")
+    if is_older(client.ask(routes.INFO).get("version"), _FIRST_RELEASE):
+        raise UserError("Peers before 0.14.0 cannot merge a snapshot; upgrade one, and use that.")
 
 
 def _send(

@@ -239,9 +239,9 @@ class Screen:
         ]
         if drains := _drains(info, mesh.members):
             lines.append(_line(harmless(f"drained: {', '.join(drains)}"), _PLANNED))
-        for component in info.get("failing", ())[:2]:
-            said = folded(f"{component['name']}: {component['reason']}", width, most=4)
-            lines += [_line(part, _ERROR) for part in said]
+        troubles = [f"{part['name']}: {part['reason']}" for part in info.get("failing", ())]
+        for trouble in (*troubles, *info.get("other_meshes", ()))[:2]:
+            lines += [_line(part, _ERROR) for part in folded(trouble, width, most=4)]
         for reason in info["reasons"][:2]:
             said = folded(f"degraded: {reason['text']}", width, most=3)
             lines += [_line(part, _WARNING) for part in said]

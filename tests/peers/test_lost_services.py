@@ -221,3 +221,18 @@ async def test_all_learn_of_a_failure_that_only_its_owner_has_seen(autojump_cloc
             owner._registry.register(Registration(service="db", id="1", port=80), now)
             owner._registry.deregister("db", "1", now, failed=True)
         await until(lambda: all(lost(peer) == {"db": "failed"} for peer in others), 5)
+
+
+async def test_the_record_of_a_dead_predecessor_is_no_cause(autojump_clock):
+    async with open_town() as town:
+        a, b = await town.start_many(2)
+        b.register("db", id="1", port=80)
+        await until(lambda: a.knows("db"), 5)
+        b.abort()
+        await until(lambda: lost(a), 30)
+        c = await town.start(3)
+        c.register("db", id="1", port=80)
+        await until(lambda: a.knows("db"), 5)
+        c._withdraw("db", "1")  # as a deregistration does at a peer that lacks the old record
+        await until(lambda: not a.knows("db"), 5)
+        assert lost(a) == {}

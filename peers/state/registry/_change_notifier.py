@@ -283,7 +283,10 @@ class ChangeNotifier:
         """Return the owner of an instance; or for an edit, the absent peer that it ended with."""
         entry = self._view.entry(subject) if self._view.is_here(before.owner) else None
         for name, record in ({} if entry is None else entry.records).items():
-            if not (record.leased or record.lives_with or self._view.is_here(name)):
+            if record.leased or record.lives_with or self._view.is_here(name):
+                continue
+            # Otherwise it is left over from an earlier instance with this id.
+            if record.registered_ms == round(unpacked(before).registered_at * 1000):
                 return name
         return before.owner
 

@@ -169,6 +169,9 @@ class AttachedPeer(AttachedMethods, Handle):
         """
         self._close_now(failed=is_exiting_by_failure())
 
+    def _close_as_failed(self) -> None:
+        self._close_now(failed=True)
+
     def _close_now(self, *, failed: bool) -> None:
         atexit.unregister(self.close)
         if self._attachment.leaving is not None:

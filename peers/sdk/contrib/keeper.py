@@ -172,8 +172,8 @@ class Keeper:
         since = self._staying_since()
         is_gone = since is None and not master.process.is_alive
         if self._is_signalled or is_gone or master.is_listening is False:
-            self._is_signalled = False
             self._drain()
+            self._is_signalled = False
         elif self._drained_at is not None and since is not None:
             survived = now - max(self._drained_at, since)
             if survived > _GOES_ON:
@@ -221,12 +221,22 @@ class Keeper:
         with self._lock:
             if self._drained_at is not None:
                 return
-            drains = [threading.Thread(target=kept.reconciler.stop) for kept in self._services]
+            failed = self._has_crashed()
+            drains = [
+                threading.Thread(target=kept.reconciler.stop, kwargs={"failed": failed})
+                for kept in self._services
+            ]
             for drain in drains:
                 drain.start()
             for drain in drains:
                 drain.join()
             self._drained_at = time.monotonic()
+
+    def _has_crashed(self) -> bool:
+        """Whether the master has ended without stopping its workers first."""
+        if self._is_signalled or self._master is None or self._master.process.is_alive:
+            return False
+        return not any(kept.is_stopping for kept in self._services)
 
     def _resume(self) -> None:
         with self._lock:

@@ -109,6 +109,8 @@ class KeptService:
         """That of the newest worker."""
         self.workers: tuple[Worker, ...] = (first,)
         self._is_loaded = first.hello.is_loaded
+        self.is_stopping = False
+        """Whether the master has stopped a worker since it started the last one."""
         self._rule = FailingRule()
         self._had_worker_at = inf
         # Guards `workers`, their counts, and the results of checks.
@@ -137,7 +139,7 @@ class KeptService:
         """Take a further worker."""
         with self._changed:
             self.workers = (*self.workers, worker)
-        hello = worker.hello
+        hello, self.is_stopping = worker.hello, False
         self._is_loaded |= hello.is_loaded
         if hello.process.started >= self.hello.process.started:
             is_reload, self.hello = self._is_reload(hello), hello
@@ -191,6 +193,8 @@ class KeptService:
         self.reconciler.set_mark(mark if self.hello.mark_failing else None)
 
     def _handle(self, worker: Worker, kind: str, value: Any) -> None:
+        if kind in ("signalled", "exiting") and worker.hello.master.process.is_alive:
+            self.is_stopping = True
         if kind == "loaded":
             worker.loaded_at, self._is_loaded = time.monotonic(), True
         elif kind == "counts":

@@ -155,15 +155,21 @@ class Reconciler:
             self._mark = mark
             self._woken.set()
 
-    def stop(self) -> None:
-        """Drain the instance, unless another process lists it too, and release the peer."""
+    def stop(self, *, failed: bool = False) -> None:
+        """Drain the instance, unless another process lists it too, and release the peer.
+
+        With `failed` the server has crashed: close the peer at once, so that the service is lost.
+        """
         self._stopped.set()
         self._woken.set()
         with self._lock:
             self._release(self._handles[:-1])
         if self.peer is not None:
             with suppress(GossamerError):  # the server must be able to stop
-                self.peer.drain(grace=self._grace)
+                if failed:
+                    self.peer._close_as_failed()
+                else:
+                    self.peer.drain(grace=self._grace)
         with self._lock:
             self._release(self._handles)
 

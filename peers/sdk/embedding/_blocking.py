@@ -209,6 +209,10 @@ class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
     def _withdraw(self, service: str, id: str) -> None:
         self._bridge.call(partial(self._target._withdraw, service, id))
 
+    def _close_as_failed(self) -> None:
+        self._target._life.has_program_failed = True
+        self.close()
+
     def close(self) -> None:
         """Leave gracefully, and stop the peer's thread; idempotent.
 

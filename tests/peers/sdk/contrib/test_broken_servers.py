@@ -178,3 +178,14 @@ def test_a_server_without_a_loaded_worker_is_failing(name, peer, tmp_path):
         assert not peer.find("shop", "one").failing_tentative
         shop.set_fault("")
         eventually(lambda: not shop.reason, 60)
+
+
+@outside_ci
+@pytest.mark.parametrize("name", ["fastapi workers", "flask"])
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM, signal.SIGINT])
+def test_only_a_killed_server_is_lost(name, number, peer, tmp_path):
+    with open_shop(name, peer, tmp_path) as shop:
+        shop.get()
+        (os.killpg if number == signal.SIGKILL else os.kill)(shop.server.pid, number)
+        eventually(lambda: not peer.knows("shop"), 30)
+        assert bool(peer.info().lost_services) is (number == signal.SIGKILL)

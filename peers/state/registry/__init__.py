@@ -22,6 +22,7 @@ From `register` to the wire:
     _record_builder       checks the values, and makes the record
     _write_api            decides what to publish, and with which stamp
     _own_records          publishes this peer's records within their quota, and renews _leases
+    _address_contests     refuses heartbeats that might renew an outdated address
     _provenance           has what only this peer knows about these records
     _remote_op_queue      publishes changes for other owners' instances, until these adopt them
 
@@ -39,6 +40,7 @@ When other things change:
     _source_states        marks the instances of sources that are not current
     _tombstones           remembers removals, for other peers that restart with ended instances
     _expiry_grace         keeps showing a lease that expired elsewhere, until its owner responds
+    _draining             keeps showing a deregistered instance as out of service, for its drain
     _standbys             keeps showing the latest values, until the next owner has copied them
     _hide_until_synced    hides the instances of an owner that is back, until its changes are here
     _quarantine           sets aside records on which this peer's code fails

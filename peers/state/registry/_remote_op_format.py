@@ -201,9 +201,10 @@ def _read_removal(tail: bytes) -> tuple[int | None, Place | None, Manner]:
     if type(items) is not list or not items:
         return None, None, Manner()
     lapsed = items[0] if type(items[0]) is int else None
-    cause, drain_ms = (*items[4:6], None, None)[:2]
-    is_drain = type(drain_ms) is int and 0 < drain_ms <= MOMENT_MOST
-    manner = Manner(cause == "failed", drain_ms if is_drain else 0)
+    manner = Manner(failed=items[4:5] == ["failed"])
+    match items[5:6]:
+        case [int(drain_ms)] if 0 < drain_ms <= MOMENT_MOST:
+            manner = manner._replace(drain_ms=drain_ms)
     match items[1:3]:
         case [str(address), int(port)]:
             return lapsed, (address, port), manner

@@ -134,7 +134,7 @@ class InstanceActions:
     ) -> None:
         """Publish new values; unless they include the TTL, the lease ends when it would have."""
         theirs, mine = entry.records[owner], entry.records.get(self._me)
-        if record.ttl_ms is None or record.ttl_ms != theirs.ttl_ms:
+        if (ttl_ms := record.ttl_ms) is None or ttl_ms != theirs.ttl_ms:
             self._own.publish(subject, record, now)
             return
         if record.place == theirs.place:
@@ -143,7 +143,7 @@ class InstanceActions:
             self._own.amend(subject, renewed(record, mine.renewed_ms), now)
         elif record.place == theirs.place:
             # Only the owner knows the rest. An expired lease lasts while the owner's record does.
-            self._own.publish(subject, record, now, age=record.ttl_ms / 1000)
+            self._own.publish(subject, record, now, age=ttl_ms / 1000)
         else:
             self._own.publish(subject, record, now)
 

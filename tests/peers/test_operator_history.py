@@ -2,6 +2,7 @@
 
 import pytest
 from campaigns.operator_history import run_history
+from campaigns.restore_history import RestoreSite
 from virtual.seeds import trial_seeds
 from virtual.whole_peers import schedule_by_seed
 
@@ -11,3 +12,10 @@ from virtual.whole_peers import schedule_by_seed
 async def test_history_does_not_matter(autojump_clock, monkeypatch, tmp_path, seed):
     schedule_by_seed(monkeypatch, seed)
     await run_history(tmp_path, seed, steps=25)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", trial_seeds(200, quick=3))
+async def test_no_restore_loses_or_revives_data(autojump_clock, monkeypatch, tmp_path, seed):
+    schedule_by_seed(monkeypatch, seed)
+    await run_history(tmp_path, seed, steps=15, kind=RestoreSite)

@@ -7,6 +7,7 @@ To add a step, write an async function of the site under `@step(weight)`. It cha
 the model alike, and returns a line for the trace, or None if it does not apply now.
 To add an invariant, write an async function of the site under `@invariant`. It runs after each
 history, when the mesh has settled.
+`restore_history.py` extends the site with backups and lost disks.
 """
 
 import json
@@ -40,12 +41,12 @@ STEPS = {}
 INVARIANTS = []
 
 
-def step(weight, *, in_partition=False):
+def step(weight, *, in_partition=False, steps=STEPS):
     """Add a step; with `in_partition` it may also run while a host is cut off."""
 
     def add(function):
         function.in_partition = in_partition
-        STEPS[function] = weight
+        steps[function] = weight
         return function
 
     return add
@@ -86,6 +87,8 @@ class Program:
 
 class Site:
     """A mesh and its model."""
+
+    steps, invariants = STEPS, INVARIANTS
 
     def __init__(self, town, nursery, directory, rng):
         self.town, self.nursery, self.directory, self.rng = town, nursery, directory, rng
@@ -192,9 +195,9 @@ class Site:
 
     async def take_step(self):
         """Run a random step that applies now."""
-        steps = [each for each in STEPS if each.in_partition or self.cut_off is None]
+        steps = [each for each in self.steps if each.in_partition or self.cut_off is None]
         while True:
-            [chosen] = self.rng.choices(steps, [STEPS[each] for each in steps])
+            [chosen] = self.rng.choices(steps, [self.steps[each] for each in steps])
             if (line := await chosen(self)) is not None:
                 self.trace.append(line)
                 await trio.sleep(_STEP)
@@ -224,16 +227,16 @@ def _toml(value):
 
 
 @asynccontextmanager
-async def open_site(directory: Path, seed: int):
+async def open_site(directory: Path, seed: int, kind=Site):
     """Yield a site whose peers have not started yet."""
     async with open_town(seed) as town, trio.open_nursery() as nursery:
-        yield Site(town, nursery, directory, random.Random(seed))
+        yield kind(town, nursery, directory, random.Random(seed))
         nursery.cancel_scope.cancel()
 
 
-async def run_history(directory: Path, seed: int, steps: int):
+async def run_history(directory: Path, seed: int, steps: int, kind=Site):
     """Run a history and check all invariants; a failure has the trace as a note."""
-    async with open_site(directory / "site", seed) as site:
+    async with open_site(directory / "site", seed, kind) as site:
         try:
             await site.open()
             for _ in range(steps):
@@ -241,7 +244,7 @@ async def run_history(directory: Path, seed: int, steps: int):
             await site.converge()
             await trio.sleep(_SETTLE)
             broken = []
-            for check in INVARIANTS:
+            for check in site.invariants:
                 try:
                     await check(site)
                 except AssertionError as error:

@@ -10,12 +10,17 @@ from gossamer.peers.state.backups import Backup
 from virtual.whole_peers import until
 
 
+async def flush(peer: Peer) -> None:
+    """Wait until a peer has written the records of all members to its disk."""
+    request = Path(peer.config.data_dir) / "flush"
+    request.touch()
+    await until(lambda: not request.exists(), 30)
+
+
 async def save(peer: Peer, file: Path) -> Path:
     """Save a snapshot of a running peer; a copy of its directory stays as `FILE.copy`."""
-    directory, copy = Path(peer.config.data_dir), file.with_suffix(".copy")
-    (directory / "flush").touch()
-    await until(lambda: not (directory / "flush").exists(), 30)
-    shutil.copytree(directory, copy)
+    await flush(peer)
+    copy = shutil.copytree(peer.config.data_dir, file.with_suffix(".copy"))
     save_snapshot(copy, file)
     return file
 

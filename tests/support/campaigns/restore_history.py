@@ -1,0 +1,247 @@
+"""The operator's history with backups: snapshots, lost disks, restores and merges at any age.
+
+After each step, while all peers report that all is well:
+
+- nothing that a restored snapshot or a live peer held is lost, unless it was replaced or deleted;
+- no deletion that the mesh remembered is undone.
+
+Keys and permanent instances carry the number of their write, as their value or port.
+"""
+
+import shutil
+from functools import partial
+from itertools import count
+from pathlib import Path
+from typing import NamedTuple
+
+import trio
+from virtual.backups import flush, merge, save
+from virtual.whole_peers import until
+
+from campaigns import operator_history
+from campaigns.operator_history import Site, partition, restart_peer
+from gossamer.peers.model import Registration
+from gossamer.peers.runtime.storage.snapshots import restore_snapshot
+
+NAMES = (*(f"kept/{number}" for number in range(4)), "db/0", "db/1", "db/2")
+_HOUR = 3600
+# In seconds: a little less than the two days for which deletions are remembered.
+_MEMORY = 45 * _HOUR
+
+STEPS = {restart_peer: 1, partition: 1}
+step = partial(operator_history.step, steps=STEPS)
+
+
+class Change(NamedTuple):
+    number: int
+    is_deletion: bool
+    time: float
+
+    @property
+    def is_forgotten(self):
+        return self.is_deletion and trio.current_time() - self.time > _MEMORY
+
+
+class Snapshot(NamedTuple):
+    file: Path
+    host: operator_history.Host
+    time: float
+    changes: dict[str, Change]
+
+    @property
+    def is_old(self):
+        return trio.current_time() - self.time > _MEMORY
+
+
+def served(peer):
+    """Return the number of the write that a peer serves, by name."""
+    keys = {entry.key: int(entry.text) for entry in peer.kv.items("kept/")}
+    return keys | {f"db/{instance.id}": instance.port for instance in peer.lookup("db")}
+
+
+def is_well(site):
+    return not any((info := peer.info()).reasons or info.failing for peer in site.peers)
+
+
+async def nothing_is_lost_or_revived(site):
+    if site.cut_off is not None or not is_well(site):
+        return
+    for peer in site.peers:
+        numbers = served(peer)
+        for name, owed in site.owed.items():
+            if name in numbers:
+                assert numbers[name] >= owed.number, f"{peer.name} has {name} from before {owed}"
+            else:
+                assert site.deleted.get(name, 0) >= owed.number, f"{peer.name} lost {name}: {owed}"
+
+
+async def following_the_reports_makes_all_well(site):
+    for _ in site.hosts:
+        await merge_what_info_names(site)
+        await trio.sleep(2)
+    await until(lambda: is_well(site), 180)
+    await trio.sleep(2)
+    await nothing_is_lost_or_revived(site)
+
+
+class RestoreSite(Site):
+    """A site with backups."""
+
+    steps, invariants = STEPS, (following_the_reports_makes_all_well,)
+
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.numbers = count(1)
+        self.owed: dict[str, Change] = {}
+        """The mesh must reflect these changes or later ones."""
+        self.deleted: dict[str, int] = {}
+        """The number of the last deletion of each name, in any mesh."""
+        self.snapshots: list[Snapshot] = []
+
+    async def open(self):
+        await super().open()
+        for first_step in (write_or_delete, save_snapshot):
+            self.trace.append(str(await first_step(self)))
+            await trio.sleep(1)
+
+    async def take_step(self):
+        await super().take_step()
+        await nothing_is_lost_or_revived(self)
+
+    def owe(self, changes):
+        for name, change in changes.items():
+            self.owed[name] = max(change, self.owed.get(name, change))
+
+    def excuse(self, condition):
+        self.owed = {name: change for name, change in self.owed.items() if not condition(change)}
+
+    def set_aside(self):
+        return {path for host in self.hosts for path in self.path(host, "data").glob("earlier-*")}
+
+    async def start_in_any_order(self, hosts):
+        for host in self.rng.sample(hosts, len(hosts)):
+            await self.start(host)
+            if self.rng.random() < 0.4:  # meanwhile, the first ones may found a new mesh
+                await trio.sleep(15)
+                _jump(2)
+        await self.converge()
+
+    async def merge(self, source):
+        """Merge at any peer, as an operator who accepts what `--force` may bring back."""
+        peer = self.rng.choice(self.peers)
+        await until(lambda: not peer.info().reasons, 180)
+        if merge(peer, source) is None:
+            self.excuse(lambda change: change.is_forgotten)
+            merge(peer, source, force=True)
+
+
+def _values(changes):
+    return {name: change for name, change in changes.items() if not change.is_deletion}
+
+
+def _jump(hours):
+    trio.lowlevel.current_clock().jump(hours * _HOUR)
+
+
+@step(6, in_partition=True)
+async def write_or_delete(site):
+    peer, lines = site.rng.choice(site.peers), []
+    for name in site.rng.sample(NAMES, 3):
+        number, (kind, _, instance_id) = next(site.numbers), name.partition("/")
+        is_deletion = name in served(peer) and site.rng.random() < 0.6
+        if is_deletion:
+            site.deleted[name] = number
+            peer.deregister("db", instance_id) if kind == "db" else peer.kv.delete(name)
+        elif kind == "db":
+            fields = {"id": instance_id, "address": "10.3.0.1", "port": number, "permanent": True}
+            peer.register_or_replace(Registration(service="db", **fields))
+        else:
+            peer.kv.put(name, str(number))
+        site.owed[name] = Change(number, is_deletion, trio.current_time())
+        lines.append(f"{'delete' if is_deletion else 'write'} {name} ({number})")
+    return f"{peer.name}: {', '.join(lines)}"
+
+
+@step(3)
+async def save_snapshot(site):
+    if not is_well(site):
+        return None
+    host = site.rng.choice(site.hosts)
+    file = await save(host.peer, site.directory / f"{len(site.snapshots)}.snap")
+    changes = {name: change for name, change in site.owed.items() if not change.is_forgotten}
+    site.snapshots.append(Snapshot(file, host, trio.current_time(), changes))
+    return f"host {host.number}: save {file.name}"
+
+
+@step(2)
+async def let_days_pass(site):
+    await until(lambda: not any(peer.info().reasons for peer in site.peers), 180)
+    for _ in range(9):
+        await trio.sleep(2)
+        _jump(6)
+    await site.converge()
+    return "54 hours pass"
+
+
+@step(3)
+async def lose_disks(site):
+    lost = site.rng.sample(site.hosts, site.rng.choice([1, 2, 3, 3]))
+    stopped = site.rng.choice([lost, site.hosts])
+    if not is_well(site):
+        return None  # the only copy may be on a disk that was set aside
+    for host in stopped:
+        await flush(host.peer)
+    for host in stopped:
+        await site.stop(host, gracefully=False)
+    for host in lost:
+        shutil.rmtree(site.path(host, "data"))
+    hours = site.rng.choice([0, 2, 60]) if len(stopped) == len(site.hosts) else 0
+    _jump(hours)
+    before = site.set_aside()
+    if len(lost) == len(site.hosts):
+        site.owed = {}
+    await site.start_in_any_order(stopped)
+    await trio.sleep(1)
+    if site.set_aside() - before:
+        site.owed = _values(site.owed)  # the new mesh has never seen the deletions
+    numbers = [[host.number for host in hosts] for hosts in (stopped, lost)]
+    return f"hosts {numbers[0]} stop for {hours} h, and {numbers[1]} lose their disks"
+
+
+@step(5)
+async def restore_directory(site):
+    if not site.snapshots or not is_well(site):
+        return None
+    snapshot = site.rng.choice(site.snapshots)
+    host, directory = snapshot.host, site.path(snapshot.host, "data")
+    await site.stop(host, gracefully=site.rng.random() < 0.5)
+    shutil.rmtree(directory)
+    restore_snapshot(snapshot.file, directory)
+    await site.start(host)
+    await site.converge()
+    await trio.sleep(1)
+    # An old disk brings nothing into a mesh that has run on, since that may have deleted it.
+    if not snapshot.is_old or any(directory.glob("earlier-*")):
+        site.owe(_values(snapshot.changes))
+    return f"host {host.number}: restore {snapshot.file.name}"
+
+
+@step(2)
+async def merge_snapshot(site):
+    if not site.snapshots:
+        return None
+    snapshot = site.rng.choice(site.snapshots)
+    await site.merge(snapshot.file)
+    site.owe(snapshot.changes)
+    return f"merge {snapshot.file.name}"
+
+
+@step(3)
+async def merge_what_info_names(site):
+    for peer in site.peers:
+        for component in peer.info().failing:
+            if component.name == "restore":
+                place = component.reason.partition("snapshot restore ")[2].partition(" --merge")[0]
+                await site.merge(Path(place))
+                return f"merge what {peer.name} has set aside"
+    return None

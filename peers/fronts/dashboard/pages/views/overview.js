@@ -144,7 +144,8 @@ function ServiceFigure({ info, services }) {
   const empty = services.filter(({ up }) => !up).length;
   const lacking = services.filter(({ up, instances }) => up && up < instances);
   const drained = lacking.filter(({ up, instances, statuses }) => up + statuses.OUT_OF_SERVICE === instances).length;
-  const available = services.filter(({ up, unverified }) => up > unverified).length;
+  const available = services.filter(({ up, unverified, failing = 0 }) => up > unverified + failing).length;
+  const marked = services.filter(({ failing }) => failing).length;
   const lost = info.lost_services.length;
   const unreachable = info.unreachable_services.length;
   return html`<${Figure}
@@ -152,7 +153,7 @@ function ServiceFigure({ info, services }) {
     href=${link("services")}
     value=${available}
     of=${`of ${figure(services.length + lost)} available`}
-    notes=${[[lost, "lost", "bad"], [empty, "with nothing UP", "bad"], [unreachable, "unreachable", "bad"], [lacking.length - drained, "partly UP", "warn"], [drained, "partly drained", "off"]]}
+    notes=${[[lost, "lost", "bad"], [empty, "with nothing UP", "bad"], [unreachable, "unreachable", "bad"], [marked, "with failing instances", "warn"], [lacking.length - drained, "partly UP", "warn"], [drained, "partly drained", "off"]]}
     calm=${services.length ? "all fully UP" : "none is registered yet"}
   />`;
 }
@@ -166,6 +167,7 @@ function InstanceFigure({ services }) {
     of=${`of ${figure(sum(services, ({ instances }) => instances))} UP`}
     notes=${[
       [having("DOWN"), "DOWN", "bad"],
+      [sum(services, ({ failing = 0 }) => failing), "failing", "bad"],
       [sum(services, ({ unverified }) => unverified), "unverified", "warn"],
       [having("STARTING"), "starting", "warn"],
       [having("OUT_OF_SERVICE"), "out of service", "off"],

@@ -65,6 +65,10 @@ class MemoryNetwork:
             self._hosts[ip] = MemoryHost(self, ip)
         return self._hosts[ip]
 
+    def knows(self, address: str) -> bool:
+        """Return whether an IP address or a name belongs to this network."""
+        return address in self._hosts or address in self._names
+
     def rename(self, host: "MemoryHost", ip: str) -> None:
         """Give a host another address; raises ValueError if it is invalid, or another host's."""
         ip_address(ip)
@@ -116,6 +120,8 @@ class MemoryHost:
 
     def __init__(self, network: MemoryNetwork, ip: str) -> None:
         self.ip = ip
+        self.programs: object = None
+        """Set by a test mesh: what HTTP clients and web helpers use here in place of sockets."""
         self._network = network
         self._next_port = EPHEMERAL.start
         self._endpoints: list[MemoryEndpoint] = []
@@ -152,6 +158,17 @@ class MemoryHost:
         endpoint = MemoryEndpoint(self, self._network.fabric, (self.ip, port), (shown, port))
         self._endpoints = [each for each in self._endpoints if not each.closed] + [endpoint]
         return endpoint
+
+    async def connect(self, to: Address) -> MemoryStream:
+        """Open a stream from a free port, as `MemoryEndpoint.connect` does."""
+        stream = MemoryStream()
+        stream.end = dial(self._network.fabric, (self.ip, self.free_port()), to, stream)
+        try:
+            await stream.wait_accepted()
+        except BaseException:
+            stream.end.reset()
+            raise
+        return stream
 
     async def resolve(self, host: str, port: int) -> list[Address]:
         """Return the addresses of a name; raises socket.gaierror if it is unknown."""
@@ -259,14 +276,7 @@ class MemoryEndpoint:
         Raises ConnectionRefusedError if no process listens at `to`.
         """
         self._check_open()
-        stream = MemoryStream()
-        stream.end = dial(self._fabric, (self._local[0], self._host.free_port()), to, stream)
-        try:
-            await stream.wait_accepted()
-        except BaseException:
-            stream.end.reset()
-            raise
-        return stream
+        return await self._host.connect(to)
 
     async def accept(self) -> tuple[MemoryStream, Address]:
         """Wait for the next inbound stream; return it with its remote address."""

@@ -85,8 +85,18 @@ class MemoryStream(trio.abc.HalfCloseableStream):
                     return self._read(max_bytes or _READ)
                 await self._changed.park()
 
+    @property
+    def is_readable(self) -> bool:
+        """Whether `receive_some` would return or raise without waiting."""
+        return bool(self._unread) or self._ended or self._closed or self._failure is not None
+
     async def aclose(self) -> None:
         """Close; data that was sent still arrives, unless this end has unread data."""
+        self.close()
+        await trio.lowlevel.checkpoint()
+
+    def close(self) -> None:
+        """Do the same as `aclose`, without a checkpoint."""
         if not self._closed:
             self._closed = True
             if self._unread:
@@ -94,7 +104,6 @@ class MemoryStream(trio.abc.HalfCloseableStream):
             else:
                 self.end.leave()
             self._changed.unpark_all()
-        await trio.lowlevel.checkpoint()
 
     # StreamHandler: called by the simulated stream
 

@@ -238,6 +238,7 @@ async def build_peer(
             rules=rules,
             history=history,
             course=course,
+            network=network,
             counts=counts,
             keys=keys,
         )

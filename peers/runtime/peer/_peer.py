@@ -20,7 +20,7 @@ from gossamer.peers.model import (
     format_address,
 )
 from gossamer.peers.model.api import Condition, Front, Settings, Source, SourceLink
-from gossamer.peers.runtime.network import SeedAddresses
+from gossamer.peers.runtime.network import Network, SeedAddresses
 from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
 from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.history import ConvergenceHistory, CountPoint, EventLog, ServiceCounts
@@ -126,6 +126,7 @@ class Peer(Lookups, Actions, Broadcasting):
         course: ConvergenceHistory,
         counts: ServiceCounts,
         keys: Keys | None = None,
+        network: Network | None = None,
     ) -> None:
         Lookups.__init__(
             self, state.registry, life, rng, history, rules, gossip.name, state.regions
@@ -135,6 +136,7 @@ class Peer(Lookups, Actions, Broadcasting):
         self.supervisor = life.supervisor
         """Runs its fronts, its sources and its own tasks."""
         self._seeds = seeds
+        self._network = network  # for clients and web helpers in a test mesh
         self._keys = keys
         self._course = course
         self._counts = counts

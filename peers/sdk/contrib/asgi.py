@@ -18,12 +18,11 @@ from gossamer.peers.sdk.loops import in_thread
 
 from .desired_state import Spec
 from .handles import Attached
-from .listing import Listing
+from .listing import Listing, make_listing
 from .masters import Role, find_role
 from .options import HelperOptions, read_options
 from .response_counter import AsgiApplication, ResponseCounter
 from .server_peer import ProcessPeers
-from .signals import SignalDelay
 
 if TYPE_CHECKING:
     from gossamer.peers.sdk.embedding import ThreadedPeer
@@ -91,7 +90,7 @@ class ServerLifespan:
         async with self._running(role) as handle:
             if hasattr(app, "state"):
                 app.state.peer = handle
-            listing = Listing(handle, given, role, self._spec, self._options, self._counter)
+            listing = make_listing(handle, given, role, self._spec, self._options, self._counter)
             await in_thread(listing.await_registry)
             with self._counting(app):
                 async with (
@@ -132,7 +131,7 @@ def _loop_view(peer: "ThreadedPeer") -> "AsyncioPeer":
 @asynccontextmanager
 async def _registered(listing: Listing) -> AsyncIterator[None]:
     await in_thread(listing.register)
-    signals = SignalDelay(listing.prepare_stop)
+    signals = listing.signal_delay(listing.prepare_stop)
     signals.is_worker = listing.link is not None
     signals.install_handlers()
     again = None

@@ -30,13 +30,25 @@ from .options import HelperOptions
 from .owner_calls import ARRIVAL, ServerDelegate, wait_until
 from .reconciler import Reconciler
 from .response_counter import ResponseCounter
+from .signals import SignalDelay
+from .simulated import simulated_host
 
 # In seconds.
-_COUNT_INTERVAL = 0.2
+COUNT_INTERVAL = 0.2
+
+
+def make_listing(handle: Any, *args: Any) -> "Listing":
+    """Return a `Listing` with these arguments, or its replacement for a peer of a test mesh."""
+    host = simulated_host(handle)
+    listing: Listing = (Listing if host is None else host.make_listing)(handle, *args)
+    return listing
 
 
 class Listing:
     """Has a server registered from `register` until `close`."""
+
+    signal_delay = SignalDelay
+    """The class that holds signals back for `prepare_stop`."""
 
     def __init__(
         self,
@@ -88,10 +100,13 @@ class Listing:
             source = GivenPeer(self.peer)
             self._reconciler = Reconciler(source, self._local_spec, self._phase, grace=self._grace)
             self._reconciler.start()
-        if hasattr(self._handle, "_delegation"):
-            self._handle._delegation.delegates.append(self._delegate)
+        self._add_delegate()
         if self._options.mark_failing:
             threading.Thread(target=self._count, name="gossamer counts", daemon=True).start()
+
+    def _add_delegate(self) -> None:
+        if hasattr(self._handle, "_delegation"):
+            self._handle._delegation.delegates.append(self._delegate)
 
     def _count(self) -> None:
         """Pass the counts of responses to the keeper, or judge them here if there is none."""
@@ -103,7 +118,7 @@ class Listing:
                 self.link.send_counts(counts)
             elif self._reconciler is not None:
                 self._reconciler.set_mark(rule.update(now, counts))
-            time.sleep(_COUNT_INTERVAL)
+            time.sleep(COUNT_INTERVAL)
 
     def _open_link(self) -> None:
         master = self._role.master

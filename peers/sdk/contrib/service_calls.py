@@ -38,6 +38,8 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.sdk.protocols import AsyncView
 
+from .simulated import SimulatedHost, simulated_host
+
 KEY_HEADER = "Gossamer-Key"
 # Programs call fewer services than this. Beyond it, a client forgets the oldest.
 _SERVICES_LIMIT = 1000
@@ -291,6 +293,11 @@ class ServiceCalls:
                     combine = max if name in {"instances", "ejected"} else add
                     total[name] = combine(total.get(name, 0), count)
         return totals
+
+    @property
+    def simulated_host(self) -> SimulatedHost | None:
+        """The host of the peer, if that is in a test mesh."""
+        return simulated_host(self._peer)
 
     def _name(self, host: str) -> str | None:
         if self._suffix is not None:

@@ -22,7 +22,7 @@ from gossamer.peers.sdk.loops import in_thread
 
 from .desired_state import Spec
 from .handles import Attached
-from .listing import Listing
+from .listing import Listing, make_listing
 from .masters import find_role, preloading, uwsgi
 from .options import HelperOptions
 from .response_counter import ResponseCounter
@@ -65,11 +65,11 @@ class ServedApplication:
         if (processes := sys.modules.get("multiprocessing.util")) is not None:
             processes.Finalize(None, self.peers.close, exitpriority=0)  # they skip `atexit`
         self._counter.threads = role.threads
-        listing = Listing(self._peer, given, role, self._spec, self._options, self._counter)
+        listing = make_listing(self._peer, given, role, self._spec, self._options, self._counter)
         listing.await_registry()
         listing.register()
         self._listing = listing
-        self._signals = SignalDelay(partial(self._prepare, listing))
+        self._signals = listing.signal_delay(partial(self._prepare, listing))
         self._signals.is_worker = listing.link is not None
         self._signals.install_handlers()
         self._signals.begin_again_later()
@@ -87,7 +87,7 @@ class ServedApplication:
 
     def wrap(self, application: Callable[..., Any]) -> Callable[..., Any]:
         """Return the application with `gossamer.peer` in its environment (WSGI) or scope (ASGI)."""
-        if _is_asgi(application):
+        if is_asgi(application):
             return self._wrap_asgi(self._counter.wrap_asgi(application))
         return self._wrap_wsgi(self._counter.wrap_wsgi(application))
 
@@ -154,7 +154,7 @@ class ServedApplication:
         listing.prepare_stop(stop, is_interrupt)
 
 
-def _is_asgi(application: Callable[..., Any]) -> bool:
+def is_asgi(application: Callable[..., Any]) -> bool:
     """Return whether a server calls it with `scope, receive, send`, and awaits it."""
     call = type(application).__call__
     if iscoroutinefunction(application) or iscoroutinefunction(call):

@@ -54,7 +54,10 @@ class _Transport:
 
     def _transport_for_host(self, url: Any) -> Any:
         """Return the transport for a URL that names no service."""
-        return self._plain_client._transport_for_url(url) if self._has_proxies else self._inner
+        inner = self._plain_client._transport_for_url(url) if self._has_proxies else self._inner
+        if (simulated := self._services.simulated_host) is not None:
+            simulated.route(inner)
+        return inner
 
     def _choose_instance(self, request: Any) -> Attempts | None:
         """Choose an instance; return None if the URL names no service."""
@@ -83,6 +86,8 @@ class _Transport:
         """
         url = request.url
         scheme, host, port = attempts.target(url.scheme)
+        if (simulated := self._services.simulated_host) is not None:
+            simulated.route(self._inner, host)
         extensions = {"sni_hostname": url.host, **request.extensions, **_limit(request, attempts)}
         addressed = self.library.Request(
             request.method,

@@ -23,5 +23,6 @@ from ._proxies import (
     ThreadProxy as ThreadProxy,
 )
 from ._thread import PeerThread as PeerThread, close_when_reloading as close_when_reloading
+from ._thread_bridge import ThreadBridge as ThreadBridge
 
 set_module("gossamer", ThreadedPeer)

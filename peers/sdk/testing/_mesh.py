@@ -4,21 +4,28 @@ import random
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, Unpack, cast
 
 import trio
 
-from gossamer.peers.model import BadInput, format_address
+from gossamer.peers.model import BadInput, Instance, ServiceFields, format_address
 from gossamer.peers.runtime.peer import PauseSwitch, Peer, open_peer
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.sdk.embedding import WaitTimeout
 from gossamer.simulations import MemoryHost, MemoryNetwork, host_address
+
+from ._applications import AsgiLoop
+from ._host import ProgramHost
+from ._loop import MeshLoop
+from ._process import Process
 
 # Each one is a complete peer; for larger meshes there is `gossamer simulate`.
 PEERS_LIMIT: Final = 256
 
 # Seconds; a hundred peers need less than two.
 _AGREED_WITHIN: Final = 60.0
+# Seconds that `serve` waits for other peers; only a faulty network makes it wait that long.
+_SHOWN_WITHIN: Final = 5.0
 # Seconds between two comparisons of the peers.
 _POLL_INTERVAL: Final = 0.005
 # A peer joins through any seed that answers; three are enough.
@@ -32,6 +39,7 @@ class _Slot:
     ip: str
     settings: dict[str, Any]
     brake: PauseSwitch = field(default_factory=PauseSwitch)
+    process: Process = field(init=False)
 
 
 class MemoryMesh:
@@ -54,6 +62,7 @@ class MemoryMesh:
         rng: random.Random,
         wall: Callable[[], float],
         settings: dict[str, Any],
+        loop: MeshLoop | None = None,
     ) -> None:
         self.network = network
         self.peers = []
@@ -63,6 +72,8 @@ class MemoryMesh:
         self._settings = settings
         self._places: list[_Slot] = []
         self._spare = 0
+        self._loop = loop or MeshLoop(nursery)
+        self._cuts: list[list[set[int]]] = []
 
     @property
     def seeds(self) -> list[str]:
@@ -89,7 +100,8 @@ class MemoryMesh:
     async def restart(self, peer: int) -> Peer:
         """Restart a peer with the same name, host and settings, and return it when it serves.
 
-        A peer that still runs crashes first. The new one takes its place in `peers`.
+        A peer that still runs crashes first. The new one takes its place in `peers`, and has no
+        applications until you `serve` them again.
         """
         number = self._number(peer)
         self.crash(number)
@@ -99,17 +111,37 @@ class MemoryMesh:
         self.peers[number] = await self._start(self._places[number])
         return self.peers[number]
 
+    async def serve(
+        self,
+        peer: int,
+        app: Callable[..., Any],
+        service: str | None = None,
+        **fields: Unpack[ServiceFields],
+    ) -> None:
+        """Serve an ASGI or WSGI application in the process of a peer, without a real socket.
+
+        With `service`, it is registered as by a web helper; `fields` are those of `Peer.register`.
+        Leave it out if the application has its own helper. `port` is by default that helper's, or
+        8000. An application that already has the port is replaced, as by a new release.
+        Returns when the peers that can reach this one show the instance.
+
+        Call it through a transport of `gossamer.contrib.httpx` for any peer of the mesh.
+        Raises the error of a lifespan that fails to start.
+        """
+        await self._serve(peer, app, service, fields, "mesh")
+
     def crash(self, peer: int) -> None:
-        """Kill a peer as `kill -9` does: it sends no more messages. Its host continues to run.
+        """Kill a peer and its applications as `kill -9` does. Its host continues to run.
 
         To let it leave gracefully, call `request_leave()` of the peer instead.
         """
         number = self._number(peer)
         self.peers[number].abort()
+        self._places[number].process.kill()
         self._places[number].brake.release()
 
     def pause(self, peer: int) -> AbstractContextManager[object]:
-        """Suspend a peer as SIGSTOP does, until `resume` or the end of a `with` block.
+        """Suspend a peer and its applications as SIGSTOP does, until `resume`.
 
         `with mesh.pause(2): …` resumes it at the end of the block. The paused peer still serves
         lookups, from its last state. They are degraded until half a minute after it resumes.
@@ -136,10 +168,12 @@ class MemoryMesh:
         if len(set().union(*sides)) < sum(map(len, sides)):
             raise BadInput("groups", "a peer is in two groups: name each peer once")
         self.network.cut(*([self._places[each].ip for each in side] for side in sides))
+        self._cuts.append(sides)
 
     def heal(self) -> None:
         """Heal all partitions."""
         self.network.heal()
+        self._cuts.clear()
 
     async def agreed(self) -> None:
         """Return when all running peers list each other as alive, and show the same records.
@@ -164,7 +198,50 @@ class MemoryMesh:
         `join`.
         """
         self._spare += 1
-        return self.network.host(ip or host_address(PEERS_LIMIT + self._spare)[0])
+        return self._host(ip or host_address(PEERS_LIMIT + self._spare)[0]).memory
+
+    def _host(self, ip: str) -> ProgramHost:
+        host = self.network.host(ip)
+        if host.programs is None:
+            host.programs = ProgramHost(host, self.network, self._loop)
+        return cast(ProgramHost, host.programs)
+
+    async def _serve(
+        self,
+        peer: int,
+        app: Callable[..., Any],
+        service: str | None,
+        fields: ServiceFields,
+        on: AsgiLoop,
+    ) -> None:
+        number = self._number(peer)
+        instances = await self._places[number].process.serve(app, service, fields, on)
+        with trio.move_on_after(_SHOWN_WITHIN):
+            for instance in instances:
+                while not self._is_shown(number, instance):  # noqa: ASYNC110 - as in `agreed`
+                    await trio.sleep(_POLL_INTERVAL)
+
+    def _is_shown(self, owner: int, instance: Instance) -> bool:
+        """Return whether all peers that the owner reaches show its instance as it does."""
+
+        def stamps(peer: Peer) -> list[str]:
+            listed = peer.lookup(instance.service, all=True)
+            return [shown.stamp for shown in listed if shown.id == instance.id]
+
+        expected = stamps(self.peers[owner])
+        reached = (peer for other, peer in enumerate(self.peers) if self._reaches(owner, other))
+        return all(stamps(peer) == expected for peer in reached)
+
+    def _reaches(self, one: int, other: int) -> bool:
+        pair = {one, other}
+        if any(self._places[end].brake.is_on or not self.peers[end].is_running for end in pair):
+            return False
+        return all(sum(bool(side & pair) for side in sides) < 2 for sides in self._cuts)
+
+    def _close(self) -> None:
+        for peer, place in zip(self.peers, self._places, strict=True):
+            peer.abort()
+            place.process.stop()
 
     def _agree(self) -> bool:
         running = [peer for peer in self.peers if peer.is_running]
@@ -196,6 +273,7 @@ class MemoryMesh:
             **place.settings,
         }
         peer: Peer = await self._nursery.start(self._live, PeerConfig(**settings), place)
+        place.process = Process(peer, self._host(place.ip), place.brake)
         return peer
 
     async def _live(
@@ -203,7 +281,7 @@ class MemoryMesh:
     ) -> None:
         async with open_peer(
             config,
-            network=self.network.host(place.ip),
+            network=self._host(place.ip).memory,
             wall=self._wall,
             rng=random.Random(self._rng.getrandbits(64)),
             brake=place.brake,

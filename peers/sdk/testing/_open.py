@@ -22,6 +22,7 @@ from gossamer.peers.sdk.embedding import PeerThread, await_start, end
 from gossamer.peers.sdk.embedding.on_asyncio import hold
 from gossamer.simulations import open_memory_network
 
+from ._loop import open_mesh_loop
 from ._mesh import PEERS_LIMIT, MemoryMesh
 from ._remote import AsyncioMesh, ThreadedMesh
 
@@ -113,9 +114,13 @@ class Opening(AbstractAsyncContextManager[MemoryMesh], AbstractContextManager[Th
 @asynccontextmanager
 async def _open(peers: int, seed: int, settings: dict[str, Any]) -> AsyncIterator[MemoryMesh]:
     failure: BaseException | None = None
-    async with open_memory_network(random.Random(seed)) as network, trio.open_nursery() as nursery:
+    async with (
+        open_memory_network(random.Random(seed)) as network,
+        trio.open_nursery() as nursery,
+        open_mesh_loop() as loop,
+    ):
         mesh = MemoryMesh(
-            network, nursery, rng=random.Random(seed), wall=_wall(), settings=settings
+            network, nursery, rng=random.Random(seed), wall=_wall(), settings=settings, loop=loop
         )
         try:
             for _ in range(peers):
@@ -128,8 +133,7 @@ async def _open(peers: int, seed: int, settings: dict[str, Any]) -> AsyncIterato
             # Raised outside the nurseries, which would wrap the test's error in exception groups.
             failure = error
         finally:
-            for peer in mesh.peers:
-                peer.abort()
+            mesh._close()
     if failure is not None:
         raise failure
 

@@ -1,0 +1,152 @@
+"""A host of a test mesh, as the HTTP clients and web helpers on it see it."""
+
+from contextlib import suppress
+from ipaddress import ip_address
+from typing import Any
+
+import trio
+
+from gossamer.peers.model import GossamerError, Instance
+from gossamer.peers.model.failing import FailingRule
+from gossamer.peers.sdk.contrib.handles import GivenPeer
+from gossamer.peers.sdk.contrib.listeners import accepts
+from gossamer.peers.sdk.contrib.listing import COUNT_INTERVAL, Listing
+from gossamer.peers.sdk.contrib.owner_calls import wait_until
+from gossamer.peers.sdk.contrib.reconciler import Reconciler
+from gossamer.peers.sdk.contrib.signals import SignalDelay
+from gossamer.simulations import MemoryHost, MemoryNetwork, MemoryStream
+
+from ._httpcore import route_transport
+from ._loop import MeshLoop
+
+
+def _is_loopback(address: str) -> bool:
+    try:
+        ip = ip_address(address)
+    except ValueError:
+        return address.rstrip(".").rpartition(".")[2] == "localhost"
+    return ip.is_loopback or ip.is_unspecified
+
+
+class ProgramHost:
+    """The `SimulatedHost` of a `MemoryHost`. Its loopback addresses are the real ones."""
+
+    def __init__(self, host: MemoryHost, network: MemoryNetwork, loop: MeshLoop) -> None:
+        self.loop = loop
+        self.memory = host
+        self.listings: list[SimulatedListing] = []
+        """Those of the web helpers that run here."""
+        self._network = network
+        # Instances may have addresses that no host of the mesh has.
+        self._instance_addresses: set[str] = set()
+
+    def make_listing(self, *args: Any) -> "SimulatedListing":
+        """Return the listing for a web helper, with the arguments of `Listing`."""
+        return SimulatedListing(self, *args)
+
+    def route(self, transport: object, instance_address: str | None = None) -> None:
+        """Make an httpx transport reach the mesh's hosts, and an instance, in memory."""
+        if instance_address is not None:
+            self._instance_addresses.add(instance_address)
+        route_transport(transport, self)
+
+    def simulates(self, address: str) -> bool:
+        """Return whether connections to an address stay in memory."""
+        is_known = address in self._instance_addresses or self._network.knows(address)
+        return is_known and not _is_loopback(address)
+
+    async def connect(self, address: str, port: int) -> MemoryStream:
+        """Open a connection; raises `OSError`."""
+        targets = await self.memory.resolve(address, port)
+        return await self.memory.connect(targets[0])
+
+
+class _SteppedReconciler(Reconciler):
+    def run_in_thread(self) -> None:
+        """Start no thread: the listing takes the steps."""
+
+
+class _NoSignalDelay(SignalDelay):
+    def install_handlers(self) -> None:
+        """Leave signals to the test runner."""
+
+    def begin_again_later(self) -> None:
+        """Leave signals to the test runner."""
+
+
+class SimulatedListing(Listing):
+    """A `Listing` that runs in the mesh's loop and on its clock, without threads or signals."""
+
+    signal_delay = _NoSignalDelay
+    _reconciler: Reconciler
+
+    def __init__(self, host: ProgramHost, *args: Any) -> None:
+        super().__init__(*args)
+        self._host, self._loop = host, host.loop
+        self.is_served = False
+        """Whether `MemoryMesh.serve` has opened its port."""
+
+    @property
+    def port(self) -> int | None:
+        """The port that the helper was given."""
+        return self.spec.fields.get("port")
+
+    def await_registry(self) -> None:
+        """Block until the peer has the registry, unless that would stop the peer."""
+        if not self._loop.is_current:
+            super().await_registry()
+
+    def register(self) -> None:
+        """Register the server, in place of an earlier release of it."""
+        self._loop.bridge.call(self._register)
+        self._add_delegate()
+
+    def call(self, method: str, *args: object) -> Any:
+        """Call a method of the `Reconciler`, whose lock only the mesh's thread may hold."""
+        return self._loop.bridge.call(lambda: getattr(self._reconciler, method)(*args))
+
+    def end(self) -> None:
+        """Deregister without a drain; call it in the mesh's loop."""
+        if not self.is_closed:
+            with suppress(GossamerError):
+                self._reconciler.deregister({})
+            self.close()
+
+    def _register(self) -> None:
+        for earlier in self._host.listings:
+            if earlier._identity() == self._identity():
+                earlier.end()
+        self._reconciler = _SteppedReconciler(
+            GivenPeer(self.peer), self._local_spec, self._phase, grace=self._grace, probe=_is_open
+        )
+        self._reconciler.start()
+        self._reconciler.step(trio.current_time())  # from `STARTING` to `UP`
+        if self.peer.is_running:
+            self._host.listings.append(self)
+            self._loop.nursery.start_soon(self._run)
+
+    def _identity(self) -> tuple[object, ...]:
+        return self.spec.name, *map(self.spec.fields.get, ("id", "address", "port"))
+
+    async def _run(self) -> None:
+        rule = FailingRule()
+        while not self.is_closed and self.peer.is_running:
+            now = trio.current_time()
+            self._reconciler.set_mark(rule.update(now, self._counter.take(now)))
+            self._reconciler.step(now)
+            await trio.sleep(COUNT_INTERVAL)
+        self._host.listings.remove(self)
+
+    def _is_port_foreign(self) -> bool:
+        return False
+
+    def _drain(self) -> None:
+        with suppress(GossamerError):  # the mesh may be closed
+            instance = self.call("drain", self._grace)
+            if instance is not None and not self._loop.is_current:
+                wait_until(self.peer, instance, lambda shown: shown is None, self._grace)
+
+
+def _is_open(instance: Instance) -> bool:
+    """Return whether a port counts as open; a test client calls an application without one."""
+    return accepts(instance) if _is_loopback(instance.address) else True

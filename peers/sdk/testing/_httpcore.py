@@ -1,0 +1,151 @@
+"""Network backends for httpcore, which connect httpx and httpx2 to the hosts of a test mesh.
+
+Only the sockets are replaced. Connection pools, timeouts and HTTP remain those of the library.
+"""
+
+# ruff: noqa: ASYNC109 - httpcore defines the argument `timeout`
+
+import sys
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from math import inf
+from typing import Any, Protocol, Self
+
+import trio
+
+from gossamer.peers.model import Unavailable
+from gossamer.simulations import MemoryStream
+
+from ._loop import MeshLoop
+
+# How many transports around the library's own one are searched.
+_MAX_WRAPPERS = 4
+
+
+class Caller(Protocol):
+    """The host from which a transport connects."""
+
+    loop: MeshLoop
+
+    def simulates(self, address: str) -> bool:
+        """Return whether connections to an address stay in memory."""
+
+    async def connect(self, address: str, port: int) -> MemoryStream:
+        """Open a connection; raises `OSError`."""
+
+
+def route_transport(transport: object, caller: Caller, depth: int = _MAX_WRAPPERS) -> None:
+    """Make a transport, or those that it wraps, connect from a host of the mesh."""
+    pool: Any = getattr(transport, "_pool", None)
+    if hasattr(pool, "_network_backend"):
+        if not isinstance(pool._network_backend, _Backend):
+            backend = _AsyncBackend if hasattr(pool, "handle_async_request") else _SyncBackend
+            pool._network_backend = backend(pool)
+        # A client at module level outlives the mesh of one test.
+        pool._network_backend.caller = caller
+    elif depth:
+        for inner in getattr(transport, "__dict__", {}).values():
+            if hasattr(inner, "handle_request") or hasattr(inner, "handle_async_request"):
+                route_transport(inner, caller, depth - 1)
+
+
+@contextmanager
+def _errors_of(library: Any, phase: str) -> Iterator[None]:
+    """Raise the library's errors for the phase `Connect`, `Read` or `Write`."""
+    try:
+        yield
+    except trio.TooSlowError:
+        raise getattr(library, f"{phase}Timeout")("timed out") from None
+    except (OSError, trio.BrokenResourceError, trio.ClosedResourceError, Unavailable) as error:
+        raise getattr(library, f"{phase}Error")(str(error)) from error
+
+
+async def _within(
+    timeout: float | None, function: Callable[..., Awaitable[Any]], *args: Any
+) -> Any:
+    with trio.fail_after(inf if timeout is None else timeout):
+        return await function(*args)
+
+
+class _Stream:
+    def __init__(self, stream: MemoryStream, loop: MeshLoop, library: Any) -> None:
+        self._stream, self._loop, self._library = stream, loop, library
+
+    def get_extra_info(self, info: str) -> object:
+        return {
+            "is_readable": self._stream.is_readable,
+            "client_addr": self._stream.end.local,
+            "server_addr": self._stream.end.remote,
+        }.get(info)
+
+    def close(self) -> None:
+        self._loop.bridge.post(self._stream.close)
+
+
+class _SyncStream(_Stream):
+    def read(self, max_bytes: int, timeout: float | None = None) -> Any:
+        with _errors_of(self._library, "Read"):
+            return self._loop.block_on(
+                partial(_within, timeout, self._stream.receive_some, max_bytes)
+            )
+
+    def write(self, buffer: bytes, timeout: float | None = None) -> None:
+        if buffer:
+            with _errors_of(self._library, "Write"):
+                self._loop.block_on(partial(_within, timeout, self._stream.send_all, buffer))
+
+    def start_tls(self, *_: object, **__: object) -> Self:
+        return self  # the servers of a test mesh have no certificates
+
+
+class _AsyncStream(_Stream):
+    async def read(self, max_bytes: int, timeout: float | None = None) -> Any:
+        with _errors_of(self._library, "Read"):
+            return await self._loop.run(
+                partial(_within, timeout, self._stream.receive_some, max_bytes)
+            )
+
+    async def write(self, buffer: bytes, timeout: float | None = None) -> None:
+        if buffer:
+            with _errors_of(self._library, "Write"):
+                await self._loop.run(partial(_within, timeout, self._stream.send_all, buffer))
+
+    async def start_tls(self, *_: object, **__: object) -> Self:
+        return self
+
+    async def aclose(self) -> None:
+        self.close()
+
+
+class _Backend:
+    caller: Caller
+
+    def __init__(self, pool: Any) -> None:
+        self._real = pool._network_backend
+        self._library = sys.modules[type(pool).__module__.partition(".")[0]]
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._real, name)  # Unix sockets, and `sleep`
+
+
+class _SyncBackend(_Backend):
+    def connect_tcp(self, host: str, port: int, timeout: float | None = None, **rest: Any) -> Any:
+        caller = self.caller
+        if not caller.simulates(host):
+            return self._real.connect_tcp(host, port, timeout, **rest)
+        with _errors_of(self._library, "Connect"):
+            stream = caller.loop.block_on(partial(_within, timeout, caller.connect, host, port))
+        return _SyncStream(stream, caller.loop, self._library)
+
+
+class _AsyncBackend(_Backend):
+    async def connect_tcp(
+        self, host: str, port: int, timeout: float | None = None, **rest: Any
+    ) -> Any:
+        caller = self.caller
+        if not caller.simulates(host):
+            return await self._real.connect_tcp(host, port, timeout, **rest)
+        with _errors_of(self._library, "Connect"):
+            stream = await caller.loop.run(partial(_within, timeout, caller.connect, host, port))
+        return _AsyncStream(stream, caller.loop, self._library)

@@ -1,0 +1,117 @@
+"""The applications that share a process with one peer of a test mesh."""
+
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from gossamer.peers.model import BadInput, Instance, ServiceFields, check_port
+from gossamer.peers.runtime.peer import PauseSwitch, Peer
+from gossamer.peers.sdk.contrib.options import HelperOptions
+from gossamer.peers.sdk.contrib.serving import ServedApplication, is_asgi
+from gossamer.peers.sdk.embedding import blocking_view
+
+from ._applications import AsgiApplication, AsgiLoop, WsgiApplication
+from ._host import ProgramHost, SimulatedListing
+from ._http import Handler, HttpServer
+
+_DEFAULT_PORT = 8000
+_OPTIONS = HelperOptions(grace=10.0)
+
+
+class _Release(NamedTuple):
+    server: HttpServer
+    application: AsgiApplication | WsgiApplication
+    listings: list[SimulatedListing]
+
+
+class Process:
+    """Serves applications, which pause and crash with the peer."""
+
+    def __init__(self, peer: Peer, host: ProgramHost, brake: PauseSwitch) -> None:
+        self._peer, self._host, self._brake = peer, host, brake
+        self._releases: dict[int, _Release] = {}
+
+    async def serve(
+        self, app: Callable[..., Any], service: str | None, fields: ServiceFields, on: AsgiLoop
+    ) -> list[Instance]:
+        """Start an application in place of the one at its port, and return its instances."""
+        self._check(app, service, fields)
+        loop, helper, port = self._host.loop, None, fields.get("port")
+        loop.watch_threads()
+        if service is not None:
+            port = port or _DEFAULT_PORT
+            peer = blocking_view(self._peer)
+            helper = ServedApplication(peer, service, _OPTIONS, {**fields, "port": port})
+            app = helper.wrap(app)
+        application = AsgiApplication(app, loop, on) if is_asgi(app) else WsgiApplication(app, loop)
+        try:
+            await application.start()
+            port = port or self._port_of_helper()
+            if helper is not None:
+                helper.start()
+            server = await self._server_at(port, application.handle)
+        except BaseException:
+            application.kill()
+            if helper is not None:
+                helper.close()
+            raise
+        listings = [listing for listing in self._unserved() if listing.port == port]
+        for listing in listings:
+            listing.is_served = True
+        if (earlier := self._releases.get(port)) is not None:
+            for listing in earlier.listings:
+                listing.end()
+            earlier.application.stop()
+        self._releases[port] = _Release(server, application, listings)
+        return [listing.instance for listing in listings if listing.instance is not None]
+
+    def kill(self) -> None:
+        """End all applications at once."""
+        for release in self._releases.values():
+            release.server.kill()
+            release.application.kill()
+        self._releases.clear()
+
+    def stop(self) -> None:
+        """Close all ports, and let the applications shut down."""
+        for release in self._releases.values():
+            release.server.kill()
+            release.application.stop()
+        self._releases.clear()
+
+    def _check(self, app: object, service: str | None, fields: ServiceFields) -> None:
+        if not callable(app):
+            raise BadInput(
+                "app", f"app must be an ASGI or WSGI application, not {type(app).__name__}"
+            )
+        if not self._peer.is_running:
+            raise BadInput("peer", f"{self._peer.name} does not run: restart it first")
+        if service is None and (unused := sorted(fields.keys() - {"port"})):
+            raise BadInput("service", f"{unused[0]} is part of a registration: name the service")
+        if "port" in fields:
+            check_port(fields["port"])
+
+    def _unserved(self) -> list[SimulatedListing]:
+        return [
+            listing
+            for listing in self._host.listings
+            if listing.peer._target is self._peer and not (listing.is_served or listing.is_closed)
+        ]
+
+    def _port_of_helper(self) -> int:
+        ports = sorted({listing.port for listing in self._unserved() if listing.port})
+        if len(ports) > 1:
+            raise BadInput("port", f"helpers of {self._peer.name} have the ports {ports}: give one")
+        return ports[0] if ports else _DEFAULT_PORT
+
+    async def _server_at(self, port: int, handler: Handler) -> HttpServer:
+        if port in self._releases:
+            server = self._releases[port].server
+            server.handler = handler
+            return server
+        try:
+            endpoint = await self._host.memory.bind("0.0.0.0", port)
+        except OSError:
+            raise BadInput("port", f"port {port} of {self._host.memory.ip} is taken") from None
+        server = HttpServer(endpoint, self._brake, handler)
+        self._host.loop.nursery.start_soon(server.run)
+        return server

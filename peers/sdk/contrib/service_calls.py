@@ -14,7 +14,6 @@ Clients share results if they agree on what a failure is, and reach instances in
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from inspect import iscoroutinefunction
 from operator import add
 from threading import Lock
 from typing import NamedTuple, TypeAlias, TypedDict, Unpack
@@ -38,6 +37,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.sdk.protocols import AsyncView
 
+from .options import read_failure_rule
 from .simulated import SimulatedHost, simulated_host
 
 KEY_HEADER = "Gossamer-Key"
@@ -243,7 +243,7 @@ class ServiceCalls:
         if type(retries) is not int or retries < 0:
             raise BadInput("retries", f"retries must be a non-negative integer, not {retries!r}")
         self.retries = retries
-        self.failure_statuses = _read_failure_rule(is_failure)
+        self.failure_statuses = read_failure_rule(is_failure, FAILURE_STATUSES)
         self.deadline = Deadline()
         self.needs_key = balancing.get("policy") in ("ring", "maglev")
         self._route = route
@@ -330,15 +330,6 @@ class ServiceCalls:
             if len(service.balancers) >= _TLS_SETTINGS_LIMIT:
                 del service.balancers[next(iter(service.balancers))]
             return service.balancers.setdefault(tls, shared)
-
-
-def _read_failure_rule(is_failure: object) -> frozenset[int]:
-    """Return the statuses that a rule counts as failures, by which rules can be compared."""
-    if is_failure is None:
-        return FAILURE_STATUSES
-    if not callable(is_failure) or iscoroutinefunction(is_failure):
-        raise BadInput("is_failure", "is_failure must be a function that takes a status code")
-    return frozenset(filter(is_failure, range(100, 1000)))
 
 
 def _read_suffix(suffix: object) -> str | None:

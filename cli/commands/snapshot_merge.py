@@ -118,7 +118,8 @@ def _send(
     client: PeerClient, entries: Sequence[BackupEntry], data_at: float | None, **flags: bool
 ) -> _Result:
     line = routes.RESTORE.with_query(**{name: "true" for name, is_set in flags.items() if is_set})
-    is_old, outcomes = False, []
+    is_old = False
+    outcomes: list[str] = []
     for batch in _batches(entries):
         try:
             response = client.ask(line, {"data_at": data_at, "entries": batch})

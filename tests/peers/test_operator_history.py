@@ -15,7 +15,7 @@ async def test_history_does_not_matter(autojump_clock, monkeypatch, tmp_path, se
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", trial_seeds(200, quick=3))
+@pytest.mark.parametrize("seed", trial_seeds(200, quick=4))
 async def test_no_restore_loses_or_revives_data(autojump_clock, monkeypatch, tmp_path, seed):
     schedule_by_seed(monkeypatch, seed)
     await run_history(tmp_path, seed, steps=15, kind=RestoreSite)

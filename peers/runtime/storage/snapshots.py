@@ -251,7 +251,7 @@ def _verifying(label: str) -> Iterator[None]:
         reason = f"{NAME} {error}"
     except (tarfile.TarError, zlib.error, BadGzipFile, EOFError, KeyError, TypeError):
         reason = "it is truncated, damaged or not a snapshot"
-    except (ValueError, sqlite3.Error) as error:
+    except (ValueError, OverflowError, sqlite3.Error) as error:
         reason = str(error)
     raise BadInput("file", f"{label} failed verification: {reason}")
 

@@ -6,6 +6,7 @@ import tarfile
 
 import pytest
 import trio
+from real.needed import sampled
 from virtual.backups import merge, save
 from virtual.whole_peers import PORT, alive, ids, open_town, schedule_by_seed, until
 
@@ -202,7 +203,10 @@ def without_age(file):
             archive.add(unpacked / name, name)
 
 
-@pytest.mark.parametrize("source", ["copy", "copy without lock", "snapshot", "snapshot of 0.13.0"])
+SOURCES = "snapshot", "snapshot of 0.13.0", "copy", "copy without lock"
+
+
+@pytest.mark.parametrize("source", sampled(SOURCES, in_ci=SOURCES[:2]))
 async def test_an_old_snapshot_revives_nothing(autojump_clock, site, tmp_path, monkeypatch, source):
     await site.stop(3)
     first, other = site.peers[1], site.peers[2]

@@ -8,7 +8,7 @@ BIN := $(VENV)/bin
 # Images with Python often set it, and Python then compiles all modules anew at each start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo test test-all lint format docs references pictures \
+.PHONY: help demo test test-all lint format docs references manifests pictures \
 	release-check long lowest newest interop-own interop interop-all pyright chaos lab fuzz soak explore embed-leaks bench reality clean
 
 define HELP
@@ -19,6 +19,7 @@ make lint      only ruff, import-linter and mypy
 make format    fix and format the code with ruff
 make docs      build the documentation site in build/docs
 make references  regenerate the reference pages for commands, settings and routes
+make manifests regenerate deploy/kubernetes from the Helm chart
 make pictures  take the dashboard screenshots (ALL=FOLDER: every view)
 
 More tests:
@@ -76,6 +77,13 @@ docs: $(VENV)/.installed-docs
 
 references: $(VENV)/.installed
 	@$(BIN)/python tests/support/references.py
+
+manifests: $(VENV)/.installed-test helm
+	@$(BIN)/python tests/support/chart.py
+
+.PHONY: helm
+helm:
+	@$(MAKE) --no-print-directory -C tests/interop helm
 
 BY_FILE := --dist loadfile --no-loadscope-reorder
 # Tests with real peers wait most of the time, so more of them run at once than there are CPUs.

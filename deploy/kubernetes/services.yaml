@@ -1,16 +1,15 @@
-# A peer that registers services of the cluster in the mesh.  It joins the peers of
-# statefulset.yaml, and registers each service that has the label `gossamer/service`:
+# Generated from deploy/helm/gossamer by `make manifests`.
+# Peers that join the seeds, and register each Service that has the label `gossamer/service`:
 #
 #   kubectl label service orders gossamer/service=
 #
 # The value of the label is the name in the mesh; if it is empty, the name stays the same.  If the
-# service has several ports, set the label `gossamer/port` to the name of the port for callers.
+# Service has several ports, set the label `gossamer/port` to the name of the port for callers.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: gossamer-services
 ---
-# All permissions of the peer.  For a single namespace, use a Role and a RoleBinding instead.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -19,7 +18,7 @@ rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch]
-  # Only for the log, which names labelled services without pods.
+  # Only for the log, which names labelled Services without pods.
   - apiGroups: [""]
     resources: [services]
     verbs: [list]
@@ -35,15 +34,19 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: gossamer-services
-    namespace: default
+    # This must be the namespace of the Deployment, or its pods never become ready.
+    namespace: "default"
 ---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: gossamer-services
 spec:
-  # If one peer fails, the other one still registers all services.
+  # Each replica registers all Services.
   replicas: 2
+  strategy:
+    # Stop a replica only after its successor has registered its first list.
+    rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
   selector:
     matchLabels:
       app: gossamer-services
@@ -51,32 +54,85 @@ spec:
     metadata:
       labels:
         app: gossamer-services
+        app.kubernetes.io/name: gossamer
     spec:
-      serviceAccountName: gossamer-services
-      securityContext:
-        fsGroup: 7940
       containers:
         - name: peer
-          image: gossamer:0.14.0
+          image: "gossamer:0.14.0"
           args:
             - run
-            - --kubernetes
             - --join=gossamer:7940
             - --key-file=/etc/gossamer/mesh.key
-          readinessProbe:
-            exec:
-              command: [gossamer, ready]
+            - --probes=0.0.0.0:8762
+            - --probes=[::]:8762
+            - --kubernetes
+            - --restart-grace=600
+          env:
+            - name: GOSSAMER_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+          ports:
+            - {name: gossip-udp, containerPort: 7940, protocol: UDP}
+            - {name: gossip-tcp, containerPort: 7940, protocol: TCP}
+            - {name: probes, containerPort: 8762}
+          startupProbe:
+            httpGet: {path: /health/live, port: probes}
+            periodSeconds: 2
             timeoutSeconds: 10
+            failureThreshold: 150
+          # Restart a peer only if it does not respond, not if it is alone.
+          livenessProbe:
+            httpGet: {path: /health/live, port: probes}
+            periodSeconds: 30
+            timeoutSeconds: 20
+          resources:
+            requests:
+              cpu: 100m
+              memory: 128Mi
           securityContext:
-            runAsNonRoot: true
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
           volumeMounts:
             - {name: key, mountPath: /etc/gossamer, readOnly: true}
+          # Unlike /health/ready, this stops a rollout at a peer that cannot join.
+          readinessProbe:
+            exec:
+              command: [gossamer, ready, --sources, "--http=http://127.0.0.1:8762"]
+            timeoutSeconds: 10
+      automountServiceAccountToken: true
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 7940
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 7940
+        runAsNonRoot: true
+        runAsUser: 7940
+        seccompProfile:
+          type: RuntimeDefault
+      serviceAccountName: gossamer-services
+      topologySpreadConstraints:
+      - labelSelector:
+          matchLabels:
+            app: gossamer-services
+        maxSkew: 1
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: ScheduleAnyway
       volumes:
         - name: key
           secret:
-            secretName: gossamer
+            secretName: "gossamer"
+            # With fsGroup this becomes 0440: only root and the peer's group can read the file.
             defaultMode: 0400
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: gossamer-services
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app: gossamer-services

@@ -1,4 +1,5 @@
-# A service with a peer in the same pod, which joins the peers of statefulset.yaml.
+# Generated from deploy/helm/gossamer by `make manifests`.
+# A service with a peer in the same pod, which joins the seeds.
 # The containers share a loopback interface: the service uses the peer at http://127.0.0.1:8761.
 apiVersion: apps/v1
 kind: Deployment
@@ -14,26 +15,42 @@ spec:
       labels:
         app: orders
     spec:
-      securityContext:
-        fsGroup: 7940
       initContainers:
         # With `restartPolicy` (Kubernetes 1.29 or later), the peer starts before the service, and
         # leaves after the service has exited.
-        - name: peer
-          restartPolicy: Always
-          image: gossamer:0.14.0
+        - restartPolicy: Always
+          name: peer
+          image: "gossamer:0.14.0"
           args:
             - run
             - --join=gossamer:7940
             - --key-file=/etc/gossamer/mesh.key
+            - --probes=0.0.0.0:8762
+            - --probes=[::]:8762
+          env:
+            - name: GOSSAMER_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+          ports:
+            - {name: gossip-udp, containerPort: 7940, protocol: UDP}
+            - {name: gossip-tcp, containerPort: 7940, protocol: TCP}
+            - {name: probes, containerPort: 8762}
           startupProbe:
-            exec:
-              command: [gossamer, info]
+            httpGet: {path: /health/live, port: probes}
             periodSeconds: 2
             timeoutSeconds: 10
-            failureThreshold: 30
+            failureThreshold: 150
+          # Restart a peer only if it does not respond, not if it is alone.
+          livenessProbe:
+            httpGet: {path: /health/live, port: probes}
+            periodSeconds: 30
+            timeoutSeconds: 20
+          resources:
+            requests:
+              cpu: 100m
+              memory: 128Mi
           securityContext:
-            runAsNonRoot: true
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities:
@@ -42,9 +59,24 @@ spec:
             - {name: key, mountPath: /etc/gossamer, readOnly: true}
       containers:
         - name: orders
-          image: orders:1
+          image: "orders:1"
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 7940
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 7940
+        runAsNonRoot: true
+        runAsUser: 7940
+        seccompProfile:
+          type: RuntimeDefault
       volumes:
         - name: key
           secret:
-            secretName: gossamer
+            secretName: "gossamer"
+            # With fsGroup this becomes 0440: only root and the peer's group can read the file.
             defaultMode: 0400

@@ -1,5 +1,5 @@
-# Three peers that always run: seeds for the peers inside services and beside them.
-# They need a secret with the key of the mesh:
+# Generated from deploy/helm/gossamer by `make manifests`.
+# Peers that always run: the seeds of all others.  They need a Secret with the key of the mesh:
 #   gossamer keygen mesh.key && kubectl create secret generic gossamer --from-file=mesh.key
 apiVersion: v1
 kind: Service
@@ -30,44 +30,35 @@ spec:
     metadata:
       labels:
         app: gossamer
+        app.kubernetes.io/name: gossamer
     spec:
-      # With enough nodes, the failure of one node stops only one peer.
-      topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels:
-              app: gossamer
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 7940
-        runAsGroup: 7940
-        # The peer reads the secret and writes to its volume through this group.
-        fsGroup: 7940
-        seccompProfile:
-          type: RuntimeDefault
       containers:
         - name: peer
-          image: gossamer:0.14.0
+          image: "gossamer:0.14.0"
           args:
             - run
             - --join=gossamer:7940
             - --key-file=/etc/gossamer/mesh.key
+            - --probes=0.0.0.0:8762
+            - --probes=[::]:8762
             - --data-dir=/var/lib/gossamer
+          env:
+            - name: GOSSAMER_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
           ports:
             - {name: gossip-udp, containerPort: 7940, protocol: UDP}
             - {name: gossip-tcp, containerPort: 7940, protocol: TCP}
-          # The kubelet cannot reach HTTP on the pod's loopback, so the probes run commands.
-          readinessProbe:
-            exec:
-              command: [gossamer, ready]
-            periodSeconds: 10
+            - {name: probes, containerPort: 8762}
+          startupProbe:
+            httpGet: {path: /health/live, port: probes}
+            periodSeconds: 2
             timeoutSeconds: 10
+            failureThreshold: 150
           # Restart a peer only if it does not respond, not if it is alone.
           livenessProbe:
-            exec:
-              command: [gossamer, info]
+            httpGet: {path: /health/live, port: probes}
             periodSeconds: 30
             timeoutSeconds: 20
           resources:
@@ -82,11 +73,33 @@ spec:
           volumeMounts:
             - {name: key, mountPath: /etc/gossamer, readOnly: true}
             - {name: data, mountPath: /var/lib/gossamer}
+          # Unlike /health/ready, this stops a rollout at a peer that cannot join.
+          readinessProbe:
+            exec:
+              command: [gossamer, ready, --sources, "--http=http://127.0.0.1:8762"]
+            timeoutSeconds: 10
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 7940
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 7940
+        runAsNonRoot: true
+        runAsUser: 7940
+        seccompProfile:
+          type: RuntimeDefault
+      topologySpreadConstraints:
+      - labelSelector:
+          matchLabels:
+            app: gossamer
+        maxSkew: 1
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: ScheduleAnyway
       volumes:
         - name: key
           secret:
-            secretName: gossamer
-            # With fsGroup this becomes 0440: only root and the peer's group can read the key.
+            secretName: "gossamer"
+            # With fsGroup this becomes 0440: only root and the peer's group can read the file.
             defaultMode: 0400
   volumeClaimTemplates:
     - metadata:

@@ -44,7 +44,8 @@ def test_whatever_selects_pods_selects_some() -> None:
         if "spec" not in each:
             continue  # accounts and their rights
         wanted = each["spec"].get("selector") or each["spec"]["podSelector"]
-        assert wanted.get("matchLabels", wanted) in labels, name
+        selector = wanted.get("matchLabels", wanted).items()
+        assert sum(selector <= pod.items() for pod in labels) == 1, name
 
 
 @pytest.mark.parametrize("name", PEERS)

@@ -10,9 +10,9 @@ TOOLS := javac mvn node npm prometheus dig dnsmasq unbound haproxy podman runc b
 PACKAGES := default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsmasq-base unbound \
 	haproxy podman runc netavark iptables catatonit busybox-static chromium redis-server
 
-.PHONY: usual all tools
+.PHONY: usual all tools helm
 
-usual: $(addprefix $(BUILD)/,.java .clients kubernetes consul-client envoy \
+usual: helm $(addprefix $(BUILD)/,.java .clients kubernetes consul-client envoy \
 	nacos-python-0.1.17 nacos-python-3.2.0)
 
 all: usual $(BUILD)/coredns $(BUILD)/web-servers
@@ -80,6 +80,14 @@ $(BUILD)/kubernetes: | tools
 	@if command -v micromamba >/dev/null 2>&1; then echo "Installing the servers of Kubernetes ..."; \
 		$(CONDA) --prefix "$(abspath $@)" kubernetes-server kubernetes-client etcd >/dev/null || { rm -rf $@; exit 1; }; \
 	else echo "There is no micromamba, so nothing is tried with Kubernetes."; fi
+
+helm: $(BUILD)/helm
+	@:
+
+$(BUILD)/helm:
+	@if command -v micromamba >/dev/null 2>&1; then echo "Installing Helm ..."; \
+		$(CONDA) --prefix "$(abspath $@)" kubernetes-helm >/dev/null || { rm -rf $@; exit 1; }; \
+	else echo "There is no micromamba, so the chart needs a Helm on the PATH."; fi
 
 # With Consul, its usual gateway, and the Go that its client needs.
 $(BUILD)/consul: | tools

@@ -1,0 +1,74 @@
+{{- if .Values.services.enabled }}
+{{- $values := .Values.services }}
+{{- $app := printf "%s-services" (include "gossamer.name" .) }}
+{{- $args := list "--kubernetes" (printf "--restart-grace=%d" (int $values.restartGrace)) }}
+{{- with .Values.clusterName }}{{ $args = append $args (printf "--kubernetes-cluster=%s" .) }}{{ end }}
+{{- range $values.namespaces }}{{ $args = append $args (printf "--kubernetes-namespaces=%s" .) }}{{ end }}
+{{- $fields := dict "serviceAccountName" $app "automountServiceAccountToken" true }}
+{{- $fields = merge $fields (include "gossamer.spread" $app | fromYaml) }}
+{{- $workload := dict "root" . "values" $values "app" $app "args" $args "fields" $fields }}
+{{- $kind := ternary "ClusterRole" "Role" $values.clusterWide }}
+{{- /* Releases of one name in several namespaces must not share a ClusterRole. */}}
+{{- $role := ternary $app (printf "%s:%s" $app .Release.Namespace) (eq .Release.Namespace "default") -}}
+# Peers that join the seeds, and register each Service that has the label `gossamer/service`:
+#
+#   kubectl label service orders gossamer/service=
+#
+# The value of the label is the name in the mesh; if it is empty, the name stays the same.  If the
+# Service has several ports, set the label `gossamer/port` to the name of the port for callers.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $app }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $kind }}
+metadata:
+  name: {{ $role }}
+rules:
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [list, watch]
+  # Only for the log, which names labelled Services without pods.
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [list]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $kind }}Binding
+metadata:
+  name: {{ $role }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: {{ $kind }}
+  name: {{ $role }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ $app }}
+    # This must be the namespace of the Deployment, or its pods never become ready.
+    namespace: {{ .Release.Namespace | quote }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $app }}
+spec:
+  # Each replica registers all Services.
+  replicas: {{ $values.replicas }}
+  strategy:
+    # Stop a replica only after its successor has registered its first list.
+    rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
+  selector:
+    matchLabels:
+      app: {{ $app }}
+  template:
+    metadata:
+      {{- include "gossamer.podMetadata" $workload | nindent 6 }}
+    spec:
+      containers:
+        - {{ include "gossamer.peer" $workload | indent 10 | trim }}
+          {{- include "gossamer.readinessProbe" . | nindent 10 }}
+      {{- include "gossamer.podSpec" $workload | nindent 6 }}
+---
+{{ include "gossamer.disruptionBudget" $app }}
+{{- end }}

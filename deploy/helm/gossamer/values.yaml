@@ -1,0 +1,98 @@
+# Create the key of the mesh first:
+#   gossamer keygen mesh.key && kubectl create secret generic gossamer --from-file=mesh.key
+
+image:
+  # Build deploy/Containerfile, and push it to your registry.
+  repository: gossamer
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: ""
+imagePullSecrets: []
+
+# The prefix of all objects.  Default: the release's name, plus "-gossamer" unless it has that word.
+fullnameOverride: ""
+
+# An existing Secret with the entry mesh.key.
+keySecret: gossamer
+# An existing Secret with the entry tokens.toml; it may be the same one.  Without it, HTTP needs no
+# token.  Probes and metrics never need one.
+tokenSecret: ""
+
+# For several clusters in one mesh: a name for this cluster, such as "eu", which begins the names
+# of its peers and the ids of its pods; and seeds outside this release, such as "10.0.0.7:7940".
+clusterName: ""
+join: []
+
+# For all peers: more options of `gossamer run`, variables, and files such as certificates.
+extraArgs: []
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+metrics:
+  # Whether the port for probes and metrics (8762), which anyone may reach, names services.
+  showServices: false
+
+# On OpenShift, which assigns the ids, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 7940
+  runAsGroup: 7940
+  # The peer reads the Secrets and writes to its volume through this group.
+  fsGroup: 7940
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+podAnnotations: {}
+
+# In each of the next three sections, `podSpec` adds or replaces fields of the pods, such as
+# nodeSelector, tolerations, affinity, priorityClassName and hostNetwork.
+
+# Peers with volumes, through which the others join.
+seeds:
+  enabled: true
+  replicas: 3
+  storage: 1Gi
+  # Default: the cluster's default class.
+  storageClassName: ""
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+  extraArgs: []
+  podSpec: {}
+
+# Replicas that register the Services with the label gossamer/service.
+services:
+  enabled: true
+  replicas: 2
+  # As for --kubernetes-namespaces, such as [prod, staging=test].  Default: all, merged into one.
+  namespaces: []
+  # Whether they may read the whole cluster, or only the release's namespace.
+  clusterWide: true
+  # Seconds for which the instances outlive the last replica; at most 900.
+  restartGrace: 600
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+  extraArgs: []
+  podSpec: {}
+
+# A peer on each node, where pods look up and register: http://NAME-http.NAMESPACE:8761
+nodes:
+  enabled: true
+  # With Local, a node has no peer while its pod is replaced.  With Cluster, pods use any peer.
+  internalTrafficPolicy: Local
+  networkPolicy:
+    enabled: true
+    # Whose pods may use HTTP, besides the release's own namespace; "*" means all.
+    namespaces: []
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+  extraArgs: []
+  podSpec: {}
+
+# An example to copy from: the Deployment `orders`, with a peer in each pod.
+sidecar:
+  enabled: false
+  image: orders:1
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+  extraArgs: []

@@ -8,22 +8,16 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import pytest
+from chart import MANIFESTS
 from real.hanging_proxy import hanging_proxy
 from real.processes import eventually
-from vendors.control_plane import PROGRAMS, ControlPlane, control_plane_in
+from vendors.control_plane import ControlPlane, control_plane_in, needs_control_plane
 
 from gossamer import PeerConfig, ThreadedPeer, run_in_thread
 from gossamer.peers.runtime.sources.kubernetes import Cluster
 
-pytestmark = [
-    pytest.mark.processes,
-    pytest.mark.skipif(
-        not PROGRAMS.exists(),
-        reason="needs the servers of Kubernetes, which `make interop` installs with micromamba",
-    ),
-]
+pytestmark = [pytest.mark.processes, needs_control_plane]
 
-MANIFESTS = Path(__file__).resolve().parents[2] / "deploy" / "kubernetes"
 _TRIES = count()
 SLICES = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
 # In seconds, on a busy machine.

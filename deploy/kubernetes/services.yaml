@@ -67,6 +67,7 @@ spec:
             - --probes=[::]:8762
             - --kubernetes
             - --restart-grace=600
+            - --bootstrap-wait=24h
           env:
             - name: GOSSAMER_NAME
               valueFrom:

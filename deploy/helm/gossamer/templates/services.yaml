@@ -2,6 +2,8 @@
 {{- $values := .Values.services }}
 {{- $app := printf "%s-services" (include "gossamer.name" .) }}
 {{- $args := list "--kubernetes" (printf "--restart-grace=%d" (int $values.restartGrace)) }}
+{{- /* A replica that founded a mesh of its own would be ready, and replace one that has joined. */}}
+{{- $args = append $args "--bootstrap-wait=24h" }}
 {{- with .Values.clusterName }}{{ $args = append $args (printf "--kubernetes-cluster=%s" .) }}{{ end }}
 {{- range $values.namespaces }}{{ $args = append $args (printf "--kubernetes-namespaces=%s" .) }}{{ end }}
 {{- $fields := dict "serviceAccountName" $app "automountServiceAccountToken" true }}

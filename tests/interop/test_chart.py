@@ -139,10 +139,14 @@ FIRST = {"default.redis-0": 1, "default.redis-1": 2}
 
 
 def test_replicas_are_rolled_evicted_and_cut_off(open_site):
-    """No lookup is wrong or empty."""
+    """No lookup is wrong or empty. The seed starts late, as when its volume takes long."""
     helm("lint", "--strict", str(CHART))
     site = open_site("mesh")
+    site.kubelet.pending.add("gossamer")
     site.install(seeds={"replicas": 1})
+    site.await_rollout("daemonset/gossamer-node")
+    throughout(lambda: not any(pod.is_ready for pod in site.kubelet.pods(REPLICAS)), SETTLE)
+    site.kubelet.pending.clear()
     site.await_rollout()
     site.await_lookup(FIRST)
     with site.unchanged(FIRST):
@@ -243,7 +247,7 @@ def test_the_manifests_apply_over_those_of_the_last_release(open_site, tmp_path)
 
 
 def test_the_daemonset_works_alone_and_finds_seeds_that_come_later(open_site):
-    """This also happens in a first installation whose volumes take long."""
+    """The plain manifests in another namespace: replicas wait until the binding is corrected."""
     site = open_site("mesh")
     site.kubectl("apply", f"--filename={MANIFESTS}/daemonset.yaml")
     site.await_rollout()

@@ -15,6 +15,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import reduce
+from itertools import permutations
 from pathlib import Path
 from typing import Any, Final
 
@@ -206,7 +207,7 @@ class Kubelet:
         self._lock = threading.Lock()
         self._pods: dict[str, tuple[Pod, threading.Thread]] = {}
         self._is_cut_off: Callable[[Pod], bool] = lambda _: False
-        self._faults: dict[Pod, Fault] = {}
+        self._faults: dict[Pod, list[Fault]] = {}
         self._records: dict[tuple[str, str], list[str]] = {}
 
     def pods(self, app: str) -> list[Pod]:
@@ -216,7 +217,7 @@ class Kubelet:
         return [pod for pod in pods if pod.app == app and not pod.is_deleted.is_set()]
 
     def cut_off(self, is_cut_off: Callable[[Pod], bool]) -> None:
-        """Drop the packets to the API of exactly these pods, including future ones."""
+        """Drop the packets between the API and exactly these pods, including future ones."""
         with self._lock:
             self._is_cut_off = is_cut_off
             self._apply_faults()
@@ -270,9 +271,11 @@ class Kubelet:
     def _apply_faults(self) -> None:
         for pod, _ in self._pods.values():
             if self._is_cut_off(pod) and pod not in self._faults:
-                self._faults[pod] = self._lab.drop(pod.host, self._cluster.host)
+                directions = permutations((pod.host, self._cluster.host))
+                self._faults[pod] = [self._lab.drop(*hosts) for hosts in directions]
             elif pod in self._faults and not self._is_cut_off(pod):
-                self._faults.pop(pod).end()
+                for fault in self._faults.pop(pod):
+                    fault.end()
 
     def _publish_names(self) -> None:
         """Give each pod the headless Services of its namespace."""

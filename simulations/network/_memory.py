@@ -121,7 +121,7 @@ class MemoryHost:
     def __init__(self, network: MemoryNetwork, ip: str) -> None:
         self.ip = ip
         self.programs: object = None
-        """Set by a test mesh: what HTTP clients and web helpers use here in place of sockets."""
+        """Set by a test mesh: what clients, helpers and checks use here in place of sockets."""
         self._network = network
         self._next_port = EPHEMERAL.start
         self._endpoints: list[MemoryEndpoint] = []

@@ -1,6 +1,10 @@
 """The errors and the addresses that all kinds of health checks share."""
 
+from contextvars import ContextVar
 from dataclasses import dataclass
+from typing import Protocol
+
+import trio
 
 from gossamer.peers.model import CheckTarget, check_port, clean_address, format_address
 
@@ -11,6 +15,20 @@ class CheckFailed(Exception):
 
 class CheckWarning(Exception):
     """The instance serves, but an operator should look at it: it stays `UP`."""
+
+
+class InMemoryHost(Protocol):
+    """A host of a test mesh, whose checks must not reach real hosts."""
+
+    def simulates(self, address: str) -> bool:
+        """Return whether connections to an instance's address stay in memory."""
+
+    async def connect(self, address: str, port: int) -> trio.abc.Stream:
+        """Open a connection in memory; raises `OSError`."""
+
+
+checking_host = ContextVar[InMemoryHost | None]("checking_host", default=None)
+"""In the task of a check: its peer's host, if that is in a test mesh."""
 
 
 def describe(error: BaseException) -> str:

@@ -23,7 +23,7 @@ from gossamer.peers.model import (
 from gossamer.peers.system.files import read_file
 from gossamer.peers.system.process.commands import describe_status, run_command
 
-from ._base import CheckAddress, CheckFailed, CheckWarning, show
+from ._base import CheckAddress, CheckFailed, CheckWarning, checking_host, show
 from ._tcp_stream import TcpStream
 
 
@@ -54,6 +54,8 @@ async def connect(address: str, port: int) -> trio.abc.Stream:
     """Return a connection; raises `CheckFailed` with the reason of the system."""
     literal = numeric(address)
     try:
+        if (host := checking_host.get()) is not None and host.simulates(address):
+            return await host.connect(address, port)
         if literal is not None:
             return await _connect_at_once(literal, port)
         return await trio.open_tcp_stream(address, port)
@@ -125,6 +127,8 @@ class UdpCheck(CheckAddress):
     async def run(self, target: CheckTarget) -> str:
         """Send one datagram; return the response, or an empty string if none comes."""
         host, port = self.of(target)
+        if (simulated := checking_host.get()) is not None and simulated.simulates(host):
+            raise CheckFailed(f"cannot reach {show(host, port)}: a test mesh serves no UDP")
         # Half of the remaining time, since a check that is cancelled has failed.
         left = trio.current_effective_deadline() - trio.current_time()
         try:

@@ -38,6 +38,7 @@ from gossamer.peers.runtime.check_statistics import CHECKS
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import Supervisor
 
+from ._base import InMemoryHost, checking_host
 from ._consul_alias import NODE_CHECKS
 from ._definition import read_checks
 from ._function import FunctionCheck
@@ -128,6 +129,7 @@ class CheckScheduler:
         kept: KeptDefinitions | None = None,
         downtime: float = 0.0,
         supervisor: Supervisor | None = None,
+        simulated_host: InMemoryHost | None = None,
     ) -> None:
         """Checks run in `nursery`; the kept ones begin immediately.
 
@@ -144,6 +146,7 @@ class CheckScheduler:
         self._supervisor = supervisor or Supervisor(owner.name)
         self._turns = trio.CapacityLimiter(_AT_ONCE)
         self._nursery = nursery
+        self._simulated_host = simulated_host
         self._wards: dict[_Subject, _InstanceChecks] = {}
         self._counts = {"checks_passed": 0, "checks_warned": 0, "checks_failed": 0}
         if kept is not None:
@@ -344,6 +347,7 @@ class CheckScheduler:
         yield from measured(CHECKS, counts)
 
     async def _follow(self, subject: _Subject, running: "_Running") -> None:
+        checking_host.set(self._simulated_host)
         with running.scope:
             run = partial(running.course.run, crowd=len(self._wards))
             while await self._supervisor.keep("checks", run):

@@ -222,6 +222,7 @@ async def build_peer(
                 kept=None if disk is None else disk.journal.definitions,
                 downtime=0.0 if disk is None else disk.saved.age,
                 supervisor=supervisor,
+                simulated_host=getattr(network, "programs", None),
             )
 
         resolve = _resolver(config, network)

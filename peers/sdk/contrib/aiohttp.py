@@ -197,8 +197,10 @@ class _Connector(aiohttp.TCPConnector):
         # this moment it has the instance's address: the headers name the service.
         named = req.url, req.server_hostname
         instance = queueing.attempts.instance
+        address = instance.ip or instance.address
+        self._services.require_real(address, aiohttp.ClientConnectionError)
         url = req.url.with_scheme("https") if instance.scheme == "https" else req.url
-        req.url = url.with_host(instance.ip or instance.address).with_port(instance.port)
+        req.url = url.with_host(address).with_port(instance.port)
         if req.is_ssl():
             req.server_hostname = named[1] or named[0].host
         token = _queueing.set(queueing)

@@ -269,6 +269,8 @@ class _Adapter(HTTPAdapter):
         self, request: PreparedRequest, verify: Any, proxies: Any = None, cert: Any = None
     ) -> Any:
         """Return the pool of connections for a request."""
+        if isinstance(request, _Addressed):
+            self._services.require_real(request.host, requests.ConnectionError)
         pool = super().get_connection_with_tls_context(request, verify, proxies, cert)
         if isinstance(request, _Addressed) and pool.ConnectionCls is HTTPSConnection:
             pool.ConnectionCls = _TlsConnection

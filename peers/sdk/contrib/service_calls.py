@@ -299,6 +299,14 @@ class ServiceCalls:
         """The host of the peer, if that is in a test mesh."""
         return simulated_host(self._peer)
 
+    def require_real(self, address: str, error: type[Exception]) -> None:
+        """Raise `error` if an instance is in a test mesh, for a client that has only sockets."""
+        if (host := self.simulated_host) is not None and host.simulates(address):
+            raise error(
+                f"{address} is in a test mesh, where this client cannot connect: call it through"
+                " gossamer.contrib.httpx, or register a stub with address='127.0.0.1'"
+            )
+
     def _name(self, host: str) -> str | None:
         if self._suffix is not None:
             name = host.removesuffix(self._suffix)

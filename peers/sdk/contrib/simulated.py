@@ -9,6 +9,9 @@ class SimulatedHost(Protocol):
     def make_listing(self, *args: Any) -> Any:
         """Return the listing for a web helper, with the arguments of `Listing`."""
 
+    def simulates(self, address: str) -> bool:
+        """Return whether connections to an instance's address stay in memory."""
+
     def route(self, transport: object, instance_address: str | None = None) -> None:
         """Make an httpx transport reach the mesh's hosts, and an instance, in memory."""
 

@@ -51,9 +51,13 @@ class ProgramHost:
         route_transport(transport, self)
 
     def simulates(self, address: str) -> bool:
-        """Return whether connections to an address stay in memory."""
+        """Return whether connections to an instance's address stay in memory."""
+        return not _is_loopback(address)
+
+    def is_in_mesh(self, address: str) -> bool:
+        """Return whether connections to the host of a URL stay in memory."""
         is_known = address in self._instance_addresses or self._network.knows(address)
-        return is_known and not _is_loopback(address)
+        return is_known and self.simulates(address)
 
     async def connect(self, address: str, port: int) -> MemoryStream:
         """Open a connection; raises `OSError`."""
@@ -88,8 +92,9 @@ class SimulatedListing(Listing):
 
     @property
     def port(self) -> int | None:
-        """The port that the helper was given."""
-        return self.spec.fields.get("port")
+        """The port that the helper was given; None for an instance without one."""
+        port = self.spec.fields.get("port")
+        return port if isinstance(port, int) else None
 
     def await_registry(self) -> None:
         """Block until the peer has the registry, unless that would stop the peer."""

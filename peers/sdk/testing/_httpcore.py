@@ -28,8 +28,8 @@ class Caller(Protocol):
 
     loop: MeshLoop
 
-    def simulates(self, address: str) -> bool:
-        """Return whether connections to an address stay in memory."""
+    def is_in_mesh(self, address: str) -> bool:
+        """Return whether connections to the host of a URL stay in memory."""
 
     async def connect(self, address: str, port: int) -> MemoryStream:
         """Open a connection; raises `OSError`."""
@@ -132,7 +132,7 @@ class _Backend:
 class _SyncBackend(_Backend):
     def connect_tcp(self, host: str, port: int, timeout: float | None = None, **rest: Any) -> Any:
         caller = self.caller
-        if not caller.simulates(host):
+        if not caller.is_in_mesh(host):
             return self._real.connect_tcp(host, port, timeout, **rest)
         with _errors_of(self._library, "Connect"):
             stream = caller.loop.block_on(partial(_within, timeout, caller.connect, host, port))
@@ -144,7 +144,7 @@ class _AsyncBackend(_Backend):
         self, host: str, port: int, timeout: float | None = None, **rest: Any
     ) -> Any:
         caller = self.caller
-        if not caller.simulates(host):
+        if not caller.is_in_mesh(host):
             return await self._real.connect_tcp(host, port, timeout, **rest)
         with _errors_of(self._library, "Connect"):
             stream = await caller.loop.run(partial(_within, timeout, caller.connect, host, port))

@@ -44,7 +44,6 @@ class WsgiApplication:
 
     async def handle(self, exchange: Exchange) -> None:
         """Respond to a request."""
-        # A handler that hangs would keep a virtual clock in real time for ever.
         errors: list[Exception] = []
 
         async def call() -> None:
@@ -57,6 +56,7 @@ class WsgiApplication:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(call)
             await exchange.ended.wait()
+            # Leave the thread behind: one that hangs would keep a virtual clock in real time.
             if exchange.disconnected:
                 nursery.cancel_scope.cancel()
         if errors:

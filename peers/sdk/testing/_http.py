@@ -60,7 +60,7 @@ class Exchange:
 
     async def send(self, message: Message) -> None:
         """Take an ASGI message; after a disconnect it is dropped, as in uvicorn."""
-        if self.disconnected:
+        if self.ended.is_set():
             await trio.lowlevel.checkpoint()
         elif message["type"] == "http.response.start":
             status, headers = int(message["status"]), list(message.get("headers", ()))
@@ -118,9 +118,13 @@ class _Connection:
                     # The handler may outlast its response, and its caller.
                     self._nursery.start_soon(self._respond, exchange)
                     # Callers do not pipeline, so this is the next request or the end.
-                    self._http.receive_data(await self.stream.receive_some())
+                    if not (data := await self.stream.receive_some()):
+                        break
+                    # A caller has the whole body before the application says that it ends.
+                    await exchange.ended.wait()
                     if self._http.our_state is not h11.DONE:
                         break
+                    self._http.receive_data(data)
                     exchange = None
                     self._http.start_next_cycle()
             self.stream.close()
@@ -161,6 +165,7 @@ class _Connection:
             return
         if exchange.has_started:
             self.stream.close()
+            exchange.ended.set()
             return
         await exchange.send({"type": "http.response.start", "status": 500})
         await exchange.send({"type": "http.response.body", "body": b"Internal Server Error"})

@@ -3,6 +3,7 @@
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import ExitStack, asynccontextmanager, closing, suppress
+from contextvars import ContextVar
 from math import inf
 from typing import TypeVar
 
@@ -13,6 +14,9 @@ from gossamer.peers.model import WrongLoop
 from gossamer.peers.sdk.embedding import AsyncioProxy, BlockingProxy, ThreadBridge
 
 Result = TypeVar("Result")
+
+# Identifies a thread of `MeshLoop.in_thread`; None in all others.
+_own_thread = ContextVar[object]("own_thread", default=None)
 
 
 class MeshLoop(trio.abc.Instrument):
@@ -30,8 +34,9 @@ class MeshLoop(trio.abc.Instrument):
         self._clock = trio.lowlevel.current_clock()
         # Starlette runs plain functions with this limiter.
         self._limiter = trio.to_thread.current_default_thread_limiter()
-        self._own_threads = 0
-        self._blocked_threads = 0
+        self._own_threads: set[object] = set()
+        # The `_own_thread` of each thread that waits for this loop.
+        self._blocked: list[object] = []
         # The clock's rate and autojump threshold, while it runs in real time.
         self._saved: tuple[float, float] | None = None
 
@@ -54,24 +59,29 @@ class MeshLoop(trio.abc.Instrument):
                 " use httpx.AsyncClient with async_transport"
             )
 
+        thread = _own_thread.get()
+
         async def run_counted() -> Result:
-            self._blocked_threads += 1
+            self._blocked.append(thread)
             try:
                 return await function()
             finally:
-                self._blocked_threads -= 1
+                self._blocked.remove(thread)
 
         return BlockingProxy._wait(lambda: self.bridge.start(run_counted))
 
     async def in_thread(self, function: Callable[[], None]) -> None:
         """Run a function in a thread; if cancelled, leave it behind."""
-        self._own_threads += 1
+        thread = object()
+        self._own_threads.add(thread)
+        token = _own_thread.set(thread)
         try:
             # Handlers that hang must not use up the threads of other applications.
             unlimited = trio.CapacityLimiter(1)
             await trio.to_thread.run_sync(function, abandon_on_cancel=True, limiter=unlimited)
         finally:
-            self._own_threads -= 1
+            _own_thread.reset(token)
+            self._own_threads.remove(thread)
 
     def watch_threads(self) -> None:
         """From now on, let a virtual clock wait for threads."""
@@ -80,8 +90,8 @@ class MeshLoop(trio.abc.Instrument):
 
     def after_task_step(self, task: trio.lowlevel.Task) -> None:
         """Switch the clock before trio decides whether to jump."""
-        threads = self._limiter.borrowed_tokens + self._own_threads
-        self._set_real_time(threads > self._blocked_threads)
+        others_work = self._limiter.borrowed_tokens > self._blocked.count(None)
+        self._set_real_time(others_work or not self._own_threads.issubset(self._blocked))
 
     def close(self) -> None:
         """Give the clock its own settings back."""

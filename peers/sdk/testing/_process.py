@@ -35,7 +35,8 @@ class Process:
     ) -> list[Instance]:
         """Start an application in place of the one at its port, and return its instances."""
         self._check(app, service, fields)
-        loop, helper, port = self._host.loop, None, fields.get("port")
+        port = check_port(fields["port"]) if "port" in fields else None
+        loop, helper = self._host.loop, None
         loop.watch_threads()
         if service is not None:
             port = port or _DEFAULT_PORT
@@ -87,8 +88,6 @@ class Process:
             raise BadInput("peer", f"{self._peer.name} does not run: restart it first")
         if service is None and (unused := sorted(fields.keys() - {"port"})):
             raise BadInput("service", f"{unused[0]} is part of a registration: name the service")
-        if "port" in fields:
-            check_port(fields["port"])
 
     def _unserved(self) -> list[SimulatedListing]:
         return [

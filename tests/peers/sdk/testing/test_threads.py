@@ -125,6 +125,5 @@ def test_asyncio_is_told_the_right_call() -> None:
 @pytest.mark.parametrize("kind", [ThreadedMesh, AsyncioMesh])
 def test_no_form_lacks_what_another_has(kind: type) -> None:
     """A new method of `MemoryMesh` must be added to `MeshMethods`."""
-    # The network may only be used in its own event loop.
     public = {name for name, _ in inspect.getmembers(MemoryMesh) if not name.startswith("_")}
-    assert public <= {name for name in dir(kind) if not name.startswith("_")}
+    assert public | {"peers", "network"} <= {name for name in dir(kind) if not name.startswith("_")}

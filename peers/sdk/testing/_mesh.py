@@ -4,11 +4,11 @@ import random
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
-from typing import Any, Final, Unpack, cast
+from typing import Any, Final, cast
 
 import trio
 
-from gossamer.peers.model import BadInput, Instance, ServiceFields, format_address
+from gossamer.peers.model import BadInput, Instance, format_address
 from gossamer.peers.runtime.peer import PauseSwitch, Peer, open_peer
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.sdk.embedding import WaitTimeout
@@ -116,7 +116,7 @@ class MemoryMesh:
         peer: int,
         app: Callable[..., Any],
         service: str | None = None,
-        **fields: Unpack[ServiceFields],
+        **fields: Any,
     ) -> None:
         """Serve an ASGI or WSGI application in the process of a peer, without a real socket.
 
@@ -211,7 +211,7 @@ class MemoryMesh:
         peer: int,
         app: Callable[..., Any],
         service: str | None,
-        fields: ServiceFields,
+        fields: dict[str, Any],
         on: AsgiLoop,
     ) -> None:
         number = self._number(peer)

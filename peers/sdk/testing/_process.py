@@ -1,9 +1,9 @@
 """The applications that share a process with one peer of a test mesh."""
 
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
-from gossamer.peers.model import BadInput, Instance, ServiceFields, check_port
+from gossamer.peers.model import BadInput, Instance, ServiceFields, Unavailable, check_port
 from gossamer.peers.runtime.peer import PauseSwitch, Peer
 from gossamer.peers.sdk.contrib.options import HelperOptions
 from gossamer.peers.sdk.contrib.serving import ServedApplication, is_asgi
@@ -29,32 +29,41 @@ class Process:
     def __init__(self, peer: Peer, host: ProgramHost, brake: PauseSwitch) -> None:
         self._peer, self._host, self._brake = peer, host, brake
         self._releases: dict[int, _Release] = {}
+        self._starting: set[AsgiApplication | WsgiApplication] = set()
 
     async def serve(
-        self, app: Callable[..., Any], service: str | None, fields: ServiceFields, on: AsgiLoop
+        self, app: Callable[..., Any], service: str | None, fields: dict[str, Any], on: AsgiLoop
     ) -> list[Instance]:
         """Start an application in place of the one at its port, and return its instances."""
         self._check(app, service, fields)
-        port = check_port(fields["port"]) if "port" in fields else None
+        given_port = fields.get("port")
+        port = None if given_port is None else check_port(given_port)
         loop, helper = self._host.loop, None
         loop.watch_threads()
         if service is not None:
             port = port or _DEFAULT_PORT
             peer = blocking_view(self._peer)
-            helper = ServedApplication(peer, service, _OPTIONS, {**fields, "port": port})
+            registration = cast(ServiceFields, {**fields, "port": port})
+            helper = ServedApplication(peer, service, _OPTIONS, registration)
             app = helper.wrap(app)
         application = AsgiApplication(app, loop, on) if is_asgi(app) else WsgiApplication(app, loop)
+        self._starting.add(application)
         try:
             await application.start()
             port = port or self._port_of_helper()
             if helper is not None:
                 helper.start()
             server = await self._server_at(port, application.handle)
+            if application not in self._starting:
+                server.kill()
+                raise Unavailable(f"{self._peer.name} has stopped while the application started")
         except BaseException:
             application.kill()
             if helper is not None:
                 helper.close()
             raise
+        finally:
+            self._starting.discard(application)
         listings = [listing for listing in self._unserved() if listing.port == port]
         for listing in listings:
             listing.is_served = True
@@ -68,18 +77,19 @@ class Process:
     def kill(self) -> None:
         """End all applications at once."""
         for release in self._releases.values():
-            release.server.kill()
             release.application.kill()
-        self._releases.clear()
+        self.stop()
 
     def stop(self) -> None:
         """Close all ports, and let the applications shut down."""
+        while self._starting:
+            self._starting.pop().kill()
         for release in self._releases.values():
             release.server.kill()
             release.application.stop()
         self._releases.clear()
 
-    def _check(self, app: object, service: str | None, fields: ServiceFields) -> None:
+    def _check(self, app: object, service: str | None, fields: dict[str, Any]) -> None:
         if not callable(app):
             raise BadInput(
                 "app", f"app must be an ASGI or WSGI application, not {type(app).__name__}"

@@ -5,9 +5,8 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from inspect import ismethod
-from typing import Any, Generic, Self, TypeVar, Unpack, cast
+from typing import Any, Generic, Self, TypeVar, cast
 
-from gossamer.peers.model import ServiceFields
 from gossamer.peers.model.api import Operation, Operations, Runs
 from gossamer.peers.runtime.peer import Peer
 from gossamer.peers.sdk.embedding import (
@@ -129,7 +128,7 @@ class ThreadedMesh(MeshMethods[ThreadedPeer], BlockingProxy):
         peer: int,
         app: Callable[..., Any],
         service: str | None = None,
-        **fields: Unpack[ServiceFields],
+        **fields: Any,
     ) -> None:
         """Serve an application, as `MemoryMesh.serve` does; for ASGI, on its own asyncio loop."""
         self._serve(peer, app, service, fields, "own")
@@ -161,7 +160,7 @@ class AsyncioMesh(MeshMethods[AsyncioPeer], AsyncioProxy):
         peer: int,
         app: Callable[..., Any],
         service: str | None = None,
-        **fields: Unpack[ServiceFields],
+        **fields: Any,
     ) -> None:
         """Serve an application, as `MemoryMesh.serve` does; for ASGI, on the caller's loop."""
         await self._serve(peer, app, service, fields, asyncio.get_running_loop())

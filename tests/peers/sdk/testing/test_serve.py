@@ -325,6 +325,18 @@ async def test_mistakes_name_their_cause(autojump_clock):
             await mesh.serve(1, wsgi)
 
 
+async def test_a_crash_ends_an_application_that_still_starts(autojump_clock):
+    @asynccontextmanager
+    async def slow(_):
+        mesh.crash(0)
+        await trio.sleep_forever()
+        yield
+
+    async with memory_mesh(1) as mesh:
+        with pytest.raises(GossamerError, match="stopped while the application started"):
+            await mesh.serve(0, asgi(life=slow))
+
+
 def recorded(events):
     @asynccontextmanager
     async def life(_):

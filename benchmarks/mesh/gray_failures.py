@@ -1,6 +1,6 @@
 """How long calls fail after each kind of fault, for each kind of caller, beside Consul.
 
-It needs root, nftables, and the Envoy and Consul of `make interop`.
+It needs root, nftables, nginx, and the Envoy and Consul of `make interop`.
 
 Each row has eight new hosts in network namespaces, with default settings; `gray_matrix.py` in
 tests/support/campaigns has the layouts and faults. Each caller makes five calls a second, with a
@@ -10,15 +10,22 @@ Real Consul has three servers; neither system has health checks.
 
 A cell has the seconds from the fault to the start of the last failed call.
 "failing" means that calls still failed in the last five seconds of the run.
+
+A second table is for broken applications: one of three servers behind the web helpers has the
+fault, and its peer is healthy. A cell has the percentage of calls that failed during the fault.
 """
 
 import argparse
 import json
+import os
 import random
+import shlex
+import signal
 import subprocess
 import sys
 import threading
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
@@ -27,6 +34,7 @@ from math import inf
 from pathlib import Path
 from socketserver import ThreadingTCPServer
 from tempfile import TemporaryDirectory
+from typing import NamedTuple
 
 from campaigns.gray_matrix import (
     CALLER,
@@ -35,6 +43,7 @@ from campaigns.gray_matrix import (
     RULES,
     SCENARIOS,
     SERVICE,
+    VICTIM,
     Call,
     Scenario,
     outages,
@@ -45,6 +54,7 @@ from real.namespaces import unavailable
 from real.processes import GOSSAMER, START_LIMIT, eventually
 from vendors.consul_programs import PROGRAMS, ask
 from vendors.eureka_programs import Program, ends
+from vendors.gateway_programs import DEPLOY, find_program
 from vendors.xds_programs import ENVOY, bootstrap
 
 from benchmarks.support import callers
@@ -90,11 +100,14 @@ class LabSite:
         self.lab, self.scenario = lab, scenario
         self.hosts = {name: lab.host(name) for name in scenario.hosts}
         self.programs: dict[str, Program] = {}
-        self.servers = {
-            name: self.hosts[name].call(partial(Server, name)) for name in scenario.servers
-        }
-        for server in self.servers.values():
-            lab.stack.callback(server.stop)
+        self.servers: dict[str, Server] = {}
+
+    def start_servers(self) -> None:
+        """Start the instances of the service, and register them."""
+        for name in self.scenario.servers:
+            self.servers[name] = server = self.hosts[name].call(partial(Server, name))
+            self.lab.stack.callback(server.stop)
+            self.register(name)
 
     def run(self, host: str, *command: str, name: str = "") -> None:
         """Start a program on a host."""
@@ -179,6 +192,10 @@ class GossamerSite(LabSite):
                 flags += ["--bridge", f"0.0.0.0:{_BRIDGE_PORT}"]
                 flags += ["--bridge-join", f"{self.hosts['eu-1'].address}:{_BRIDGE_PORT}"]
             self.run(name, *GOSSAMER, "run", *flags)
+        self.start_envoy()
+
+    def start_envoy(self) -> None:
+        """Write the traffic rules, and start Envoy beside the callers."""
         for name, rule in RULES.items():
             self.put(CALLER, f"/v1/kv/{name}", rule)
         addresses = "--peer", callers.FRONTS["xds"], "--listen", callers.ENVOY_LISTENER
@@ -204,6 +221,109 @@ class ConsulSite(LabSite):
         self.run_callers(None)
 
 
+class ApplicationFault(NamedTuple):
+    """One row of the second table."""
+
+    server: str
+    behaviour: str
+    """For `breakable_app`; `{seconds}` is the length of the fault."""
+    signals: str = ""
+    """`kill` the workers, or `reload` the server."""
+
+
+_GUNICORN = f"gunicorn --workers 2 --threads 8 --timeout 600 --bind :{PORT} {{app}}:wsgi()"
+_UVICORN = f"uvicorn --workers 2 --host 0.0.0.0 --port {PORT} --factory {{app}}:asgi"
+APPLICATION_FAULTS = {
+    "status-500": ApplicationFault(_UVICORN, "500"),
+    "status-503": ApplicationFault(_GUNICORN, "503"),
+    "hung-handler": ApplicationFault(_GUNICORN, "hang"),
+    "no-workers": ApplicationFault(_UVICORN, "failing-import 3", "kill"),
+    "slow-reload": ApplicationFault(_GUNICORN, "slow-import {seconds}", "reload"),
+}
+
+
+def _nginx() -> str | None:
+    return find_program("nginx-file") or find_program("nginx-resolve")
+
+
+class ApplicationSite(GossamerSite):
+    """Three web servers with embedded peers, a seed, and the callers."""
+
+    CALLERS = ("httpx", "requests", "aiohttp", "choose", "DNS", "nginx", "Consul API", "Envoy")
+
+    def __init__(self, lab: NetworkLab, fault: ApplicationFault) -> None:
+        servers = "eu-3", VICTIM, "eu-5"
+        super().__init__(lab, Scenario(lambda _: None, ["eu-1", CALLER, *servers], servers))
+        self._fault = fault
+
+    def start(self) -> None:
+        """Start all programs."""
+        seed = self.hosts["eu-1"].seed
+        self.run("eu-1", *GOSSAMER, "run", "--name", "eu-1")
+        self.run_callers({"name": CALLER, "join": [seed]})
+        self.start_envoy()
+        server = self._fault.server.format(app="benchmarks.support.breakable_app").split()
+        for name in self.scenario.servers:
+            home = str(self.hosts[name].directory)  # Gunicorn has a socket there
+            variables = f"HOME={home}", f"BREAKABLE={json.dumps([name, home, seed])}"
+            self._run_group(name, "env", *variables, sys.executable, "-m", *server)
+        self._start_nginx()
+
+    def break_application(self, seconds: float) -> None:
+        """Inject the fault."""
+        directory = self.hosts[VICTIM].directory
+        (directory / "fault").write_text(self._fault.behaviour.format(seconds=seconds))
+        if self._fault.signals == "reload":
+            self.programs[VICTIM].process.send_signal(signal.SIGHUP)
+        elif self._fault.signals == "kill":
+            for worker in directory.glob("*.worker"):
+                os.kill(int(worker.stem), signal.SIGKILL)
+
+    def _run_group(self, host: str, *command: str, name: str = "") -> None:
+        """Start a program whose children end with it."""
+        self.run(host, "setsid", *command, name=name)
+        self.lab.stack.callback(os.killpg, self.programs[name or host].process.pid, signal.SIGKILL)
+
+    def _start_nginx(self) -> None:
+        """Start nginx with the template of `deploy/`, which `gossamer render` keeps current."""
+        host = self.hosts[CALLER]
+        template, main = host.directory / "upstream.j2", host.directory / "nginx.conf"
+        template.write_text(
+            (DEPLOY / "nginx/orders.conf.j2").read_text().replace("orders", SERVICE)
+        )
+        rendered = host.directory / "upstream.conf"
+        main.write_text(
+            f"daemon off; user root; pid {host.directory}/nginx.pid; events {{}}"
+            f" http {{ access_log off; include {rendered}; }}"
+        )
+        nginx = [str(_nginx()), "-p", str(host.directory), "-e", "stderr", "-c", str(main)]
+        render = *GOSSAMER, "render", str(template), str(rendered)
+        renders = partial(host.run, *render, "--once")
+        eventually(lambda: not renders().returncode, START_LIMIT, pause=2, what="first render")
+        self._run_group(CALLER, *nginx, name="nginx")
+        check, reload = shlex.join([*nginx, "-t"]), shlex.join([*nginx, "-s", "reload"])
+        self._run_group(CALLER, *render, "--check", check, "--reload", reload, name="render")
+
+
+def measure_application(fault: str, options: argparse.Namespace) -> dict[str, float]:
+    """Break an application on new hosts; return the percentage of failed calls by column."""
+    directory = options.logs / fault
+    directory.mkdir(parents=True)
+    with open_network_lab(directory) as lab:
+        site = ApplicationSite(lab, APPLICATION_FAULTS[fault])
+        site.start()
+        eventually(site.is_steady, 3 * START_LIMIT, pause=0.5, what=f"steady before {fault}")
+        time.sleep(options.settle + random.random())
+        fault_at = time.monotonic()
+        site.break_application(options.seconds)
+        log(f"{fault} injected")
+        time.sleep(options.seconds + 2 * callers.TIMEOUT)
+        calls = [call for call in site.calls() if 0 <= call.started_at - fault_at < options.seconds]
+    made = Counter(call.caller for call in calls)
+    failed = Counter(call.caller for call in calls if not call.server)
+    return {caller: 100 * failed[caller] / made[caller] for caller in site.CALLERS}
+
+
 def measure(
     system: type[GossamerSite | ConsulSite], fault: str, options: argparse.Namespace
 ) -> dict[str, float]:
@@ -214,8 +334,7 @@ def measure(
         with _STARTING:
             site = system(lab, scenario)
             site.start()
-            for host in scenario.servers:
-                site.register(host)
+            site.start_servers()
         eventually(site.is_steady, START_LIMIT, pause=0.5, what=f"steady calls before {fault}")
         time.sleep(options.settle + random.random())
         fault_at = time.monotonic()
@@ -240,7 +359,8 @@ def print_table(rows: dict[str, dict[str, float]]) -> None:
 def main() -> None:
     """Measure the chosen rows."""
     parser = argument_parser(__doc__)
-    parser.add_argument("--faults", nargs="+", choices=SCENARIOS, default=list(SCENARIOS))
+    faults = [*SCENARIOS, *APPLICATION_FAULTS]
+    parser.add_argument("--faults", nargs="+", choices=faults, default=faults)
     parser.add_argument("--settle", type=float, default=5, help="seconds before each fault")
     parser.add_argument("--seconds", type=float, default=30, help="of calls after each fault")
     parser.add_argument("--jobs", type=int, default=4, help="rows that run at the same time")
@@ -249,19 +369,28 @@ def main() -> None:
     options = parser.parse_args()
     if reason := unavailable():
         sys.exit(reason)
-    if not ENVOY.exists() or not (options.without_consul or (PROGRAMS / "consul").exists()):
+    of_networks = [fault for fault in options.faults if fault in SCENARIOS]
+    of_applications = [fault for fault in options.faults if fault in APPLICATION_FAULTS]
+    cases = [(GossamerSite, fault) for fault in of_networks]
+    if with_consul := of_networks and not options.without_consul:
+        cases += [(ConsulSite, fault) for fault in of_networks if not SCENARIOS[fault].bridges]
+    if not ENVOY.exists() or (with_consul and not (PROGRAMS / "consul").exists()):
         sys.exit("This needs Envoy and Consul; `make interop` installs them.")
+    if of_applications and _nginx() is None:
+        sys.exit("This needs nginx; `make test-all` installs it.")
     clean_up_at_sigterm()
-    cases = [(GossamerSite, fault) for fault in options.faults]
-    if not options.without_consul:
-        cases += [(ConsulSite, fault) for fault in options.faults if not SCENARIOS[fault].bridges]
-    rows: dict[str, dict[str, float]] = {fault: {} for fault in options.faults}
+    rows: dict[str, dict[str, float]] = {fault: {} for fault in of_networks}
     with TemporaryDirectory() as directory, ThreadPoolExecutor(options.jobs) as pool:
         options.logs = options.logs or Path(directory)
         results = pool.map(lambda case: measure(*case, options), cases)
         for (_, fault), cells in zip(cases, results, strict=True):
             rows[fault] |= cells
-    print_table(rows)
+        # One at a time: a server that starts takes the CPU time that the others need.
+        shares = {fault: measure_application(fault, options) for fault in of_applications}
+    for title, table in ("Seconds of failed calls", rows), ("Failed calls, in %", shares):
+        if table:
+            say(f"\n{title}\n")
+            print_table(table)
 
 
 if __name__ == "__main__":

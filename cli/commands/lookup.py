@@ -218,7 +218,7 @@ def _with_ejections(instances: Sequence[Json], ejected: Sequence[Json]) -> list[
     return [{**row, "ejected": causes.get((row.get("region"), row.get("id")))} for row in instances]
 
 
-def _place(instance: Json, near: str | None, regions: Sequence[str]) -> tuple[Any, ...]:
+def _place(instance: Json, near: str | None, regions: Sequence[str | None]) -> tuple[Any, ...]:
     """Return a key that sorts instances as the peer does, but `web-2` before `web-10`."""
     is_far = near is not None and instance.get("zone") != near
     region = regions.index(instance.get("region"))

@@ -307,7 +307,7 @@ class Lookup(Sequence[Instance]):
         """Return the JSON document that the HTTP interface and `--json` show."""
         return {
             "service": self.service,
-            **show_reasons(self.reasons),
+            **show_reasons(self.reasons),  # type: ignore[typeddict-item]  # it has no `ejected`
             "instances": [instance.to_json() for instance in self._instances],
         }
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Hashable
 from random import Random
 from threading import RLock
 from typing import Any, ClassVar, TypeVar, cast
-from weakref import WeakSet
+from weakref import WeakSet, ref
 
 from gossamer.peers.balancing.policies import Ejection, ServiceHealth
 from gossamer.peers.model import Instance
@@ -90,7 +90,7 @@ class CallTable:
         self._clock = clock
         self._shared: dict[Hashable, Results] = {}
         # By service: those that have ever ejected, including those of the program's balancers.
-        self._ejecting: dict[str, WeakSet[Results]] = {}
+        self._ejecting: dict[str, tuple[ref[Results], ...]] = {}
         self.ejections = 0
         """The number of ejections, without their extensions after failed trials."""
 
@@ -104,10 +104,10 @@ class CallTable:
             attributes = {}
         # The peer of a test mesh may have a virtual clock.
         clock = owner._now if hasattr(type(owner), "_now") else time.monotonic
-        with _tables_lock:
-            if attributes.get("_call_table") is None:
-                attributes["_call_table"] = cls(clock)
-            return cast(CallTable, attributes["_call_table"])
+        if attributes.get("_call_table") is None:
+            with _tables_lock:
+                attributes["_call_table"] = attributes.get("_call_table") or cls(clock)
+        return cast(CallTable, attributes["_call_table"])
 
     def shared_results(
         self, peer: object, service: str, eject_after: int | None, rules: Hashable
@@ -121,18 +121,23 @@ class CallTable:
 
     def note_ejection(self, results: Results) -> None:
         """Count an ejection, and report those of these results from now on."""
-        with _tables_lock:
-            self._ejecting = {name: kept for name, kept in self._ejecting.items() if kept}
-            self._ejecting.setdefault(results.service, WeakSet()).add(results)
-            self.ejections += 1
+        # The caller has the lock of the results. A second lock could deadlock with a thread in
+        # which garbage collection ends a call, so entries are replaced and never changed.
+        self.ejections += 1
+        for service in list(self._ejecting):
+            if not self._ejecting_of(service):
+                self._ejecting.pop(service, None)
+        ejecting = {*self._ejecting_of(results.service), results}
+        self._ejecting[results.service] = tuple(map(ref, ejecting))
 
     def ejected(self, service: str) -> list[Ejection]:
         """Return the present ejections of a service; an instance may have several."""
-        if service not in self._ejecting:
-            return []
-        with _tables_lock:
-            ejecting = list(self._ejecting.get(service, ()))
         # Without their locks, which a slow policy may hold: the peer's event loop calls this.
         return [
-            ejection for results in ejecting for ejection in results.health.ejected(results.clock())
+            ejection
+            for results in self._ejecting_of(service)
+            for ejection in results.health.ejected(results.clock())
         ]
+
+    def _ejecting_of(self, service: str) -> list[Results]:
+        return [results for weak in self._ejecting.get(service, ()) if (results := weak())]

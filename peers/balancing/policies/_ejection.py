@@ -44,6 +44,8 @@ _WITNESSES, _WITNESSES_MOST = 3, 10
 
 # Rule 3. Counts decay with this time constant, in steps of a second.
 _MEMORY = 30.0
+# In a larger service, the best instance is the best of a sample of this size.
+_COMPARED = 16
 # Equal instances exceed this G-statistic in 1 of 20,000 comparisons.
 _SIGNIFICANT = 15.0
 # Smaller differences are not worth an instance's capacity, however significant they are.
@@ -307,6 +309,8 @@ class Judge:
             return None
         if now < self._compares_from:
             return None
+        if len(targets) > _COMPARED:
+            targets = self._health.rng.sample(list(targets), _COMPARED)
         records = map(self.record_of, targets)
         others = [other for other in records if other is not record and other not in self.blocked]
         if not others:

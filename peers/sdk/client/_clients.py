@@ -350,8 +350,9 @@ class Client(_Methods, Handle):
         **filters: Unpack[FilterFields],
     ) -> Instance:
         """Look up a service, and return one instance that is `UP`, as `Peer.choose` does."""
-        region = filters.pop("region", None)
-        found = self._lookup_for_caller(service, region, nearest=policy == "nearest", **filters)
+        asked: dict[str, Any] = {**filters, "nearest": policy == "nearest"}
+        region = asked.pop("region", None)
+        found = self._lookup_for_caller(service, region, **asked)
         return self._choose(found, policy, region)
 
     def _lookup_for_caller(self, service: str, region: str | None, **filters: Any) -> Lookup:
@@ -474,10 +475,9 @@ class AsyncClient(_Methods, AsyncHandle):
         **filters: Unpack[FilterFields],
     ) -> Instance:
         """Look up a service, and return one instance that is `UP`, as `Peer.choose` does."""
-        region = filters.pop("region", None)
-        found = await self._lookup_for_caller(
-            service, region, nearest=policy == "nearest", **filters
-        )
+        asked: dict[str, Any] = {**filters, "nearest": policy == "nearest"}
+        region = asked.pop("region", None)
+        found = await self._lookup_for_caller(service, region, **asked)
         return self._choose(found, policy, region)
 
     async def _lookup_for_caller(self, service: str, region: str | None, **filters: Any) -> Lookup:

@@ -12,6 +12,7 @@ import pytest
 from samples.balanced import instance, lookup
 
 from gossamer.balance import Balancer
+from gossamer.peers.balancing.balancer import CallTable
 from gossamer.peers.model import ALL_REGIONS, Lookup, Traffic
 
 _SEEDS = range(int(os.environ.get("CASES", "24")))
@@ -220,3 +221,23 @@ def test_an_early_cancellation_is_no_failure():
     service.run(5, service.broken(()))
     service.run(10, lambda port: (_LATENCY, "cancelled" if port == 1 else "ok"))
     assert service.balancer.statistics()["failures"] == 0
+
+
+@pytest.mark.parametrize("number", [2, 3, 40])
+def test_an_instance_that_fails_every_second_call_is_ejected(number):
+    service, calls = Service(1, instances(number)), count()
+    for _ in range(120 * number):
+        with (call := service.balancer.call()) as chosen:
+            if chosen.port == 1 and next(calls) % 2:
+                call.fail()
+    assert service.balancer.statistics()["failures"] < 20
+
+
+def test_the_table_of_a_peer_forgets_the_service_that_was_used_longest_ago():
+    peer = Service(1, instances(1))
+    table = CallTable.of(peer)
+    first, second = (table.shared_results(peer, name, None, ()) for name in "ab")
+    for number in range(999):
+        assert table.shared_results(peer, "a", None, ()) is first
+        table.shared_results(peer, str(number), None, ())
+    assert table.shared_results(peer, "b", None, ()) is not second

@@ -43,6 +43,7 @@ from gossamer.cli.common.failures import (
 )
 from gossamer.cli.common.output import note
 from gossamer.cli.common.standard_streams import finish_streams
+from gossamer.peers.inputs import NORMAL_EXIT_CODES
 
 from ._companion import JsonLines, accompany, write
 from ._specs import CommandSpec
@@ -209,8 +210,6 @@ def _become(
 
 # Supervising.
 
-# A command that one of these kills was asked to stop.
-_STOPPING = frozenset({*ENDING, signal.SIGHUP})
 # Seconds beyond the grace of a drain, after which the command ends even if the companion hangs.
 _SLACK = 1.0
 # Seconds that the companion may take to leave the mesh.
@@ -294,7 +293,7 @@ class _CommandSupervisor:
         self._order("begin")
         end = self._accompany(command)
         self._notifications.finish()
-        if end.code == 0 or end.signal in _STOPPING or self._is_stopping:
+        if end.code in NORMAL_EXIT_CODES or self._is_stopping:
             self._order("ended")
         self._await_answers()
         self._dismiss()

@@ -143,6 +143,7 @@ def test_a_command_is_an_instance_from_its_first_answer_to_its_last(
         (OWN, ["sleep", "1"], 0),
         (RUNNING, ["true"], 0),
         (RUNNING, ["false"], 1),
+        (RUNNING, ["sh", "-c", "exit 143"], 143),  # as a JVM does after SIGTERM
     ],
 )
 def test_the_exit_code_is_that_of_a_shell(
@@ -158,7 +159,7 @@ def test_the_exit_code_is_that_of_a_shell(
     assert seed.ask("GET", "/v1/services/orders?all=true")[0] == 404
     if code < 126 or home == RUNNING:  # else its peer may have left before it joined
         lost = {each["service"]: each["why"] for each in seed.info()["lost_services"]}
-        assert lost == ({"orders": "failed"} if code else {})
+        assert lost == ({} if code in (0, 143) else {"orders": "failed"})
 
 
 def test_a_second_signal_hurries(

@@ -119,8 +119,9 @@ class InstanceJson(TypedDict):
     routed: NotRequired[bool]
     """Only for an instance of another region that yours cannot call; it is false then."""
     region_address: NotRequired[str]
-    zone_from: NotRequired[str]
     """The `HOST:PORT` at which other regions call it, if it was registered with one."""
+    zone_from: NotRequired[str]
+    """The peer whose zone it has inherited, if its zone was not given."""
     output: NotRequired[str]
     checks: NotRequired[list[CheckJson]]
     override: NotRequired[OverrideJson]

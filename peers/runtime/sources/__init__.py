@@ -3,7 +3,11 @@
 A source gives its whole list of services to a `Reconciler`, which keeps the registry in step.
 """
 
-from ._reconciler import Reconciler as Reconciler, SourceInstance as SourceInstance
+from ._reconciler import (
+    Reconciler as Reconciler,
+    SourceInstance as SourceInstance,
+    Subject as Subject,
+)
 from ._remote import (
     Api as Api,
     ApiRefusal as ApiRefusal,

@@ -86,7 +86,7 @@ _AGAIN = 10.0
 LOOKED_AT = 64
 CHANGED = 8
 
-_Subject = tuple[str, str]
+Subject = tuple[str, str]
 OfferKey = tuple[str, str | None, int]
 
 
@@ -107,12 +107,17 @@ class SourceInstance(NamedTuple):
         wanted = self.registration
         return wanted.full_name, wanted.id, wanted.place[1] if wanted.id is None else 0
 
+    @property
+    def subject(self) -> Subject:
+        """The service and the id of its instance; the id is empty if the registry chooses it."""
+        return one_name(self.registration.full_name), one_name(self.registration.id or "")
+
 
 class Held(NamedTuple):
     """An offer that was registered, with its instance."""
 
     offer: SourceInstance
-    subject: _Subject
+    subject: Subject
     said: tuple[object, ...]
 
     def matches(self, instance: Instance | None) -> bool:
@@ -135,7 +140,7 @@ class Reconciler:
         self._next_pass = trio.Event()
         self._held: dict[OfferKey, Held] = {}
         self._refused: dict[OfferKey, str] = {}
-        self._failed: set[OfferKey] = set()
+        self._failed: set[Subject] = set()
         self._unread: tuple[str, ...] = ()
         self._left_out: dict[str, str] = {}
         self._steps = 0
@@ -151,9 +156,13 @@ class Reconciler:
         self._offers, self._is_complete = tuple(offers), complete
         self._news.set()
 
-    def note_failed(self, offers: Iterable[SourceInstance]) -> None:
+    def registered(self) -> list[Subject]:
+        """Return this peer's instances of the source, including those of an earlier life."""
+        return [(instance.service, instance.id) for instance in self._catalog.own(self._source)]
+
+    def note_failed(self, subjects: Iterable[Subject]) -> None:
         """Note that the next list lacks these instances although nobody asked for their end."""
-        self._failed.update(offer.key for offer in offers)
+        self._failed.update(subjects)
 
     def lack(self, unread: Iterable[str]) -> None:
         """Replace the list of parts that cannot be read now: one sentence each, with the reason."""
@@ -225,18 +234,16 @@ class Reconciler:
 
     async def _reconcile(self, offers: tuple[SourceInstance, ...], is_complete: bool) -> None:
         failed, self._failed = self._failed, set()
-        present: dict[_Subject, Instance] = {}
+        present: dict[Subject, Instance] = {}
         for each in self._catalog.own(self._source):
             present[each.service, each.id] = each
             await self._take_turns(LOOKED_AT)
         before, self._held = self._held, {}
         refused, self._refused = self._refused, {}
-        spared: set[_Subject] = set()
+        spared: set[Subject] = set()
         for offer in offers:
             held = before.get(offer.key)
-            wanted = offer.registration
-            names = one_name(wanted.full_name), one_name(wanted.id or "")
-            subject = names if held is None else held.subject
+            subject = offer.subject if held is None else held.subject
             instance = present.get(subject)
             try:
                 held = await self._reconcile_instance(offer, held, instance)
@@ -256,9 +263,8 @@ class Reconciler:
         kept = {held.subject for held in self._held.values()} | spared
         # Unreadable parts may define instances of an earlier life, so these stay for now.
         mine = present.keys() if is_complete else {held.subject for held in before.values()}
-        crashed = {before[key].subject for key in failed & before.keys()}
         for subject in (present.keys() & mine) - kept:
-            await self._end(present[subject], failed=subject in crashed)
+            await self._end(present[subject], failed=subject in failed)
         self._note_trouble()
 
     async def _reconcile_instance(

@@ -43,6 +43,7 @@ class Engine:
     def __init__(self, path: Path, nursery: trio.Nursery) -> None:
         self.path = path
         self.running: dict[str, dict[str, Any]] = {}
+        self.exited: dict[str, dict[str, Any]] = {}
         self.images: dict[str, dict[str, Any]] = {}
         self.versions = {"ApiVersion": "1.41", "MinAPIVersion": "1.24"}
         self.events = Told()
@@ -55,6 +56,12 @@ class Engine:
         await bound.bind(os.fspath(self.path))
         bound.listen()
         await self._nursery.start(self.api.serve, [trio.SocketListener(bound)])
+
+    def exit(self, name, **state):
+        """End a container without an event."""
+        described = self.running.pop(name)
+        state = {**described["State"], "Status": "exited", "Running": False, **state}
+        self.exited[name] = {**described, "State": state, "NetworkSettings": {"Ports": {}}}
 
     def tell(self, action: str, name: str = "b1", **attributes: str) -> None:
         """Send an event."""
@@ -79,7 +86,7 @@ class Engine:
         if "/images/" in target and (image := self.images.get(target.split("/")[3])):
             return Said(image)
         name = target.split("/")[3].removesuffix("-id")
-        found = self.running.get(name)
+        found = self.running.get(name) or self.exited.get(name)
         if found is None or "State" not in found:
             return Said({"message": f"no such container {name}"}, 404)
         return Said(found)

@@ -24,12 +24,15 @@ from gossamer.peers.runtime.sources import (
     RemoteReconciler,
     RemoteSource,
     SourceInstance,
+    Subject,
 )
 from gossamer.peers.system.log import logger
 
+from ._exits import has_crashed, has_ended, is_crash_event
 from ._options import read_engine
 from ._registrator_variables import (
     Unclaimed,
+    container_in_id,
     has_address,
     name_of,
     network_of,
@@ -57,8 +60,6 @@ _GATHER = 0.1
 _STOP_TIMEOUT = 120.0
 # Events that do not change a container, such as those of each health check.
 _IDLE = ("exec", "top", "attach", "detach", "resize", "copy", "archive", "export", "commit")
-# Success, SIGHUP, SIGINT and SIGTERM.
-_NORMAL_EXITS = ("0", "129", "130", "143")
 
 
 class _Stop(NamedTuple):
@@ -84,6 +85,7 @@ class ContainerSource(RemoteSource):
         self._host = socket.gethostname()
         # By the containers' ids: the last list, and the details that need not be read again.
         self._containers: dict[str, Mapping[str, Any]] = {}
+        self._has_listed = False
         self._unchanged: set[str] = set()
         self._offers: dict[str, tuple[SourceInstance, ...]] = {}
         # Whether a container only keeps the network of others.
@@ -147,23 +149,53 @@ class ContainerSource(RemoteSource):
     async def _look(self, reconciler: RemoteReconciler) -> None:
         """Give the reconciler the services of the running containers."""
         with reconciler.listing():
-            await self._read_containers()
+            await self._read_containers(reconciler)
             self._offer_all(reconciler)
 
-    async def _read_containers(self) -> None:
+    async def _read_containers(self, reconciler: RemoteReconciler) -> None:
         containers = {}
         for name in await self._list(_RUNNING):
             known = self._containers.get(name) if name in self._unchanged else None
             self._unchanged.add(name)  # first, since an event may arrive during the request
-            if container := known or await self._inspect(name):
+            container = known or await self._inspect(name)
+            if container and not has_ended(container):
                 containers[name] = container
         for owner in {owner for each in containers.values() if (owner := network_of(each))}:
             await self._ask_if_keeper(owner)
-        self._containers = containers
+        missing = self._find_missing(containers, reconciler)
+        crashed = [name for name in missing if await self._has_crashed(name)]
+        for name in set(crashed) - self._stops.keys():
+            reconciler.note_failed(missing[name])
+        self._containers, self._has_listed = containers, True
         self._unchanged &= containers.keys()
         owners = set(map(network_of, containers.values()))
         self._keeps = {name: keeps for name, keeps in self._keeps.items() if name in owners}
         self._stops = {name: stop for name, stop in self._stops.items() if self._holds(name, stop)}
+
+    def _find_missing(
+        self, running: Mapping[str, Mapping[str, Any]], reconciler: RemoteReconciler
+    ) -> dict[str, list[Subject]]:
+        """Return the instances whose container has stopped running, by its id or name."""
+        if self._has_listed:
+            return {
+                name: [offer.subject for offer in offers]
+                for name, offers in self._offers.items()
+                if offers and name not in running and name not in self._stops
+            }
+        # Those of the peer's earlier life name their containers only in their ids.
+        names = set(map(name_of, running.values()))
+        missing: dict[str, list[Subject]] = {}
+        for subject in reconciler.registered():
+            if (name := container_in_id(subject[1], self._host)) and name not in names:
+                missing.setdefault(name, []).append(subject)
+        return missing
+
+    async def _has_crashed(self, name: str) -> bool:
+        try:
+            container = await self._api.get(f"{self._version}/containers/{quote(name)}/json")
+        except ApiRefusal:  # it was removed
+            return False
+        return has_crashed(container)
 
     def _holds(self, name: str, stop: _Stop) -> bool:
         """Whether a stop still applies, according to the list that was just read."""
@@ -307,8 +339,8 @@ class ContainerSource(RemoteSource):
         self._unchanged.discard(name)
         has_exited = action in ("die", "died")
         container = self._containers.get(name, {})
-        if has_exited and name not in self._stops and _is_crash(attributes):
-            reconciler.note_failed(self._offers.get(name, ()))
+        if has_exited and name not in self._stops and is_crash_event(attributes):
+            reconciler.note_failed(offer.subject for offer in self._offers.get(name, ()))
         if has_exited or (action == "kill" and _is_stop_signal(attributes, container)):
             self._stop(name, reconciler, has_exited=has_exited)
         elif action in ("start", "restart") and self._stops.pop(name, None) is not None:
@@ -327,17 +359,6 @@ class ContainerSource(RemoteSource):
 
 def _started_at(container: Mapping[str, Any]) -> object:
     return container.get("State", {}).get("StartedAt")
-
-
-def _is_crash(attributes: object) -> bool:
-    """Whether the exit code in a `die` event means that nobody asked the container to stop."""
-    match attributes:
-        # Podman need not announce a stop by an event, so SIGKILL may be that of `podman stop`.
-        case {"containerExitCode": code}:
-            return str(code) not in (*_NORMAL_EXITS, "137")
-        case {"exitCode": code}:
-            return str(code) not in _NORMAL_EXITS
-    return False
 
 
 def _is_stop_signal(attributes: object, container: Mapping[str, Any]) -> bool:

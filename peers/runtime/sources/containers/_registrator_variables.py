@@ -125,6 +125,11 @@ def offers_of(
                 yield SourceInstance(wanted, status, output)
 
 
+def container_in_id(id: str, host: str) -> str | None:
+    """Return the name of the container in an instance's default id; None for another id."""
+    return id.split(":")[1] if id.startswith(f"{host}:") else None
+
+
 def name_of(container: Mapping[str, Any]) -> str:
     """Return the name of a container."""
     return str(container["Name"]).removeprefix("/")

@@ -229,7 +229,8 @@ class KubernetesSource(RemoteSource):
         offers = merge(offer for each in services for offer in each.offers)
         # Versions are revisions of the cluster's database, so they compare as numbers.
         is_number = self._version.isdecimal() and len(self._version) <= _MAX_DIGITS
-        reconciler.note_failed(failed_pods(self._offered, self._slices.values()))
+        failed = failed_pods(self._offered, self._slices.values())
+        reconciler.note_failed(offer.subject for offer in failed)
         self._offered = tuple(self._slices.values())
         reconciler.want(offers, version=int(self._version) if is_number else 0)
         self._lacking = {name: why for each in services for name, why in each.left_out.items()}

@@ -627,3 +627,39 @@ async def test_only_a_crash_is_a_loss(engine, autojump_clock, is_stopped, attrib
         engine.tell("die", **attributes)
         await until(lambda: not peer.knows("orders"), 2)
         assert [loss.why for loss in peer.info().lost_services] == ["failed"] * is_lost
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize("missed_by", ["the stream", "the list", "a killed peer"])
+@pytest.mark.parametrize(
+    ("state", "is_lost"),
+    [
+        ({"ExitCode": 1}, True),
+        ({"ExitCode": 137, "OOMKilled": True}, True),
+        ({"ExitCode": 137}, False),
+        ({"ExitCode": 143}, False),
+    ],
+)
+async def test_a_crash_without_an_event_is_a_loss(
+    engine, autojump_clock, tmp_path, missed_by, state, is_lost
+):
+    engine.running["b1"] = container()
+    await engine.start()
+    async with open_town() as town:
+        settings = {"containers": f"unix://{engine.path}", "data_dir": tmp_path / "data"}
+        peer = await town.start(1, **settings)
+        await until(lambda: peer.knows("orders"), 2)
+        await trio.sleep(2)
+        engine.exit("b1", **state)
+        if missed_by == "the stream":
+            engine.api.stop()
+            await engine.start()
+        elif missed_by == "the list":  # it exits between the list and the request for its details
+            engine.running["b1"] = engine.exited["b1"]
+            engine.tell("update")
+        else:
+            peer.abort()
+            await peer.left()
+            peer = await town.start(1, **settings)
+        await until(lambda: not peer.knows("orders"), 30)
+        assert [loss.why for loss in peer.info().lost_services] == ["failed"] * is_lost

@@ -47,9 +47,9 @@ function Placement({ peers }) {
     }
   }
   const text = (counts) => [...counts].map(([where, count]) => `${count} ${where}`).join(", ") || "none running";
-  return html`<dl class="facts placement small" tabindex="0" aria-label="Instances by service">
-    ${[...places].map(([service, counts]) => html`<dt><bdi>${service}</bdi></dt><dd>${text(counts)}</dd>`)}
-  </dl>`;
+  return html`<div class="placement small" tabindex="0" role="group" aria-label="Instances by service">
+    <dl class="facts">${[...places].map(([service, counts]) => html`<dt><bdi>${service}</bdi></dt><dd>${text(counts)}</dd>`)}</dl>
+  </div>`;
 }
 
 function perspective(observer, time) {

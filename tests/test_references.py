@@ -1,10 +1,17 @@
 """The generated references say what the code does, and the code names pages that exist."""
 
+import json
 import re
 from pathlib import Path
 
+import pytest
 from manual import manual_page
-from references import reference_pages
+from real.command_line import gossamer
+from references import commands_with_tokens, reference_pages
+from scopes import COMMAND_SCOPES, scope_kind
+
+from gossamer import PeerConfig, run_in_thread
+from gossamer.peers import format_address
 
 _ROOT = Path(__file__).resolve().parents[1]
 
@@ -42,3 +49,66 @@ def test_pages_that_messages_and_comments_name_exist() -> None:
     }
     assert len(named) >= 10
     assert not [page for page in named if not (_ROOT / page).exists()]
+
+
+def test_each_command_that_takes_a_token_has_a_scope():
+    """When you add a command, add it to tests/support/scopes.py."""
+    assert set(commands_with_tokens()) == set(COMMAND_SCOPES)
+
+
+# In an order in which each finds its subject. Left out: those that run until they are stopped, or
+# need another program.
+_CALLS = {
+    "register": "orders --port 80 --id one --ttl 600",
+    **dict.fromkeys(("heartbeat", "checks", "drain", "undrain"), "orders one"),
+    **dict.fromkeys(("report", "status"), "orders one UP"),
+    **dict.fromkeys(("lookup", "accept-loss"), "orders"),
+    **dict.fromkeys(("services", "instances", "events", "members", "regions", "info"), ""),
+    **dict.fromkeys(("maintenance on", "maintenance list", "maintenance off"), ""),
+    **dict.fromkeys(("keys list", "simulate from-mesh", "reachability", "reload"), ""),
+    **dict.fromkeys(("rtt", "part", "forget"), "nobody"),
+    **dict.fromkeys(("keys add", "keys use", "keys remove"), "plain"),
+    **dict.fromkeys(("broadcast", "query"), "flush"),
+    "traffic": "orders --retries 1",
+    "canary": "orders v2 5%",
+    "kv put": "app/mode on",
+    **dict.fromkeys(("kv get", "kv history", "kv ls", "kv export", "kv delete"), "app/mode"),
+    "deregister": "orders one",
+    "leave": "",
+}
+
+
+@pytest.mark.long
+@pytest.mark.sockets
+def test_commands_need_the_scopes_in_the_reference(tmp_path):
+    """A token without rights is refused for one of these scopes, and one with them is not."""
+    grants = {"none": ["register:nobody"]}
+    for command in _CALLS:
+        grants[command] = [re.sub("[A-Z]+", "*", scope) for scope in COMMAND_SCOPES[command]]
+    secrets = {name: name.replace(" ", "-").ljust(32, "0") for name in grants}
+    (tokens := tmp_path / "tokens.toml").touch(0o600)
+    tokens.write_text(
+        "".join(
+            f'[{secret}]\ntoken = "{secret}"\nscopes = {json.dumps(grants[name])}\n'
+            for name, secret in secrets.items()
+        )
+    )
+    keys = tmp_path / "mesh.key"
+    assert gossamer("keygen", str(keys)).code == 0
+    config = PeerConfig(
+        bind="127.0.0.1:0", http="127.0.0.1:0", http_token_file=tokens, key_file=keys
+    )
+
+    def missing_scopes(command, token):
+        words = f"{command} {_CALLS[command]}".split()
+        outcome = gossamer(*words, http=address, GOSSAMER_TOKEN=secrets[token])
+        return {scope_kind(scope) for scope in re.findall(r"needs the scope ([\w:]+)", outcome.err)}
+
+    wrong = {}
+    with run_in_thread(config) as peer:
+        address = format_address(peer.http_address)
+        for command in _CALLS:
+            without, with_them = missing_scopes(command, "none"), missing_scopes(command, command)
+            if with_them or not without & set(map(scope_kind, COMMAND_SCOPES[command])):
+                wrong[command] = without, with_them
+    assert not wrong

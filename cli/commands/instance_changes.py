@@ -65,7 +65,6 @@ def heartbeat(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
 @click.option(
     "--drain",
     type=SECONDS,
-    metavar="SECONDS",
     help="Drain first, and wait up to this long for all peers to notice.",
 )
 @stamp_option
@@ -150,7 +149,6 @@ def report(
 @click.option(
     "--expires",
     type=SECONDS,
-    metavar="SECONDS",
     help="Remove the override after this time.",
 )
 @peer_options
@@ -226,7 +224,7 @@ def status(
 @service_argument
 @instance_argument
 @click.option("--reason", metavar="R", help="Reason, shown in lookups.")
-@click.option("--expires", type=SECONDS, metavar="SECONDS", help="Undrain it after this time.")
+@click.option("--expires", type=SECONDS, help="Undrain it after this time.")
 @peer_options
 @namespace_option
 def drain(
@@ -280,11 +278,10 @@ def undrain(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
 @peer_options
 @namespace_option
 def accept_loss(service: str | None, region: str | None, peer: PeerAt, as_json: bool) -> None:
-    """Confirm that lost peers will not return, and remove their instances.
+    """Stop reporting a lost service, peer or region; this clears its alert.
 
-    When many peers vanish at once, their instances stay listed as unverified, in case it is a
-    partition. This removes them and clears the lost mark, for SERVICE or all services. Without
-    SERVICE, these peers also stop degrading responses.
+    It also removes the unverified instances of SERVICE, or of all services, which stay listed when
+    many peers vanish at once. Without SERVICE, those peers also stop degrading responses.
 
     With --region, the mesh drops a lost region until its bridges respond again.
     """

@@ -113,7 +113,6 @@ def get(name: str, keys: str | None, region: str | None, peer: PeerAt, as_json: 
     "--ttl",
     type=SECONDS,
     help="Delete the key after this time.",
-    metavar="SECONDS",
 )
 @click.option(
     "--instance",

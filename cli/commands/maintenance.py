@@ -87,9 +87,7 @@ def maintenance() -> None:
 @maintenance.command(short_help="Take instances out of service.")
 @_selector_options
 @click.option("--reason", metavar="R", help="Reason, shown in lookups.")
-@click.option(
-    "--expires", type=SECONDS, metavar="SECONDS", help="End the maintenance after this time."
-)
+@click.option("--expires", type=SECONDS, help="End the maintenance after this time.")
 @click.option(
     "--force",
     is_flag=True,

@@ -100,7 +100,6 @@ MEMBER = (
     type=Seconds(0.1),
     default=2,
     show_default=True,
-    metavar="SECONDS",
     help="Refresh interval.",
 )
 @peer_options
@@ -186,7 +185,6 @@ def ready(sources: bool, peer: PeerAt, as_json: bool) -> None:
 @click.option(
     "--wait",
     type=Seconds(0),
-    metavar="SECONDS",
     help="Exit with 1 unless a member at one of the addresses is alive within this time.",
 )
 @peer_options

@@ -27,7 +27,6 @@ _timeout_option = click.option(
     type=Seconds(0.001, 60),
     default=2,
     show_default=True,
-    metavar="SECONDS",
     help="Maximum time to wait.",
 )
 

@@ -93,7 +93,6 @@ def _read_port(ctx: click.Context, param: click.Parameter, text: str | None) -> 
 @click.option(
     "--ttl",
     type=SECONDS,
-    metavar="SECONDS",
     help="Expire after this long without a heartbeat.  [default: never]",
 )
 @click.option(

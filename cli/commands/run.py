@@ -84,7 +84,6 @@ _SECTIONS = {
 @click.option(
     "--bootstrap-wait",
     type=SECONDS,
-    metavar="SECONDS",
     help="Start a new mesh after this time if the seeds resolve to no other peer.  [default: 10]",
 )
 @click.option(
@@ -273,7 +272,6 @@ _SECTIONS = {
 @click.option(
     "--on-timeout",
     type=SECONDS,
-    metavar="SECONDS",
     help="Timeout for each --on command.  [default: 30]",
 )
 @click.option(
@@ -297,7 +295,6 @@ _SECTIONS = {
 @click.option(
     "--restart-grace",
     type=SECONDS,
-    metavar="SECONDS",
     help="When a signal stops the peer, keep its instances listed, unverified, for this long.  It"
     " needs --data-dir, --containers or --kubernetes.  [default: off]",
 )

@@ -48,7 +48,7 @@ _OTHERS_OF_FAILOVER = (
 @click.argument(
     "none", required=False, type=click.Choice([_NONE], case_sensitive=False), metavar="[none]"
 )
-@click.option("--timeout", metavar="T", help="Request timeout, such as 2s, or 'none'.")
+@click.option("--timeout", metavar="DURATION", help="Request timeout, such as 2s, or 'none'.")
 @click.option("--retries", metavar="N", help="Retries on other instances, or 'none'.")
 @click.option(
     "--failover",

@@ -30,6 +30,8 @@ def server(_ctx: click.Context, _param: click.Parameter, text: str | None) -> st
 class Seconds(click.FloatRange):
     """A time in seconds, or with a unit as in `5m`, within a range if one is given."""
 
+    name = "duration"  # the help shows it in capitals
+
     def convert(
         self, value: str | float, param: click.Parameter | None, ctx: click.Context | None
     ) -> float:

@@ -37,7 +37,6 @@ LARGE, HOSTS_IF_LARGE = 2000, 6
     "--for",
     "seconds",
     type=SECONDS,
-    metavar="SECONDS",
     help="How long the demo runs.  [default: 20; with --web until Ctrl-C]",
 )
 @click.option(

@@ -36,6 +36,6 @@ def missing(service: str, patience: float | None, why: str = "") -> str:
     if patience is None:
         return (
             f"{service}, which --env names, has no instance that is UP{why}; start one, or wait for"
-            " it with --wait SECONDS."
+            " it with --wait DURATION."
         )
     return f"{service}, which --env names, has no instance that is UP after {patience:g} s{why}."

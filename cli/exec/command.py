@@ -85,11 +85,10 @@ def _suggest_needs(ctx: click.Context, param: click.Parameter, incomplete: str) 
 @click.option("--check-http", metavar="PATH", help="Check that this path returns 2xx.")
 @click.option("--check-tcp", is_flag=True, help="Check that the port accepts connections.")
 @click.option("--check-cmd", metavar="CMD", help="Check that this shell command succeeds.")
-@click.option("--every", type=SECONDS, metavar="SECONDS", help="Check interval.  [default: 5]")
+@click.option("--every", type=SECONDS, help="Check interval.  [default: 5]")
 @click.option(
     "--timeout",
     type=SECONDS,
-    metavar="SECONDS",
     help="Check timeout.  [default: 2]",
 )
 @click.option(
@@ -104,14 +103,12 @@ def _suggest_needs(ctx: click.Context, param: click.Parameter, incomplete: str) 
 @click.option(
     "--wait",
     type=SECONDS,
-    metavar="SECONDS",
     help="Wait this long for the services of --env.  [default: fail if one is missing]",
 )
 @click.option(
     "--grace",
     type=SECONDS,
     default=5,
-    metavar="SECONDS",
     show_default=True,
     help="On SIGTERM, wait up to this long for all peers to stop listing the instance.",
 )

@@ -64,7 +64,6 @@ _CHECKS = ("checks", "check_http", "check_tcp", "check_cmd")
     "--drain-timeout",
     type=Seconds(0, 86_400),
     default=30,
-    metavar="SECONDS",
     show_default=True,
     help="After the command exits, wait up to this long for responses in flight.",
 )

@@ -49,7 +49,6 @@ _ONCE_WITHIN = 15.0
     type=Seconds(0, 3600),
     default=1,
     show_default=True,
-    metavar="SECONDS",
     help="Debounce: wait this long after the last change, and at most ten times as long.",
 )
 @click.option("--once", is_flag=True, help="Write OUT once, and exit; '-' prints to stdout.")

@@ -38,7 +38,6 @@ _CONSUL_TLS = ("CONSUL_CACERT", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY")
     "--interval",
     type=Seconds(1, 60),
     show_default="5 for Eureka, 2 for Nacos, and 1 for Consul",
-    metavar="SECONDS",
     help="Polling interval.",
 )
 @click.option(
@@ -46,7 +45,6 @@ _CONSUL_TLS = ("CONSUL_CACERT", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY")
     type=Seconds(0, 86_400),
     default=900,
     show_default=True,
-    metavar="SECONDS",
     help="Keep the copies this long if the registry is unreachable.",
 )
 @click.option("--datacenter", metavar="NAME", help="Consul datacenter.  [default: the agent's]")

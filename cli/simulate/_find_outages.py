@@ -38,7 +38,6 @@ def _refuse_nan(_ctx: click.Context, _param: click.Parameter, share: float | Non
     type=Seconds(1, 3600),
     default=15,
     show_default=True,
-    metavar="T",
     help="Report outages longer than this.",
 )
 @click.option(
@@ -61,7 +60,6 @@ def _refuse_nan(_ctx: click.Context, _param: click.Parameter, share: float | Non
     type=Seconds(min=0),
     default="2m",
     show_default=True,
-    metavar="T",
     help="Real time to spend on pairs.",
 )
 @backend_options

@@ -19,6 +19,7 @@ from typing import Any, Final
 import click
 import trio
 import trio.testing
+from scopes import COMMAND_SCOPES, route_scope
 from virtual.http_wire import serve_lab
 from virtual.whole_peers import open_town
 
@@ -186,6 +187,11 @@ def _commands() -> Iterator[str]:
     yield "## Shared options"
     yield "Every command takes `--json` and these connection options, unless it says otherwise."
     yield _options(shared)
+    yield "A `DURATION` is in seconds, or has a unit: `30`, `500ms`, `5m`, `2h`."
+    yield (
+        'With [tokens](../guides/run/security.md), a command needs the scopes after "Scope".'
+        " Options can need more: `kv delete -r` also reads keys."
+    )
     yield 'A command lists other shared options after "Also". The most common one is:'
     yield _options([by_flag["--namespace"]])
     described = {by_flag["--namespace"]: ""}
@@ -193,8 +199,17 @@ def _commands() -> Iterator[str]:
         yield f"## {section}"
         for context in _contexts(names):
             yield from _description(context)
+            if scopes := COMMAND_SCOPES.get(_path(context).removeprefix("gossamer ")):
+                yield f"Scope: `{'`, `'.join(scopes)}`."
             yield from _command_options(context, shared, described)
             yield from _unsupported_options(context, connection)
+
+
+def commands_with_tokens() -> Iterator[str]:
+    """Yield the commands that take a token, such as `kv get`."""
+    for context in _contexts(COMMANDS):
+        if any("--token-file" in option.opts for option in context.command.params):
+            yield _path(context).removeprefix("gossamer ")
 
 
 def _description(context: click.Context) -> Iterator[str]:
@@ -275,8 +290,8 @@ def _docstrings(config: type) -> dict[str, str]:
 
 def _default(setting: Field[Any]) -> str:
     value = setting.default
-    if value in (MISSING, None, ()) or setting.name == "name":
-        return ""
+    if value in (MISSING, None, ()) or setting.name in ("name", "bind"):
+        return ""  # or its text describes the default
     shown = f"`{json.dumps(value)}`"
     if setting in fields(GossipConfig):
         for profile in ("local", "wan"):
@@ -346,14 +361,20 @@ async def _openapi_paths() -> Any:
 
 def _routes() -> Iterator[str]:
     yield "# HTTP routes"
-    yield "These are the routes of the native API; [HTTP API](http.md) has examples."
+    yield (
+        "These are the routes of the native API, by the [scope](../guides/run/security.md) that a"
+        " token needs; [HTTP API](http.md) has examples."
+    )
     paths = trio.run(_openapi_paths, clock=trio.testing.MockClock(autojump_threshold=0))
-    rows = (
-        (f"`{method.upper()} {path}`", operation["summary"])
+    purposes = {
+        f"{method.upper()} {path}": operation["summary"]
         for path in sorted(paths)
         for method, operation in paths[path].items()
-    )
-    yield _table(("route", "purpose"), rows)
+    }
+    for scope in sorted({route_scope(route) for route in purposes}):
+        yield f"## Scope `{scope}`" if scope else "## Without a token"
+        routes = (route for route in purposes if route_scope(route) == scope)
+        yield _table(("route", "purpose"), ((f"`{route}`", purposes[route]) for route in routes))
 
 
 if __name__ == "__main__":

@@ -102,7 +102,7 @@ class PeerConfig:
 
     bind: str = _DefaultBind("0.0.0.0:7940")
     """Gossip address, for UDP and TCP. Port 0 or a range picks a free port; `[::]` is dual-stack.
-    Default: all addresses, ports `7940-7960`, then any port."""
+    By default, `gossamer run` takes 7940, and `PeerConfig` the first free one to 7960, or any."""
 
     advertise: str | None = None
     """Address that other peers use: an IP address, a host name or `interface:NAME`. Port 0 means
@@ -147,7 +147,7 @@ class PeerConfig:
     """DNS settings (`DnsConfig`), such as `ttl`."""
 
     serve: Mapping[str, str | Sequence[str]] = field(default_factory=dict, hash=False)
-    """Addresses by front name; `http` and others are shorthand for it."""
+    """Listen addresses by interface, as in `{dns = "127.0.0.1:8600"}`; the same as `dns` etc."""
 
     data_dir: str | os.PathLike[str] | None = None
     """Directory that persists the name, registry and KV store."""

@@ -18,6 +18,7 @@ from trio.testing import MockClock
 pytest.importorskip("envoy")
 
 from real.needed import outside_ci
+from scopes import route_scope, scope_kind
 from virtual.all_requests import Entry, Http, Request, all_clusters, entries
 from virtual.guarded_peer import MARKERS, NAMESPACES, OWNER, GuardedPeer, open_guarded_peer
 
@@ -203,6 +204,27 @@ async def test_a_token_reaches_only_what_it_covers(
         if changed := others.union(*(each.changed for each in effects)):
             await peer.restore(changed)
     assert not found, "\n".join(found)
+
+
+async def test_each_route_asks_for_the_scope_in_the_reference(peer, autojump_clock):
+    """When you add a route, check that tests/support/scopes.py gives it the right scope."""
+    wrong = {}
+    for entry in entries(peer):
+        route = entry.name.removeprefix("http ")
+        if not re.match(r"\w+ /($|v1/|health/|metrics|dashboard/)", route):
+            continue
+        async with peer.visit():
+            responses = [
+                await request.send(peer, token)
+                for request in entry.requests(())
+                for token in ("nothing", "reader")  # a GET asks for `read` before any other scope
+            ]
+            await trio.testing.wait_all_tasks_blocked()
+        text = b"".join(response.data for response in responses).decode(errors="replace")
+        asked = {scope_kind(scope) for scope in re.findall(r"needs the scope ([\w:]+)", text)}
+        if scope_kind(route_scope(route)) not in (asked or {""}):
+            wrong[route] = asked
+    assert not wrong
 
 
 async def test_all_scopes_reach_everything(peer, recorded, autojump_clock):

@@ -8,7 +8,7 @@ BIN := $(VENV)/bin
 # Images with Python often set it, and Python then compiles all modules anew at each start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo test test-all lint format docs references manifests pictures \
+.PHONY: help demo test test-all lint format docs references samples manifests pictures \
 	release-check long lowest newest interop-own interop interop-all pyright chaos lab fuzz soak explore embed-leaks bench reality clean
 
 define HELP
@@ -20,6 +20,7 @@ make format    fix and format the code with ruff
 make docs      build the documentation site in build/docs
 make references  regenerate the reference pages for commands, settings and routes
 make manifests regenerate deploy/kubernetes from the Helm chart
+make samples   regenerate the simulator's output in the README and the Start pages
 make pictures  take the dashboard screenshots (ALL=FOLDER: every view)
 
 More tests:
@@ -84,6 +85,9 @@ manifests: $(VENV)/.installed-test helm
 .PHONY: helm
 helm:
 	@$(MAKE) --no-print-directory -C tests/interop helm
+
+samples: $(VENV)/.installed
+	@$(BIN)/python tests/support/simulator_samples.py
 
 BY_FILE := --dist loadfile --no-loadscope-reorder
 # Tests with real peers wait most of the time, so more of them run at once than there are CPUs.

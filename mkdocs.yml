@@ -21,6 +21,7 @@ markdown_extensions:
 nav:
   - Gossamer: index.md
   - Start:
+      - Call a service by name: start/first-calls.md
       - Installation: start/install.md
       - A first mesh: start/first-mesh.md
       - A first service: start/first-service.md

@@ -8,17 +8,15 @@ import subprocess
 import sys
 import tomllib
 from pathlib import Path
-from urllib.request import urlopen
 
 import click
 import pytest
-from manual import known_differences, manual_page, manual_pages
+import simulator_samples
+from manual import code_blocks, known_differences, manual_page, manual_pages
 from real.command_line import gossamer
 from real.http_services import http_services
 from real.needed import outside_ci
-from real.ports import free_port
-from real.processes import eventually, peers_in
-from real.web_servers import servers_in
+from real.processes import peers_in
 
 from gossamer import PeerConfig, run_in_thread
 from gossamer.cli import main
@@ -31,17 +29,11 @@ _CONTRIBUTOR_PAGES = [
 ]
 
 
-def _blocks(page: Path, language: str) -> list[str]:
-    # A pattern for one language alone would take the end of another block for a beginning.
-    found = re.findall(r"^```(\w*)\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE)
-    return [block for name, block in found if name == language]
-
-
 def _commands() -> list[str]:
     return [
         line.split("    #")[0].strip()
         for page in _PAGES
-        for block in _blocks(page, "")
+        for block in code_blocks(page, "")
         for line in block.removeprefix("$ ").replace("\n$ ", "\n").replace("\\\n", "").splitlines()
         if line.startswith("gossamer ") and not line.endswith("{")  # a zone in CoreDNS
     ]
@@ -87,10 +79,10 @@ def test_commands_in_sentences_exist() -> None:
 @pytest.mark.parametrize("page", _PAGES, ids=lambda page: page.name)
 def test_programs_and_settings_in_the_pages_can_be_read(page: Path) -> None:
     """Every Python and TOML block in the pages can be parsed."""
-    for block in _blocks(page, "python"):
+    for block in code_blocks(page, "python"):
         indented = "".join(f"    {line}" for line in block.splitlines(keepends=True))
         compile(f"async def example():\n{indented}", str(page), "exec")
-    for block in _blocks(page, "toml"):
+    for block in code_blocks(page, "toml"):
         tomllib.loads(block)
 
 
@@ -101,11 +93,11 @@ def test_scenarios_in_the_pages_print_the_output_that_follows(
 ) -> None:
     """When the simulator's words or results change, correct the pages."""
     text = manual_page(page)
-    [example] = [each for each in _blocks(text, "") if each.startswith("$ gossamer simulate ./")]
+    [example] = [block for block in code_blocks(text, "") if "$ gossamer simulate ./" in block]
     command, *shown = example.splitlines()
     _, *words = shlex.split(command.removeprefix("$ "))
     monkeypatch.chdir(tmp_path)
-    Path(words[-1]).write_text(_blocks(text, "toml")[0])
+    Path(words[-1]).write_text(code_blocks(text, "toml")[0])
 
     ran = gossamer(*words)
 
@@ -119,10 +111,18 @@ def test_scenarios_in_the_pages_print_the_output_that_follows(
     assert ran.code == (1 if ran.err else 0)
 
 
+@outside_ci
+@pytest.mark.long
+@pytest.mark.parametrize("page", simulator_samples.PAGES, ids=lambda page: page.name)
+def test_the_simulator_samples_have_the_current_figures(page: Path) -> None:
+    """Before a release, run `make samples`."""
+    assert simulator_samples.with_current_output(page) == page.read_text()
+
+
 @pytest.mark.parametrize("page", ["peers.md", "dns.md", "topology.md"])
 def test_settings_in_the_pages_are_accepted(page: str, tmp_path: Path) -> None:
     """A peer accepts the settings file that the page shows."""
-    (block,) = _blocks(manual_page(page), "toml")
+    (block,) = code_blocks(manual_page(page), "toml")
     (tmp_path / "peer.toml").write_text(block)
     assert PeerConfig.from_toml(tmp_path / "peer.toml") != PeerConfig()
 
@@ -239,9 +239,9 @@ def test_the_website_is_built_without_a_warning(tmp_path: Path) -> None:
 def test_the_tests_in_the_pages_pass(tmp_path: Path) -> None:
     """You can copy each test in docs/guides/embed/testing.md into your own suite."""
     page = manual_page("testing.md")
-    for number, block in enumerate(_blocks(page, "python")):
+    for number, block in enumerate(code_blocks(page, "python")):
         (tmp_path / f"test_{number}.py").write_text(block)
-    (scenario,) = _blocks(page, "toml")
+    (scenario,) = code_blocks(page, "toml")
     (tmp_path / "shop.toml").write_text(scenario)
     (tmp_path / "pytest.ini").write_text("[pytest]\ntrio_mode = true\nfilterwarnings = error\n")
     result = subprocess.run(
@@ -265,7 +265,7 @@ def test_the_tests_in_the_pages_pass(tmp_path: Path) -> None:
 @pytest.mark.processes
 def test_the_examples_of_http_clients_run(tmp_path: Path) -> None:
     """Each program in docs/guides/embed/clients.md prints the response of an instance."""
-    blocks = _blocks(manual_page("clients.md"), "python")
+    blocks = code_blocks(manual_page("clients.md"), "python")
     assert len(blocks) == 3
     with peers_in(tmp_path) as peers, http_services("o1") as (service,):
         seed = peers.start("seed")
@@ -281,7 +281,7 @@ def test_the_examples_of_http_clients_run(tmp_path: Path) -> None:
 @pytest.mark.sockets
 def test_the_clients_of_a_peer_elsewhere_run(capsys: pytest.CaptureFixture[str]) -> None:
     """The programs in docs/guides/embed/remote.md work with the address of a running peer."""
-    programs = _blocks(manual_page("remote.md"), "python")[:2]
+    programs = code_blocks(manual_page("remote.md"), "python")[:2]
     with run_in_thread(PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")) as peer:
         assert peer.http_address is not None
         for program in programs:
@@ -292,33 +292,16 @@ def test_the_clients_of_a_peer_elsewhere_run(capsys: pytest.CaptureFixture[str])
 
 @pytest.mark.smoke
 @pytest.mark.processes
-def test_the_readme_example_runs(tmp_path: Path) -> None:
-    """The README's program joins a mesh, finds its instances, and leaves."""
-    _, block = _blocks(_ROOT / "README.md", "python")
+def test_the_trio_example_runs(tmp_path: Path) -> None:
+    """The trio program in python.md joins a mesh, finds its instances, and leaves."""
+    blocks = code_blocks(manual_page("python.md"), "python")
+    (block,) = (block for block in blocks if "trio.run" in block)
     with peers_in(tmp_path) as peers:
         seed = peers.start("seed")
         seed.register("orders", "o1", port=8080)
         here = f'name="example", bind="127.0.0.1:0", join=["{seed.gossip}"]'
-        program = block.replace('join=["127.0.0.1:7940"]', here)
+        program = block.replace('join=["10.0.0.7:7940"]', here)
         command = [sys.executable, "-c", program]
         done = subprocess.run(command, check=True, timeout=60, capture_output=True, text=True)
         assert done.stdout == "127.0.0.1 8080\n"
         assert seed.members()["example"] == "left"
-
-
-@pytest.mark.extras
-@pytest.mark.processes
-def test_the_readme_service_runs(tmp_path: Path) -> None:
-    """The README's application is registered while it serves, and finds another service."""
-    block, _ = _blocks(_ROOT / "README.md", "python")
-    port = str(free_port())
-    with peers_in(tmp_path) as peers, servers_in(tmp_path) as start:
-        seed = peers.start("seed")
-        seed.register("orders", "o1", port=8080)
-        here = f'bind="127.0.0.1:0", join=["{seed.gossip}"]'
-        program = block.replace('join=["127.0.0.1:7940"]', here).replace("8000", port)
-        (tmp_path / "service.py").write_text(program)
-        start("uvicorn", "service:app", "--port", port)
-        eventually(lambda: seed.lookup("payments"), 60)
-        with urlopen(f"http://127.0.0.1:{port}/orders", timeout=60) as answer:
-            assert answer.read() == b'["http://127.0.0.1:8080"]'

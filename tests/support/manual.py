@@ -1,5 +1,6 @@
 """Finds the pages of the manual by name, so that no test knows their folders."""
 
+import re
 import tomllib
 from pathlib import Path
 from typing import Final
@@ -21,6 +22,13 @@ def manual_page(name: str) -> Path:
     found = [page for page in manual_pages() if page.name == name]
     assert len(found) == 1, f"{DOCS} has {len(found)} pages named {name}"
     return found[0]
+
+
+def code_blocks(page: Path, language: str) -> list[str]:
+    """Return a page's code blocks of one language; shell commands have the language ""."""
+    # A pattern for one language alone would take the end of another block for a beginning.
+    blocks = re.findall(r"^```(\w*)\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE)
+    return [block for name, block in blocks if name == language]
 
 
 def known_differences(name: str) -> set[str]:

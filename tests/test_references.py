@@ -2,6 +2,7 @@
 
 import json
 import re
+from dataclasses import fields
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from scopes import COMMAND_SCOPES, scope_kind
 
 from gossamer import PeerConfig, run_in_thread
 from gossamer.peers import format_address
+from gossamer.peers.runtime.settings._variables import variable_for
 
 _ROOT = Path(__file__).resolve().parents[1]
 
@@ -34,6 +36,7 @@ def test_each_variable_in_the_source_is_in_the_reference() -> None:
         for own, foreign in re.findall(pattern, path.read_text("utf-8"))
     }
     listed = set(re.findall(r"`([A-Z_]+)`", manual_page("settings.md").read_text("utf-8")))
+    listed |= {variable_for(field.name) for field in fields(PeerConfig)}
     # `gossamer bench` sets the first for its own processes; Flask and Gunicorn set the others.
     assert used - listed == {"PYTHONPATH", "WERKZEUG_RUN_MAIN", "GUNICORN_PID"}
 

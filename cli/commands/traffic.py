@@ -76,7 +76,7 @@ def traffic(
     gossamer traffic orders none
 
     Envoy, gRPC, gossamer.balance and the Python HTTP clients follow them. '*' sets a namespace's
-    default failover; '--failover none' exempts a service. The last example removes all rules,
+    default failover; '--failover none' exempts a service. 'SERVICE none' removes all rules,
     including a canary.
     """
     given = {"timeout": timeout, "retries": retries, "failover": failover}

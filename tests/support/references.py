@@ -28,21 +28,30 @@ from gossamer.cli.entry_point import COMMANDS, SECTIONS, main
 from gossamer.gossip import GossipConfig
 from gossamer.peers.model import DnsConfig, RegistryConfig
 from gossamer.peers.runtime.peer import http_front
-from gossamer.peers.runtime.settings._config import _NOT_DNS_ANSWERS, _NOT_PROTOCOL
-from gossamer.peers.runtime.settings._variables import variable_for
+from gossamer.peers.runtime.settings._config import _NOT_DNS_ANSWERS
 
 _DOCS: Final = Path(__file__).resolve().parents[2] / "docs"
 _NOTICE: Final = "<!-- `make references` writes this page from the code. Do not edit it. -->"
 _CONNECTION: Final = "Which peer to call"
-_EXPERIMENT_SWITCHES: Final = (
-    "probe_schedule",
-    "nacks",
-    "tell_suspects",
-    "witnesses",
-    "stop_guard",
-    "eager",
-    "rounds",
-)
+# The settings of the protocol that operators change; the page links to the code for the others.
+_TUNED: Final = {
+    "probe_interval", "probe_timeout", "evidence", "suspicion_multiplier", "gossip_interval",
+    "dead_for", "packet_limit", "member_limit", "store_bytes",
+}  # fmt: skip
+# These pages have the examples of a command, so its section links there instead of repeating them.
+_GUIDES: Final = {
+    "run/instances.md#drain": ["drain", "instances", "maintenance"],
+    "run/instances.md#run-a-program-as-an-instance": ["exec"],
+    "run/kv.md": ["kv"],
+    "run/keys.md": ["keygen", "keys"],
+    "run/broadcasts.md": ["broadcast", "query"],
+    "run/operations.md#back-up": ["snapshot"],
+    "run/simulate.md": ["simulate from-mesh", "simulate find-outages", "bench cost"],
+    "integrate/traffic.md": ["traffic"],
+    "integrate/gateways.md": ["render"],
+    "integrate/sidecar.md": ["sidecar"],
+    "integrate/xds.md": ["xds bootstrap"],
+}
 _Option = tuple[str, str]  # the name and the text, as in `--help`
 
 # Variables that no setting or option declares. A test looks for forgotten ones in the source.
@@ -83,8 +92,8 @@ These are the defaults of `PeerConfig`; `gossamer run` has its own for `name`, `
 _ABOUT_VARIABLES: Final = """\
 ## Environment variables
 
-`gossamer run`, `exec`, `sidecar` and `PeerConfig.from_env()` read the variables in \
-[the first table](#the-peer).
+`gossamer run`, `exec`, `sidecar` and `PeerConfig.from_env()` read a variable for each setting \
+of [the first table](#the-peer) except `serve`: `GOSSAMER_DATA_DIR` for `data_dir`, and so on.
 `GOSSAMER_CONFIG` names the settings file.
 
 | value | example |
@@ -169,6 +178,10 @@ def _path(context: click.Context) -> str:
     return f"{_path(context.parent)} {context.info_name}" if context.parent else "gossamer"
 
 
+def _name(context: click.Context) -> str:
+    return _path(context).removeprefix("gossamer ")
+
+
 def _options(rows: Iterable[_Option]) -> str:
     return "\n".join(f"- `{name}`: {_markdown(text)}" for name, text in rows)
 
@@ -199,7 +212,7 @@ def _commands() -> Iterator[str]:
         yield f"## {section}"
         for context in _contexts(names):
             yield from _description(context)
-            if scopes := COMMAND_SCOPES.get(_path(context).removeprefix("gossamer ")):
+            if scopes := COMMAND_SCOPES.get(_name(context)):
                 yield f"Scope: `{'`, `'.join(scopes)}`."
             yield from _command_options(context, shared, described)
             yield from _unsupported_options(context, connection)
@@ -209,7 +222,7 @@ def commands_with_tokens() -> Iterator[str]:
     """Yield the commands that take a token, such as `kv get`."""
     for context in _contexts(COMMANDS):
         if any("--token-file" in option.opts for option in context.command.params):
-            yield _path(context).removeprefix("gossamer ")
+            yield _name(context)
 
 
 def _description(context: click.Context) -> Iterator[str]:
@@ -218,10 +231,15 @@ def _description(context: click.Context) -> Iterator[str]:
     arguments = [piece for piece in pieces if piece != "[OPTIONS]"]
     if arguments and "COMMAND [ARGS]..." not in arguments:
         yield f"`{' '.join([_path(context), *arguments])}`"
+    guides = [page for page, commands in _GUIDES.items() if _name(context) in commands]
     for paragraph in inspect.cleandoc(context.command.help or "").split("\n\n"):
         # click does not wrap a paragraph that begins with a backspace.
-        is_code = paragraph.startswith("\b")
-        yield f"```text{paragraph[1:]}\n```" if is_code else _markdown(paragraph)
+        if not paragraph.startswith("\b"):
+            yield _markdown(paragraph)
+        elif guides and paragraph.startswith("\b\ngossamer "):
+            yield f"[Examples](../guides/{guides[0]})"
+        else:
+            yield f"```text{paragraph[1:]}\n```"
 
 
 def _command_options(
@@ -242,7 +260,8 @@ def _command_options(
                 described[row] = "#" + _path(context).replace(" ", "-")
                 new.append(row)
     if scenarios:
-        yield _table(("scenario", "question"), ((f"`{name}`", text) for name, text in scenarios))
+        names = ", ".join(f"`{name}`" for name, _ in scenarios)
+        yield f"Scenarios, which `gossamer simulate list` describes: {names}."
     if new:
         yield _options(new)
     unlinked = flags_by_link.pop("", [])
@@ -303,16 +322,11 @@ def _default(setting: Field[Any]) -> str:
 def _fields(config: type, without: Collection[str] = ()) -> str:
     texts = _docstrings(config)
     rows = (
-        (_spellings(config, field.name), _default(field), texts[field.name])
+        (f"`{field.name}`", _default(field), texts[field.name])
         for field in fields(config)
         if field.name not in without
     )
     return _table(("setting", "default", "meaning"), rows)
-
-
-def _spellings(config: type, name: str) -> str:
-    has_variable = config is PeerConfig and name != "serve"  # each front has its own
-    return f"`{name}`<br>`{variable_for(name)}`" if has_variable else f"`{name}`"
 
 
 def _settings() -> Iterator[str]:
@@ -324,8 +338,11 @@ def _settings() -> Iterator[str]:
     yield _fields(DnsConfig, _NOT_DNS_ANSWERS)
     yield "## The table `protocol`"
     yield "Choose a `profile` first: `lan`, `local` or `wan`."
-    yield _fields(GossipConfig, [*_NOT_PROTOCOL, *_EXPERIMENT_SWITCHES])
-    yield f"For experiments, `GossipConfig` also has `{'`, `'.join(_EXPERIMENT_SWITCHES)}`."
+    yield _fields(GossipConfig, {field.name for field in fields(GossipConfig)} - _TUNED)
+    yield (
+        "[`GossipConfig`](../../gossip/util/_config.py) describes the others: fanout, timeouts of"
+        " syncs, rate limits, and switches for experiments."
+    )
     yield from _variables()
 
 
@@ -366,15 +383,16 @@ def _routes() -> Iterator[str]:
         " token needs; [HTTP API](http.md) has examples."
     )
     paths = trio.run(_openapi_paths, clock=trio.testing.MockClock(autojump_threshold=0))
-    purposes = {
-        f"{method.upper()} {path}": operation["summary"]
-        for path in sorted(paths)
-        for method, operation in paths[path].items()
-    }
-    for scope in sorted({route_scope(route) for route in purposes}):
+    by_scope: dict[str, dict[str, list[str]]] = {}
+    for path in sorted(paths):
+        for method, operation in paths[path].items():
+            route = f"{method.upper()} {path}"
+            by_purpose = by_scope.setdefault(route_scope(route), {})
+            by_purpose.setdefault(operation["summary"], []).append(f"`{route}`")
+    for scope, by_purpose in sorted(by_scope.items()):
         yield f"## Scope `{scope}`" if scope else "## Without a token"
-        routes = (route for route in purposes if route_scope(route) == scope)
-        yield _table(("route", "purpose"), ((f"`{route}`", purposes[route]) for route in routes))
+        rows = ((", ".join(routes), purpose) for purpose, routes in by_purpose.items())
+        yield _table(("route", "purpose"), rows)
 
 
 if __name__ == "__main__":

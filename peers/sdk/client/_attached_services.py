@@ -20,6 +20,7 @@ from gossamer.peers.model import (
     FAILOVER,
     ID_LENGTH,
     UNNAMED,
+    BadInput,
     Filter,
     FilterFields,
     GossamerError,
@@ -58,7 +59,7 @@ from ._attachment_state import (
 )
 from ._failover import NoAnswer
 from ._leases import TTL, Lease, read_plan, registration
-from ._peer_connection import log
+from ._peer_connection import PendingRequest, log
 from ._replica import Topic
 
 if TYPE_CHECKING:
@@ -436,16 +437,27 @@ class AttachedServices:
             return ()
         link, ended = self._attachment.link, []
         own = leases.end_all()
-        asked = (
-            requests.deregister(e.service, e.id, owner=e.owner, drain=drain, failed=failed)
-            for e in own
-        )
-        jobs = [link.submit(each, self._attachment.access.timeout) for each in asked]
+
+        def submit(instance: Instance, *, failed: bool) -> PendingRequest[Instance]:
+            request = requests.deregister(
+                instance.service, instance.id, owner=instance.owner, drain=drain, failed=failed
+            )
+            return link.submit(request, self._attachment.access.timeout)
+
+        def finish(instance: Instance, job: PendingRequest[Instance]) -> Instance:
+            try:
+                return link.finish(job)
+            except BadInput as error:
+                if error.field != "failed":  # a peer before 0.14.0 refuses this parameter
+                    raise
+            return link.finish(submit(instance, failed=False))
+
+        jobs = [submit(instance, failed=failed) for instance in own]
         left: list[str] = []
         cause = ""
         for each, job in zip(own, jobs, strict=True):
             try:
-                ended.append(link.finish(job))
+                ended.append(finish(each, job))
             except NotFound:
                 pass
             except GossamerError as error:

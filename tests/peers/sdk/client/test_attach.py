@@ -8,7 +8,7 @@ import subprocess
 import sys
 import threading
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from types import SimpleNamespace
 
 import pytest
@@ -27,7 +27,7 @@ from gossamer import (
 )
 from gossamer.balance import Balancer
 from gossamer.client import AccessDenied, AsyncAttachedPeer, Unreachable, attach
-from gossamer.peers.fronts.native import _attach_stream
+from gossamer.peers.fronts.native import _attach_stream, _instance_routes
 from gossamer.peers.model import Sample
 from gossamer.peers.sdk.client import _peer_connection, _replica
 
@@ -526,6 +526,18 @@ def test_an_earlier_release_is_named(start, monkeypatch):
     monkeypatch.setattr(_attach_stream.FollowMount, "routes", lambda *_: [])
     with pytest.raises(Unavailable, match="too old to attach to: upgrade it"):
         attach(http(start()), first_wait=20)
+
+
+@pytest.mark.parametrize("knows_causes", [True, False])
+def test_a_failing_program_is_deregistered_at_once(start, monkeypatch, knows_causes):
+    if not knows_causes:  # as a peer before 0.14.0
+        monkeypatch.setattr(_instance_routes, "_FAILED", _instance_routes._OWNER)
+    peer = start()
+    with suppress(ZeroDivisionError), attach(http(peer), first_wait=20) as program:
+        program.register("orders", port=1)
+        raise ZeroDivisionError
+    assert not peer.knows("orders")
+    assert [loss.why for loss in peer.info().lost_services] == ["failed"] * knows_causes
 
 
 def test_the_oldest_name_without_a_watch_is_dropped_at_the_limit(peer, program, monkeypatch):

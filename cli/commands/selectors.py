@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Mapping
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 import click
 
@@ -12,6 +14,9 @@ from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.output import natural, number
 from gossamer.peers.inputs import Json, routes
+
+if TYPE_CHECKING:
+    from gossamer.peers.model import MemberInfo
 
 _PAGE = 500
 _SUGGESTED_HOSTS = 3
@@ -75,21 +80,38 @@ def refuse_member_as_host(client: PeerClient, host: str) -> None:
 
 def explain_no_match(client: PeerClient, kind: str, name: str) -> str:
     """Return a warning about a drain without instances, with the nearest real name."""
+    from gossamer.peers.model import MemberInfo
+
     warning = f"{kind} {name} matches nothing; the drain applies to instances that register later."
     with suppress(click.ClickException):  # the drain is made, which must not look like a failure
-        nearest = _nearest(kind, name, _known_selectors(client))
+        members = list(map(MemberInfo.from_json, client.ask(routes.MEMBERS)["members"]))
+        on_host = [member for member in members if kind == "host" and _runs_on(member, name)]
+        # Its instances have other addresses; a similar address would be another host.
+        known = {("member", member.name) for member in on_host if member.instances}
+        nearest = min(known) if known else _nearest(kind, name, _known_selectors(client, members))
         if nearest is not None and nearest != (kind, name):
             return f"{warning} Did you mean {as_option(*nearest)}?"
     return warning
 
 
-def _known_selectors(client: PeerClient) -> set[tuple[str, str]]:
-    from gossamer.peers.model import Instance, MemberInfo, selectors_at, selectors_of
+def _runs_on(member: MemberInfo, host: str) -> bool:
+    """Whether a host is a member's address, or its name apart from a domain or a default suffix."""
+    from gossamer.peers.model import numeric
+
+    if address := numeric(host):
+        return address == member.address[0]
+    label = re.escape(host.partition(".")[0])
+    pattern = rf"{label}(\..+|-[0-9]{{4,5}}|-[0-9a-f]{{8}})?"
+    return re.fullmatch(pattern, member.name, re.IGNORECASE) is not None
+
+
+def _known_selectors(client: PeerClient, members: list[MemberInfo]) -> set[tuple[str, str]]:
+    from gossamer.peers.model import Instance, selectors_at, selectors_of
 
     known = set[tuple[str, str]]()
     for instance in search(client, {})["instances"]:
         known.update(selectors_of(Instance.from_json(instance)))
-    for member in map(MemberInfo.from_json, client.ask(routes.MEMBERS)["members"]):
+    for member in members:
         # The instances of a member may have other addresses.
         address = "" if member.instances else member.address[0]
         known.update(selectors_at(address, None, member.zone, member.name))

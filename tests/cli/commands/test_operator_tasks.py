@@ -106,6 +106,8 @@ def test_a_drain_says_what_it_covers_and_what_was_meant():
         for selector, meant in {
             "--host web-3 --force": "--member web-3",
             "--host 10.0.0.99": "--host 10.0.0.9",
+            "--host 127.0.0.1": "--member web-3",
+            "--host web-3.eu.example.com": "--member web-3",
             "--zone eu1a": "--zone eu-1a",
             "--member web-4": "--member web-3",
         }.items():

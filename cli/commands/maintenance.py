@@ -262,10 +262,12 @@ def _peers_in_maintenance(client: PeerClient) -> Iterator[Json]:
 
 
 def _drained_instances(client: PeerClient) -> Iterator[Json]:
+    from gossamer.peers.model import Instance, is_in_maintenance
+
     for instance in search(client, {"status": "OUT_OF_SERVICE"})["instances"]:
         override = instance["override"]
         # The other kinds also show as overrides.
-        if override and not (override["reason"] or "").startswith("maintenance of "):
+        if override and not is_in_maintenance(Instance.from_json(instance)):
             name = f"{instance['service']}/{instance['id']}"
             details = {field: override[field] for field in ("reason", "by", "expires_at")}
             yield {"kind": "instance", "name": name, "instances": 1, "since": None, **details}

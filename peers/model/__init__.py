@@ -63,6 +63,7 @@ from ._drains import (
     Selector as Selector,
     hides_drains as hides_drains,
     is_drain as is_drain,
+    is_in_maintenance as is_in_maintenance,
     names_drains as names_drains,
     selectors_at as selectors_at,
     selectors_of as selectors_of,

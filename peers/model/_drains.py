@@ -86,6 +86,13 @@ def selectors_of(instance: Instance) -> list[Selector]:
     return selectors_at(instance.address, instance.ip, instance.zone, member)
 
 
+def is_in_maintenance(instance: Instance) -> bool:
+    """Return whether an instance's override is that of a drain or of its peer, and not its own."""
+    reason = f"{instance.override.reason}: " if instance.override else ""
+    subjects = (*selectors_of(instance), instance.owner)
+    return reason.startswith(tuple(f"maintenance of {subject}: " for subject in subjects))
+
+
 def _normal_host(host: str) -> str:
     return (numeric(host) if ":" in host else None) or host.lower()
 

@@ -126,6 +126,9 @@ def test_a_drain_says_what_it_covers_and_what_was_meant():
         ]
         assert "10.0.0.99 (matches nothing)" in run("info").out
 
+        peer.set_status("web", "w", "OUT_OF_SERVICE", reason="maintenance of the disk")
+        assert "maintenance of the disk" in run("maintenance list").out
+
         run("undrain web w")
         begun = run("maintenance on")
         assert (begun.code, "  web: 1, nothing is left UP\n" in begun.out) == (0, True)

@@ -20,7 +20,15 @@ from math import inf
 from types import NoneType
 
 from gossamer.peers.fronts.nacos.codec import Endpoint, edit_version, endpoint_of, with_edit
-from gossamer.peers.model import BadInput, GossamerError, Instance, NotFound, Registration, TooLarge
+from gossamer.peers.model import (
+    BadInput,
+    GossamerError,
+    Instance,
+    NotFound,
+    Registration,
+    TooLarge,
+    is_in_maintenance,
+)
 from gossamer.peers.model.api import Catalog, KeyValueAccess
 from gossamer.peers.system.http import current_caller
 
@@ -30,7 +38,6 @@ from ._service_keys import Document, ServiceKeys
 # In seconds.
 _KEPT_FOR = 60.0
 _REASON = "disabled through Nacos"
-_MAINTENANCE = "maintenance of "
 _FIELDS = {
     "version": (int,),
     "enabled": (bool, NoneType),
@@ -71,7 +78,7 @@ class InstanceEdits:
         """Keep the override of an instance that has ended with its connection."""
         was, subject = ended.override, str(endpoint_of(ended))
         # That of a peer's maintenance does not follow a client to another peer.
-        if was is None or was.reason == _REASON or (was.reason or "").startswith(_MAINTENANCE):
+        if was is None or was.reason == _REASON or is_in_maintenance(ended):
             return
         edit = self._keys.get(ended.service, subject) or _NO_EDIT
         kept = {"status": was.status, "reason": was.reason, "by": was.by, "until": was.expires_at}

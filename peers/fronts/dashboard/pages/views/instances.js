@@ -138,8 +138,10 @@ function InstanceActions({ instance }) {
       },
     });
   const isDrained = override?.status === "OUT_OF_SERVICE";
-  const afterwards = override?.reason?.startsWith("maintenance of ")
-    ? `The ${override.reason.split(": ")[0]} still holds afterwards; "gossamer maintenance off" ends it.`
+  const cause = override?.reason?.split(": ")[0] ?? "";
+  const isMaintenance = /^maintenance of (host|zone|member) /.test(cause) || cause === `maintenance of ${instance.owner}`;
+  const afterwards = isMaintenance
+    ? `The ${cause} still holds afterwards; "gossamer maintenance off" ends it.`
     : "Afterwards, the status that the service reports applies.";
   const clearStatus = () =>
     confirm({

@@ -26,6 +26,8 @@ async def test_an_instance_ends_with_its_connection(peer: Peer, autojump_clock: 
     naming.register(WEB, TWO, holder="c2")
     naming.release("c1")
     assert addresses(naming) == ["10.0.0.8"]
+    naming.release("c2")
+    assert [loss.why for loss in peer.info().lost_services] == ["failed"]
 
 
 async def test_a_connection_has_one_instance_of_a_service(

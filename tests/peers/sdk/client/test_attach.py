@@ -27,7 +27,7 @@ from gossamer import (
 )
 from gossamer.balance import Balancer
 from gossamer.client import AccessDenied, AsyncAttachedPeer, Unreachable, attach
-from gossamer.peers.fronts.native import _attach_stream, _instance_routes
+from gossamer.peers.fronts.native import _attach_session, _attach_stream, _instance_routes
 from gossamer.peers.model import Sample
 from gossamer.peers.sdk.client import _peer_connection, _replica
 
@@ -542,7 +542,7 @@ def test_a_failing_program_is_deregistered_at_once(start, monkeypatch, knows_cau
 
 def test_the_oldest_name_without_a_watch_is_dropped_at_the_limit(peer, program, monkeypatch):
     monkeypatch.setattr(_replica, "TOPICS_MOST", 2)
-    monkeypatch.setattr(_attach_stream, "TOPICS_MOST", 2)
+    monkeypatch.setattr(_attach_session, "TOPICS_MOST", 2)
     for name in "abc":
         peer.register(name, port=1)
     watches = [program.watch("a")]
@@ -554,14 +554,14 @@ def test_the_oldest_name_without_a_watch_is_dropped_at_the_limit(peer, program, 
 
 
 def test_a_peer_follows_a_limited_number_of_names(program, monkeypatch):
-    monkeypatch.setattr(_attach_stream, "ALL_TOPICS_MOST", 1)
+    monkeypatch.setattr(_attach_session, "ALL_TOPICS_MOST", 1)
     assert not program.lookup("a").degraded
     with pytest.raises(Unavailable, match="too many"):
         program.lookup("b")
 
 
 def test_it_works_where_the_stream_cannot_be_interrupted(start, stack, monkeypatch):
-    monkeypatch.setattr(_attach_stream._Wake, "interrupt", lambda _: None)  # as behind a proxy
+    monkeypatch.setattr(_attach_session.Wake, "interrupt", lambda _: None)  # as behind a proxy
     monkeypatch.setattr(_peer_connection, "_INTERRUPT", 0.01)
     program = stack.enter_context(attach(http(start()), first_wait=20))
     assert not program.lookup("orders").degraded
@@ -570,13 +570,13 @@ def test_it_works_where_the_stream_cannot_be_interrupted(start, stack, monkeypat
 
 
 def test_it_follows_all_again_if_the_peer_has_lost_its_session(peer, program, monkeypatch):
-    def expire_once(mount):
-        monkeypatch.setattr(_attach_stream.FollowMount, "_expire", lambda _: None)
-        for session in list(mount._paused.values()):
-            mount.end(session)
+    def expire_once(sessions):
+        monkeypatch.setattr(_attach_session.Sessions, "_expire", lambda _: None)
+        for session in list(sessions._paused.values()):
+            sessions.end(session)
 
     assert not program.lookup("a").degraded
-    monkeypatch.setattr(_attach_stream.FollowMount, "_expire", expire_once)
+    monkeypatch.setattr(_attach_session.Sessions, "_expire", expire_once)
     program.register("a", port=1)
     assert len(program.lookup("a")) == 1
 

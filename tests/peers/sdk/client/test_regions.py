@@ -108,7 +108,7 @@ def test_waiting_and_tags_follow_the_failover(world, db, connect):
 
 
 def test_a_peer_without_regions_never_answers_for_another(world, monkeypatch):
-    stream, read = _attach_stream._Session.stream, _attach_stream._read_topics
+    stream, read = _attach_stream.Session.stream, _attach_stream._read_topics
     asked = []
 
     def as_before(session, hello, *rest):
@@ -118,7 +118,7 @@ def test_a_peer_without_regions_never_answers_for_another(world, monkeypatch):
         asked.extend(found := read(request, field))
         return found
 
-    monkeypatch.setattr(_attach_stream._Session, "stream", as_before)
+    monkeypatch.setattr(_attach_stream.Session, "stream", as_before)
     monkeypatch.setattr(_attach_stream, "_read_topics", noting)
     with attach(world.http, first_wait=20) as program:
         with pytest.raises(Unavailable, match="too old"):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from shutil import get_terminal_size
+from typing import NamedTuple
 
 import click
 
@@ -51,55 +52,83 @@ def info(every: bool, counters: bool, peer: PeerAt, as_json: bool) -> None:
     show_info(PeerClient(peer), as_json=as_json, every=every, counters=counters)
 
 
+class _Findings(NamedTuple):
+    """What is wrong with a peer or its mesh."""
+
+    clauses: list[str]
+    """For the first sentence."""
+    troubles: list[tuple[str, str]]
+    """The details, each with its label."""
+
+
 def show_info(
     client: PeerClient, *, as_json: bool, every: bool = False, counters: bool = False
 ) -> None:
     """Print the sentence, the problems in red, and the details; or else the document."""
-    found = with_release(client.ask(routes.INFO))
+    document = with_release(client.ask(routes.INFO))
     if as_json:
-        print_json(found)
+        print_json(document)
         return
     # People get a number also for a peer that is not upgraded yet, as in `gossamer members`.
-    found["release"] = found.get("version")
-    # Older peers lack some of these fields.
-    troubles = [pair for name in _TROUBLES if name in found for pair in _pairs(name, found[name])]
-    problems = [*find_problems(client, found)]
-    clauses = [each.clause for each in problems]
-    regions = found.get("regions", ())
-    clauses += [f"region {each['name']} is lost" for each in regions if each["status"] == "lost"]
-    of_regions = [
-        (f"region {each['name']}", said) for each in regions for said in region_problems(each)
-    ]
-    if troubles or any(each["status"] == "up" and each["reasons"] for each in regions):
-        clauses.append("there are other problems" if clauses else "there are problems")
-    troubles += [*((each.label, each.names) for each in problems), *of_regions]
-    is_well = found.get("joined") and not troubles and not found.get("leaving")
-    drains = [_drain(drain) for drain in found.get("drains", ())]
-    if drains:
-        clauses.append(
-            f"{number(len(drains), 'drain')} {'is' if len(drains) == 1 else 'are'} active"
-        )
-    said = harmless(_sentence(found, clauses))
-    if terminal():
-        said = click.wrap_text(said, width=get_terminal_size().columns)
-    click.secho(said, bold=True, fg=None if is_well else "red")
-    names = _FIRST if terminal() and not every else tuple(found)
-    rest = [
-        pair
-        for name in names
-        if name not in _SHOWN_APART
-        for pair in _pairs(name, found.get(name))
-        if pair[1] or not terminal()
-    ]
-    width = max((len(name) for name, _ in (*troubles, *drains, *rest)), default=0)
-    for pairs, style in ((troubles, "red"), (drains, "magenta"), (rest, "")):
+    document["release"] = document.get("version")
+    findings = _diagnose(client, document)
+    _print_summary(document, findings)
+    drains = [_drain(drain) for drain in document.get("drains", ())]
+    details = _details(document, every=every)
+    width = max((len(name) for name, _ in (*findings.troubles, *drains, *details)), default=0)
+    for pairs, style in ((findings.troubles, "red"), (drains, "magenta"), (details, "")):
         show_pairs(pairs, style, width)
     if counters:
         # Terminals omit the counters that are zero, which are most of a hundred.
-        counted = found.get("counters", {}).items()
+        counted = document.get("counters", {}).items()
         show_pairs(
             [(f"counters {name}", str(value)) for name, value in counted if value or not terminal()]
         )
+
+
+def _diagnose(client: PeerClient, document: Json) -> _Findings:
+    # Older peers lack some of these fields.
+    troubles = [
+        pair for name in _TROUBLES if name in document for pair in _pairs(name, document[name])
+    ]
+    has_unnamed = bool(troubles)  # problems without a clause of their own
+    clauses = []
+    for problem in find_problems(client, document):
+        clauses.append(problem.clause)
+        troubles.append((problem.label, problem.names))
+    for region in document.get("regions", ()):
+        label = f"region {region['name']}"
+        troubles += [(label, text) for text in region_problems(region)]
+        if region["status"] == "lost":
+            clauses.append(f"{label} is lost")
+        elif region["status"] == "up" and region["reasons"]:
+            has_unnamed = True
+    if has_unnamed:
+        clauses.append("there are other problems" if clauses else "there are problems")
+    return _Findings(clauses, troubles)
+
+
+def _print_summary(document: Json, findings: _Findings) -> None:
+    clauses = list(findings.clauses)
+    if drains := len(document.get("drains", ())):
+        clauses.append(f"{number(drains, 'drain')} {'is' if drains == 1 else 'are'} active")
+    summary = harmless(_sentence(document, clauses))
+    if terminal():
+        summary = click.wrap_text(summary, width=get_terminal_size().columns)
+    is_well = document.get("joined") and not findings.troubles and not document.get("leaving")
+    click.secho(summary, bold=True, fg=None if is_well else "red")
+
+
+def _details(document: Json, *, every: bool) -> list[tuple[str, str]]:
+    """Return the lines for the ordinary fields; a terminal omits the empty ones."""
+    names = _FIRST if terminal() and not every else tuple(document)
+    return [
+        (label, text)
+        for name in names
+        if name not in _SHOWN_APART
+        for label, text in _pairs(name, document.get(name))
+        if text or not terminal()
+    ]
 
 
 def _sentence(found: Json, problems: list[str]) -> str:

@@ -110,25 +110,11 @@ def lookup(
         found = ask_for_caller(client, line) if one and region is None else client.ask(line)
     except NegativeAnswer as answer:
         # The peer may lack records: programs find the reasons in the document.
-        is_degraded = answer.document.get("degraded")
-        if is_degraded and as_json:
+        if as_json and answer.document.get("degraded"):
             print_json({key: value for key, value in answer.document.items() if key != "field"})
         if region is not None:
             raise
-        if not as_json and (hint := _elsewhere(client, service, line)):
-            note_doubt(answer.document)
-            ended = ended_service(service, client)
-            here = ended.message if ended else f"There is no service {service!r} in this region."
-            raise NegativeAnswer(f"{here} {hint}") from None
-        if better := ended_service(service, client):
-            note_doubt(answer.document)
-            raise better from None
-        if not (is_degraded or as_json) and (better := mistyped_service(service, client)):
-            raise better from None
-        if not as_json and (better := refused_service(service, client)):
-            note_doubt(answer.document)
-            raise better from None
-        raise
+        raise _explain_unknown(client, service, line, answer, as_json=as_json) from None
     except UserError as error:
         if nearest and "'nearest'" in error.message:
             raise without_coordinates(client) from None
@@ -139,25 +125,54 @@ def lookup(
     columns: Sequence[Column] = IN_REGIONS if region else INSTANCE
     if nearest:
         columns = (*columns[:3], _RTT, *columns[3:])
-    _print(
-        found,
-        columns,
-        one=one,
-        near=near,
-        as_json=as_json,
-    )
-    if not found.get("instances"):
-        if listed:
-            raise NegativeAnswer(f"No instance of {service} there is routed; {_ROUTE}.")
-        if not portless and (
-            hint := portless_hint(client, service, line.with_query(portless="true"))
-        ):
-            raise NegativeAnswer(hint)
-        filters = {"--tag": tags, "--meta": [f"{k}={v}" for k, v in metadata.items()]}
-        filters["--zone"] = [zone] if zone else []
-        filters["--region"] = [region] if region else []
-        hint = None if region or as_json else _elsewhere(client, service, line)
-        raise NegativeAnswer(f"{_nothing(service, filters, near, all=all)} {hint or ''}".strip())
+    _print(found, columns, one=one, near=near, as_json=as_json)
+    if found.get("instances"):
+        return
+    if listed:
+        raise NegativeAnswer(f"No instance of {service} there is routed; {_ROUTE}.")
+    if not portless and (hint := portless_hint(client, service, line.with_query(portless="true"))):
+        raise NegativeAnswer(hint)
+    nothing = _nothing(service, _filter_flags(tags, metadata, zone, region), near, all=all)
+    hint = None if region or as_json else _elsewhere(client, service, line)
+    raise NegativeAnswer(f"{nothing} {hint}" if hint else nothing)
+
+
+def _explain_unknown(
+    client: PeerClient,
+    service: str,
+    line: routes.RequestLine,
+    error: NegativeAnswer,
+    *,
+    as_json: bool,
+) -> NegativeAnswer:
+    """Return the most helpful error for an unknown service, and print why it may be outdated."""
+    hint = None if as_json else _elsewhere(client, service, line)
+    explained = ended_service(service, client)
+    if hint:
+        here = (
+            explained.message if explained else f"There is no service {service!r} in this region."
+        )
+        explained = NegativeAnswer(f"{here} {hint}")
+    if explained is None and not as_json:
+        if not error.document.get("degraded"):
+            explained = mistyped_service(service, client)
+        explained = explained or refused_service(service, client)
+    if explained is None:
+        return error
+    note_doubt(error.document)
+    return explained
+
+
+def _filter_flags(
+    tags: Sequence[str], metadata: Mapping[str, str], zone: str | None, region: str | None
+) -> dict[str, Sequence[str]]:
+    """Return the values of each filter, by its flag."""
+    return {
+        "--tag": tags,
+        "--meta": [f"{key}={value}" for key, value in metadata.items()],
+        "--zone": [zone] if zone else [],
+        "--region": [region] if region else [],
+    }
 
 
 _ROUTE = "register it with --region-address, or start the bridges of its region with --routed"

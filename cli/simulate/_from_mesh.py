@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache, partial
+from typing import NamedTuple
 
 import click
 
@@ -44,48 +45,86 @@ def from_mesh(peers: Sequence[PeerAt]) -> None:
     Callers are unknown, so the file puts them at every peer: edit them. Ask peers of one region
     only. Anything unknown, simplified or omitted is listed on stderr, and by each run.
     """
-    mesh = _ask(peers)
+    mesh = _read_mesh(_ask(peers))
     click.echo(mesh_file(mesh), nl=False)
     for part in left_out(mesh):
         note(f"Left out: {part}.")
 
 
-def _ask(peers: Sequence[PeerAt]) -> Mesh:
-    """Ask each peer for its members and round trips, and the first that answers for services."""
-    answers = []
+class _Response(NamedTuple):
+    """What one peer says about its mesh."""
+
+    client: PeerClient
+    info: Json
+    members: Json
+
+
+def _ask(peers: Sequence[PeerAt]) -> list[_Response]:
+    """Return the responses of the peers that can be reached; they must be in one mesh."""
+    responses = []
     failure: NoPeer | None = None
-    for each in peers:
-        client = PeerClient(each)
+    for client in map(PeerClient, peers):
         try:
-            answers.append((client, client.ask(routes.INFO), client.ask(routes.MEMBERS)))
+            responses.append(_Response(client, client.ask(routes.INFO), client.ask(routes.MEMBERS)))
         except NoPeer as error:
             failure = error
             if len(peers) > 1:
                 note(error.format_message())
-    if not answers:
+    if not responses:
         assert failure is not None
         raise failure
-    client, info, listed = answers[0]
-    note_doubt(listed)
+    first, *others = responses
+    note_doubt(first.members)
+    for other in others:
+        if any(other.info[field] != first.info[field] for field in ("cluster", "mesh")):
+            raise UserError(
+                f"The peers at {first.client.authority} and {other.client.authority} are in"
+                " different meshes; write a scenario for each."
+            )
+    return responses
+
+
+def _read_mesh(responses: Sequence[_Response]) -> Mesh:
+    """Return the mesh as the first peer sees it, with the round trips that all have measured."""
+    client, info, listed = responses[0]
     gaps: Gaps = defaultdict(list)
     gaps["whatever the asked peer lacks while it is degraded"] += [
         reason["code"] for reason in info.get("reasons", ())
     ]
     gaps["dead members"] += [m["name"] for m in listed["members"] if m["status"] == "dead"]
-    for other, theirs, _ in answers[1:]:
-        if (theirs["cluster"], theirs["mesh"]) != (info["cluster"], info["mesh"]):
-            raise UserError(
-                f"The peers at {client.authority} and {other.authority} are in different meshes;"
-                " write a scenario for each."
-            )
-    running = {each["name"]: each for each in listed["members"] if _runs(each)}
-    zones = {name: each["zone"] or "" for name, each in running.items()}
+    running = {member["name"]: member for member in filter(_runs, listed["members"])}
+    zones = {name: member["zone"] or "" for name, member in running.items()}
     estimates = cache(partial(_estimates, client))
     groups = {} if any(zones.values()) else _groups(sorted(zones, key=natural), info, estimates)
     zones |= groups
     regions = _regions(client, gaps)
     ips = {name: parse_address(running[name]["address"], "address")[0] for name in running}
-    hosts = _hosts(ips, zones, gaps)
+    peers = _peers(running, zones, _hosts(ips, zones, gaps), info, regions=regions, gaps=gaps)
+    reader = ServiceReader(client, running, ips, regions, gaps)
+    return Mesh(
+        profile=info["profile"],
+        peers=peers,
+        services=reader.services(),
+        regions=[reader.describe(region) for region in regions],
+        keys=len(reader.read_keys(routes.kv_keys("", recurse=True), "keys")),
+        settings=_settings({asked.info["name"]: asked.client for asked in responses}, gaps),
+        gaps=gaps,
+        asked=[asked.info["name"] for asked in responses],
+        round_trips=_round_trips(responses, zones),
+        estimates=[*_between(zones, estimates(info["name"]), estimates)],
+        has_groups=bool(groups),
+    )
+
+
+def _peers(
+    running: Mapping[str, Json],
+    zones: Mapping[str, str],
+    hosts: Mapping[str, str],
+    info: Json,
+    *,
+    regions: Sequence[Json],
+    gaps: Gaps,
+) -> list[Peer]:
     bridges = regions[0]["bridges"] if regions else ()
     gaps["the disks of members whose release does not announce them"] += [
         name for name, member in running.items() if member.get("disk") is None
@@ -94,35 +133,26 @@ def _ask(peers: Sequence[PeerAt]) -> Mesh:
     seeds = info.get("seeds") or [info.get("address")]
     if not any(member["address"] in seeds for member in running.values()):
         gaps["the seeds, since none is a running member"].append(info["name"])
-    reader = ServiceReader(client, running, ips, regions, gaps)
-    return Mesh(
-        profile=info["profile"],
-        peers=[
-            Peer(
-                name,
-                zones[name],
-                hosts[name],
-                disk=bool(running[name].get("disk")),
-                bridge=name in bridges,
-                seed=running[name]["address"] in seeds,
-            )
-            for name in sorted(zones, key=natural)
-        ],
-        services=reader.services(),
-        regions=[reader.describe(region) for region in regions],
-        keys=len(reader.read_keys(routes.kv_keys("", recurse=True), "keys")),
-        settings=_settings({theirs["name"]: asked for asked, theirs, _ in answers}, gaps),
-        gaps=gaps,
-        asked=[theirs["name"] for _, theirs, _ in answers],
-        round_trips=[
-            RoundTrip(zones.get(theirs["name"], ""), zones[member["name"]], member["rtt"])
-            for _, theirs, found in answers
-            for member in found["members"]
-            if member["name"] in zones and member["rtt"] is not None
-        ],
-        estimates=[*_between(zones, estimates(info["name"]), estimates)],
-        has_groups=bool(groups),
-    )
+    return [
+        Peer(
+            name,
+            zones[name],
+            hosts[name],
+            disk=bool(running[name].get("disk")),
+            bridge=name in bridges,
+            seed=running[name]["address"] in seeds,
+        )
+        for name in sorted(zones, key=natural)
+    ]
+
+
+def _round_trips(responses: Sequence[_Response], zones: Mapping[str, str]) -> list[RoundTrip]:
+    return [
+        RoundTrip(zones.get(asked.info["name"], ""), zones[member["name"]], member["rtt"])
+        for asked in responses
+        for member in asked.members["members"]
+        if member["name"] in zones and member["rtt"] is not None
+    ]
 
 
 def _hosts(ips: Mapping[str, str], zones: Mapping[str, str], gaps: Gaps) -> dict[str, str]:

@@ -369,37 +369,57 @@ def _by_zones(round_trips: Iterable[RoundTrip]) -> dict[tuple[str, str], list[fl
     return found
 
 
+class _Network(NamedTuple):
+    """The latencies of a mesh."""
+
+    usual: _Latency
+    paths: dict[tuple[str, str], _Latency]
+    """The pairs of zones with another latency."""
+    estimated: Collection[tuple[str, str]]
+    """The pairs that no peer has measured."""
+    is_inside_guessed: bool
+
+
+def _fit_network(mesh: Mesh, zones: Collection[str]) -> _Network | None:
+    """Return the latencies that fit the round trips; None if there are none."""
+    measured = _by_zones(mesh.round_trips)
+    estimated = {pair: s for pair, s in _by_zones(mesh.estimates).items() if pair not in measured}
+    samples = measured | estimated
+    if not samples:
+        return None
+    ways = {pair: _Latency.of(seconds) for pair, seconds in samples.items()}
+    inside = [s for (one, two), seconds in samples.items() if one == two for s in seconds]
+    between = sorted(way for (one, two), way in ways.items() if one != two)
+    usual = _Latency.of(chain(*samples.values()))
+    if zones and between:
+        usual = between[(len(between) - 1) // 2]
+    sizes = Counter(peer.zone for peer in mesh.peers)
+    shared = [zone for zone in zones if sizes[zone] > 1]
+    paths = {(zone, zone): _Latency.of(inside or [_GUESS]) for zone in shared} | ways
+    others = {pair: latency for pair, latency in paths.items() if not latency.is_like(usual)}
+    return _Network(usual, others, estimated, is_inside_guessed=bool(shared) and not inside)
+
+
 def _network(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
     """Yield the usual latency between two zones, and the paths with another one."""
-    measured, estimated = _by_zones(mesh.round_trips), _by_zones(mesh.estimates)
-    estimated = {pair: each for pair, each in estimated.items() if pair not in measured}
-    measured |= estimated
-    if not measured:
+    network = _fit_network(mesh, names)
+    if network is None:
         return
-    ways = {pair: _Latency.of(each) for pair, each in measured.items()}
-    inside = [s for (one, two), each in measured.items() if one == two for s in each]
-    between = sorted(way for (one, two), way in ways.items() if one != two)
-    usual = _Latency.of(chain(*measured.values()))
-    if names and between:
-        usual = between[(len(between) - 1) // 2]
-    shared = [zone for zone in names if sum(peer.zone == zone for peer in mesh.peers) > 1]
     yield ""
     yield f"# The time of a packet: half of the round trips that {_listed(mesh.asked)} measured."
-    if estimated:
+    if network.estimated:
         yield "# For the other paths, it is estimated from the network coordinates."
     if len(names.keys() - {zone for zone, _, _ in mesh.round_trips}) > 1:
         yield "# To have all paths measured, ask a peer of each zone: from-mesh --http … --http …"
-    if shared and not inside:
+    if network.is_inside_guessed:
         yield "# The time inside a zone is a guess: no peer measured it."
     yield "[network]"
-    yield f"latency = {usual}"
-    paths = {(zone, zone): _Latency.of(inside or [_GUESS]) for zone in shared} | ways
-    others = {pair: latency for pair, latency in paths.items() if not latency.is_like(usual)}
-    if names and others:
+    yield f"latency = {network.usual}"
+    if names and network.paths:
         yield "path = ["
-        for (one, two), latency in others.items():
+        for (one, two), latency in network.paths.items():
             pair = f"{toml_value(names[one])}, {toml_value(names[two])}"
-            remark = "  # estimated" if (one, two) in estimated else ""
+            remark = "  # estimated" if (one, two) in network.estimated else ""
             yield f"  {{ zones = [{pair}], latency = {latency} }},{remark}"
         yield "]"
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
@@ -71,35 +71,53 @@ def judge(
     verdict.failed = max(shares, default=None)
     for service, callers in trial.callers.items():
         rows = [reach[service, zone] for zone in callers if (service, zone) in reach]
-        hit = [row for row in rows if row["outage"] > max_outage]
-        if not hit and max_failed is not None:
-            hit = [row for row in rows if _failed(row) > max_failed]
-        if hit:
-            worst = max(hit, key=lambda row: row["outage"])
-            verdict.outages[service] = Outage(
-                zones=tuple(row["zone"] for row in hit),
-                callers=sum(callers[row["zone"]] for row in hit),
-                everywhere=len(hit) == len(callers),
-                seconds=worst["outage"],
-                ongoing=any(map(_is_ongoing, hit)),
-                failed=max(map(_failed, hit)),
-                cause=worst.get("cause", ""),
-                is_down=worst["outage"] > max_outage,
-            )
+        if outage := _find_outage(rows, callers, max_outage, max_failed):
+            verdict.outages[service] = outage
         elif len(rows) < len(callers):
             verdict.undecided[service] = "no call was measured"
         elif any(map(_is_ongoing, rows)) and not may_end_open:
             verdict.undecided[service] = "calls were still failing when the run ended"
     if writes := result["writes"]:
+        verdict.lost = _lost_writes(writes)
         has_restarted = any(fault.scope == "restart" for fault in trial.faults)
         is_restored = result["converged"] and not writes["offline"]
         if has_restarted and not (is_restored or writes["lost_safe"]):
             verdict.undecided[_WRITES] = "not all peers had them again when the run ended"
-        safe = [loss for loss in writes["losses"] if loss["replicated"] or loss["on_disk"]]
-        verdict.lost = dict(Counter(loss["kind"] for loss in safe))
-        if unlisted := writes["lost_safe"] - len(safe):
-            verdict.lost["other write"] = unlisted
     return verdict
+
+
+def _find_outage(
+    rows: Sequence[Mapping[str, Any]],
+    callers: Mapping[str, int],
+    max_outage: float,
+    max_failed: float | None,
+) -> Outage | None:
+    """Return the outage of a service, if any; `rows` and `callers` are by calling zone."""
+    hit = [row for row in rows if row["outage"] > max_outage]
+    if not hit and max_failed is not None:
+        hit = [row for row in rows if _failed(row) > max_failed]
+    if not hit:
+        return None
+    worst = max(hit, key=lambda row: row["outage"])
+    return Outage(
+        zones=tuple(row["zone"] for row in hit),
+        callers=sum(callers[row["zone"]] for row in hit),
+        everywhere=len(hit) == len(callers),
+        seconds=worst["outage"],
+        ongoing=any(map(_is_ongoing, hit)),
+        failed=max(map(_failed, hit)),
+        cause=worst.get("cause", ""),
+        is_down=worst["outage"] > max_outage,
+    )
+
+
+def _lost_writes(writes: Mapping[str, Any]) -> dict[str, int]:
+    """Count, by kind, the lost writes that had reached a second peer or a disk."""
+    safe = [loss for loss in writes["losses"] if loss["replicated"] or loss["on_disk"]]
+    lost = dict(Counter(loss["kind"] for loss in safe))
+    if unlisted := writes["lost_safe"] - len(safe):
+        lost["other write"] = unlisted
+    return lost
 
 
 def _failed(row: Mapping[str, Any]) -> float:

@@ -207,54 +207,71 @@ def _silent_members(
     info: PeerInfo, members: Sequence[MemberInfo], services: Sequence[ServiceSummary], past: Past
 ) -> Iterator[Problem]:
     """Yield a partition, and the dead and suspect members outside it, with their effects."""
-    silent = [each for each in members if each.status in {"dead", "suspect"}]
-    silent.sort(key=lambda each: each.since or 0)
-    gone = defaultdict[str, list[str]](list)
+    lost_with = defaultdict[str, list[str]](list)
     for service in info.lost_services:
-        gone[service.member].append(service.service)
-
-    groups: list[list[MemberInfo]] = []
-    for each in silent:
-        if not groups or (each.since or 0) - (groups[-1][-1].since or 0) > _TOGETHER:
-            groups.append([])
-        groups[-1].append(each)
+        lost_with[service.member].append(service.service)
     suspects: list[MemberInfo] = []
-    for together in reversed(groups):
-        lost = sorted(service for each in together for service in gone.get(each.name, ()))
-        if _is_partition(together, members, info):
-            title = f"Partition: {_who(together, 'is', 'are')} unreachable"
-            cause = (
-                f"The network is partitioned, or these hosts died together.{_unverified(together)}"
-            )
-            if lost:
-                cause += f" {_count(len(lost), 'service', 'is', 'are')} lost."
-            if count := len(info.unreachable_services):
-                cause += f" {_count(count, 'service', 'runs', 'run')} only there."
-            if any(each.code == "isolated" for each in info.reasons):
-                cause += f" Most probes fail, so {info.name} is probably the one that is cut off."
-            elif info.reasons:
-                cause += " Responses may be out of date."
-            since = _earliest([past.first("suspected", _names(together)), together[0].since])
-            partly = [service.name for service in services if service.unverified]
-            affected = list(dict.fromkeys([*lost, *info.unreachable_services, *partly]))
-            yield Problem("critical", "partition", title, cause, since, _names(together), affected)
+    for group in reversed(_silent_together(members)):
+        lost = sorted(service for member in group for service in lost_with.get(member.name, ()))
+        if _is_partition(group, members, info):
+            yield _partition_problem(group, lost, info, services, past)
             continue
-        suspects += (each for each in together if each.status == "suspect")
-        if group := [each for each in together if each.status == "dead"]:
-            title = f"{_who(group, 'is', 'are')} dead"
-            if lost:
-                what = f"{lost[0]} is" if len(lost) == 1 else f"{len(lost):,} services are"
-                title += f", and {what} lost with {'it' if len(group) == 1 else 'them'}"
-            cause = (
-                f"Stopped responding without leaving: a crash, or no network.{_unverified(group)}"
-            )
-            kind: Kind = "gone" if lost else "dead"
-            yield Problem("critical", kind, title, cause, group[0].since, _names(group), lost)
+        suspects += (member for member in group if member.status == "suspect")
+        if dead := [member for member in group if member.status == "dead"]:
+            yield _death_problem(dead, lost)
     if suspects:
-        title = f"{_who(suspects, 'is', 'are')} suspect"
-        cause = "Probes get no response. A member that stays silent is declared dead."
-        since = _earliest(each.since for each in suspects)
-        yield Problem("warning", "suspect", title, cause, since, _names(suspects))
+        yield _suspicion_problem(suspects)
+
+
+def _silent_together(members: Sequence[MemberInfo]) -> list[list[MemberInfo]]:
+    """Group the dead and suspect members by when they fell silent, the earliest first."""
+    silent = [member for member in members if member.status in {"dead", "suspect"}]
+    groups: list[list[MemberInfo]] = []
+    for member in sorted(silent, key=lambda member: member.since or 0):
+        if not groups or (member.since or 0) - (groups[-1][-1].since or 0) > _TOGETHER:
+            groups.append([])
+        groups[-1].append(member)
+    return groups
+
+
+def _partition_problem(
+    group: Sequence[MemberInfo],
+    lost: Sequence[str],
+    info: PeerInfo,
+    services: Sequence[ServiceSummary],
+    past: Past,
+) -> Problem:
+    title = f"Partition: {_who(group, 'is', 'are')} unreachable"
+    cause = f"The network is partitioned, or these hosts died together.{_unverified(group)}"
+    if lost:
+        cause += f" {_count(len(lost), 'service', 'is', 'are')} lost."
+    if count := len(info.unreachable_services):
+        cause += f" {_count(count, 'service', 'runs', 'run')} only there."
+    if any(reason.code == "isolated" for reason in info.reasons):
+        cause += f" Most probes fail, so {info.name} is probably the one that is cut off."
+    elif info.reasons:
+        cause += " Responses may be out of date."
+    since = _earliest([past.first("suspected", _names(group)), group[0].since])
+    partly = [service.name for service in services if service.unverified]
+    affected = list(dict.fromkeys([*lost, *info.unreachable_services, *partly]))
+    return Problem("critical", "partition", title, cause, since, _names(group), affected)
+
+
+def _death_problem(dead: Sequence[MemberInfo], lost: Sequence[str]) -> Problem:
+    title = f"{_who(dead, 'is', 'are')} dead"
+    if lost:
+        what = f"{lost[0]} is" if len(lost) == 1 else f"{len(lost):,} services are"
+        title += f", and {what} lost with {'it' if len(dead) == 1 else 'them'}"
+    cause = f"Stopped responding without leaving: a crash, or no network.{_unverified(dead)}"
+    kind: Kind = "gone" if lost else "dead"
+    return Problem("critical", kind, title, cause, dead[0].since, _names(dead), lost)
+
+
+def _suspicion_problem(suspects: Sequence[MemberInfo]) -> Problem:
+    title = f"{_who(suspects, 'is', 'are')} suspect"
+    cause = "Probes get no response. A member that stays silent is declared dead."
+    since = _earliest(member.since for member in suspects)
+    return Problem("warning", "suspect", title, cause, since, _names(suspects))
 
 
 def _unavailable_services(info: PeerInfo, known: Sequence[Problem]) -> list[Problem]:

@@ -159,6 +159,15 @@ class Line:
         return self._shown
 
 
+def _is_effect(word: str, topic: str, *, delay: float) -> bool:
+    """Whether an instance's event follows from a line of its owner, `delay` seconds before."""
+    return (
+        _OF_MEMBERS.get(word) == topic
+        or (word == "found" and topic in {"back", "joined"})
+        or (word == "registered" and topic == "back" and delay <= _AT_ONCE)
+    )
+
+
 class EventGroups:
     """The lines of the events that were added, in their order."""
 
@@ -180,35 +189,41 @@ class EventGroups:
 
     def _line_for(self, event: HistoryEvent) -> Line:
         word = _word(event)
-        topic, cause = self._of_member.get(event.member, ("", None))
-        if cause is not None and not cause.is_open(event.at):
-            cause = None
         if event.kind == "member" and word in _OF_MEMBERS:
-            before = None if cause is None else cause.things.get(_thing(event))
-            if cause and before and (before.change, word) == ("suspected", "returned"):
-                return cause  # a false alarm
-            line = self._continue(_OF_MEMBERS[word], None, event)
-            self._of_member[event.member] = _OF_MEMBERS[word], line
-            return line
+            return self._line_for_member(event, word)
+        if event.kind == "instance" and word != "conflict":
+            return self._line_for_instance(event, word)
         if event.kind == "peer" and event.why in _OF_LOSSES:
-            for each in ("back", "lost") if word == "recovered" else ("lost",):
-                if (found := self._open.get((each, None))) and found.is_open(event.at):
-                    return found
+            for topic in ("back", "lost") if word == "recovered" else ("lost",):
+                if (line := self._open.get((topic, None))) and line.is_open(event.at):
+                    return line
         if event.kind == "key" and word in _VERBS and event.key and event.why is None:
             return self._continue(f"key {word}", None, event)
-        if event.kind != "instance" or word == "conflict":
-            return self._continue("repeated", event.text, event)
-        if cause is not None and (
-            _OF_MEMBERS.get(word) == topic
-            or (word == "found" and topic in {"back", "joined"})
-            or (word == "registered" and topic == "back" and event.at - cause.at <= _AT_ONCE)
-        ):
+        return self._continue("repeated", event.text, event)
+
+    def _line_for_member(self, event: HistoryEvent, word: str) -> Line:
+        _, latest = self._latest_of_member(event)
+        before = None if latest is None else latest.things.get(_thing(event))
+        if latest and before and (before.change, word) == ("suspected", "returned"):
+            return latest  # a false alarm
+        line = self._continue(_OF_MEMBERS[word], None, event)
+        self._of_member[event.member] = _OF_MEMBERS[word], line
+        return line
+
+    def _line_for_instance(self, event: HistoryEvent, word: str) -> Line:
+        topic, cause = self._latest_of_member(event)
+        if cause is not None and _is_effect(word, topic, delay=event.at - cause.at):
             return cause
         if word in _OF_MEMBERS:
             return self._continue(word, None, event)
         if word in _OF_DEPLOYS or _restarts(event):
             return self._of_service("deploy", event)
         return self._of_service(f"{word} {event.status if word in _OF_STATUS else ''}", event)
+
+    def _latest_of_member(self, event: HistoryEvent) -> tuple[str, Line | None]:
+        """Return the topic of the member's latest line, and the line if it is still open."""
+        topic, line = self._of_member.get(event.member, ("", None))
+        return topic, line if line is not None and line.is_open(event.at) else None
 
     def _continue(self, topic: str, about: str | None, event: HistoryEvent) -> Line:
         line = self._open.get((topic, about))

@@ -474,8 +474,24 @@ class XdsClient:
         return True
 
     async def _update_kind(self, kind: str, known: Subscription) -> None:
-        stale, known.stale = known.stale, set()
         is_new, known.is_new = known.is_new, False
+        to_check, gone = self._take_stale(kind, known, is_new=is_new)
+        changed, impossible = await self._find_changes(kind, known, to_check)
+        gone.update(impossible)
+        if changed or gone or (is_new and not (kind == ENDPOINTS and known.former)):
+            await self._send_changes(kind, known, changed, gone)
+        if kind == ENDPOINTS and self._warming:
+            self._warming = {
+                each
+                for each in self._warming
+                if each not in known.sent and each not in known.former
+            }
+
+    def _take_stale(
+        self, kind: str, known: Subscription, *, is_new: bool
+    ) -> tuple[set[str], set[str]]:
+        """Return the resources that may have changed, and those that the client must drop."""
+        stale, known.stale = known.stale, set()
         if is_new:
             stale |= known.sent.keys()
         if kind == CLUSTER:
@@ -485,42 +501,47 @@ class XdsClient:
         lacking = {each for each in stale if each not in listed and each not in known.names}
         if kind == HOSTS and self._hosts is not None:
             lacking = self._hosts.without_own(lacking)
-        changed, size, gone = {}, 0, known.sent.keys() & lacking
+        gone = known.sent.keys() & lacking
         if kind == CLUSTER:
             self._leftovers, gone = (gone, set()) if self._owes_route() else (set(), gone)
-        for name in sorted(stale - lacking):
+        return stale - lacking, gone
+
+    async def _find_changes(
+        self, kind: str, known: Subscription, names: set[str]
+    ) -> tuple[dict[str, Resource], list[str]]:
+        """Return the resources whose versions the client lacks, and names that cannot exist."""
+        changed, impossible, size = {}, [], 0
+        for name in sorted(names):
             await self._pace.step()
             if name in known.names and not can_exist(name, self._place.namespace):
-                gone.add(name)
+                impossible.append(name)
                 continue
             if kind == ENDPOINTS and name in known.former:
                 if self._grace.covers(known.names[name]):
                     continue
                 known.former.discard(name)
-            found = await self._get(kind, name)
-            if known.sent.get(name) != found.version:
-                changed[name] = found
-                check_answer(size := size + found.size)
-        if changed or gone or (is_new and not (kind == ENDPOINTS and known.former)):
-            for name, found in changed.items():
-                await self._pace.step()
-                known.note(name, found.version)
-                if kind == CLUSTER:
-                    self._await_endpoints(name)
-            for name in gone:
-                await self._pace.step()
-                known.forget(name)
-                self._warming.discard(name)
-            known.nonce = str(next(self._nonces))
-            response = await self._respond(kind, known, changed, gone)
+            resource = await self._get(kind, name)
+            if known.sent.get(name) != resource.version:
+                changed[name] = resource
+                check_answer(size := size + resource.size)
+        return changed, impossible
+
+    async def _send_changes(
+        self, kind: str, known: Subscription, changed: dict[str, Resource], gone: set[str]
+    ) -> None:
+        for name, resource in changed.items():
             await self._pace.step()
-            self._stream.send(response.SerializeToString())
-        if kind == ENDPOINTS and self._warming:
-            self._warming = {
-                each
-                for each in self._warming
-                if each not in known.sent and each not in known.former
-            }
+            known.note(name, resource.version)
+            if kind == CLUSTER:
+                self._await_endpoints(name)
+        for name in gone:
+            await self._pace.step()
+            known.forget(name)
+            self._warming.discard(name)
+        known.nonce = str(next(self._nonces))
+        response = await self._respond(kind, known, changed, gone)
+        await self._pace.step()
+        self._stream.send(response.SerializeToString())
 
     def _look_at_listed(
         self, kind: str, known: Subscription, stale: set[str], *, is_new: bool

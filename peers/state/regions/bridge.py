@@ -74,6 +74,8 @@ _PARTIAL = Reason(
     " have degraded responses about it: 'gossamer regions' there names them",
 )
 _T = TypeVar("_T")
+# By region and publisher: the state, and whether the publisher is a bridge whose copy is fresh.
+_States = dict[str, dict[str, tuple[RegionState, bool]]]
 
 
 def bridge_config(inner: GossipConfig, region: str) -> GossipConfig:
@@ -435,7 +437,6 @@ class Bridge:
         self, exporters: Sequence[Exporter], siblings: Mapping[str, BridgeState],
         refusal: Reason | None, now: float,
     ) -> bool:  # fmt: skip
-        inner, bridges = self._inner, 1 + len(siblings)
         if refusal is not None:
             self._forget([*self._regions], now)
             return True
@@ -444,38 +445,43 @@ class Bridge:
         for exporter in exporters:
             if exporter.header.since:
                 offered.setdefault(exporter.header.region, []).append(exporter)
-        states: dict[str, dict[str, tuple[RegionState, bool]]] = {}
+        states, given_up = self._read_notices(siblings)
+        self._keep_regions(_wanted_regions(exporters, states), now)
+        for name, region in self._regions.items():
+            region.review(offered.get(name, ()), states.get(name, {}), given_up.get(name, 0), now)
+        return self._publish_imports(1 + len(siblings), now)
+
+    def _read_notices(self, siblings: Mapping[str, BridgeState]) -> tuple[_States, dict[str, int]]:
+        """Return the published states of each region, and when it was given up."""
+        states: _States = {}
         given_up: dict[str, int] = {}
         for owner, keys in self._notices.items():
-            records = inner.parts[owner].records
+            records = self._inner.parts[owner].records
             for name, key in _regions_in([*keys], REGION):
                 if state := _read(read_region, records[key]):
                     is_fresh = owner in siblings and self._is_fresh(owner, siblings[owner])
                     states.setdefault(name, {})[owner] = state, is_fresh
             for name, key in _regions_in([*keys], GIVEN_UP):
                 given_up[name] = max(given_up.get(name, 0), _read(read_given_up, records[key]) or 0)
-        wanted = {
-            bridge.header.region
-            for bridge in exporters
-            if bridge.header.complete and bridge.is_fresh
-        }
-        for name, copies in states.items():
-            if any(state.complete and not state.given_up for state, _ in copies.values()):
-                wanted.add(name)
+        return states, given_up
+
+    def _keep_regions(self, wanted: set[str], now: float) -> None:
+        """Start to import the wanted regions, and forget others that were given up long ago."""
         for name in sorted(wanted - {self._settings.region, *self._regions}):
             if len(self._regions) < REGIONS_MOST:
                 self._add(name)
         # The parts of dead bridges may still have a region that was given up.
-        long_ago = now - inner.config.part_for
+        long_ago = now - self._inner.config.part_for
         over = [
             name
             for name, region in self._regions.items()
             if region.given_up_at < long_ago and name not in wanted
         ]
         self._forget(over, now)
-        for name, region in self._regions.items():
-            region.review(offered.get(name, ()), states.get(name, {}), given_up.get(name, 0), now)
-        regions = [*self._regions.values()]
+
+    def _publish_imports(self, bridges: int, now: float) -> bool:
+        """Pack and publish one slice of the imported regions; return whether all is done."""
+        inner, regions = self._inner, [*self._regions.values()]
         share_room(regions, inner, bridges)
         allowance, are_packed = _ALLOWANCE, []
         for region in regions:
@@ -513,3 +519,14 @@ class Bridge:
             core.publish_all(packs, now)
             changes = {key: value for key, value in changes.items() if key not in packs}
         core.publish_all(dict(sorted(changes.items(), key=lambda x: x[0] not in packs)), now)
+
+
+def _wanted_regions(exporters: Sequence[Exporter], states: _States) -> set[str]:
+    """Return the regions of which an exporter or a peer of this mesh has a complete copy."""
+    wanted = {
+        bridge.header.region for bridge in exporters if bridge.header.complete and bridge.is_fresh
+    }
+    for name, copies in states.items():
+        if any(state.complete and not state.given_up for state, _ in copies.values()):
+            wanted.add(name)
+    return wanted

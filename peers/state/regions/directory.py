@@ -386,10 +386,31 @@ class Directory:
 
     def _remind(self, now: float) -> None:
         """Publish what newcomers would miss, unless a bridge or another peer does."""
-        me, wanted = self._mesh.name, {}
+        me = self._mesh.name
         own = self._gossip.parts[me].records
         # Without those that the bridge of this peer has replaced.
         mine = {key: value for key, value in self._reminders.items() if own.get(key) == value}
+        wanted = self._missed_reminders(mine)
+        if self._doubts or wanted.keys() <= mine.keys():
+            self._reminds_at = inf
+        elif self._reminds_at == inf:
+            # The first members by name go first, so that few of a large mesh publish.
+            before = sum(
+                name < me and member.status.living for name, member in self._gossip.members.items()
+            )
+            self._reminds_at = now + 1 + before.bit_length()
+        if now < self._reminds_at:
+            wanted = {key: value for key, value in wanted.items() if key in mine}
+            self._wakes_at = min(self._wakes_at, self._reminds_at)
+        with suppress(RecordTooLarge):
+            if wanted != mine:
+                self._mesh.publish_all(dict.fromkeys(mine) | wanted, now)
+            self._reminders = wanted
+
+    def _missed_reminders(self, mine: Mapping[str, bytes]) -> dict[str, bytes]:
+        """Return the reminders that this peer should publish; it has published `mine`."""
+        me, wanted = self._mesh.name, {}
+        own = self._gossip.parts[me].records
 
         def is_missed(key: str, owners: Mapping[str, bool]) -> bool:
             """`owners` have the key, and say whether it is a reminder; then the first one stays."""
@@ -410,21 +431,7 @@ class Directory:
                 BRIDGE, {name: state == reminder for name, state in self._bridges.items()}
             ):
                 wanted[BRIDGE] = reminder.encode()
-        if self._doubts or wanted.keys() <= mine.keys():
-            self._reminds_at = inf
-        elif self._reminds_at == inf:
-            # The first members by name go first, so that few of a large mesh publish.
-            before = sum(
-                name < me and member.status.living for name, member in self._gossip.members.items()
-            )
-            self._reminds_at = now + 1 + before.bit_length()
-        if now < self._reminds_at:
-            wanted = {key: value for key, value in wanted.items() if key in mine}
-            self._wakes_at = min(self._wakes_at, self._reminds_at)
-        with suppress(RecordTooLarge):
-            if wanted != mine:
-                self._mesh.publish_all(dict.fromkeys(mine) | wanted, now)
-            self._reminders = wanted
+        return wanted
 
     def _own_doubts(self) -> tuple[Reason, ...]:
         return with_effect(self._registry.reasons, Effect.UNCONFIRMED)

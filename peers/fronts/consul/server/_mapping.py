@@ -136,35 +136,14 @@ def read_service(
     `place` stands for the address if the service has none. `node` is the node of a service that
     was registered for another host. Raises `HttpError` or `BadInput`.
     """
-    fields = _without_null(read_fields(document, "a service"))
-    check_texts(fields, "name", "id", "address")
-    for field in fields:
-        if field not in _SERVICE | _IGNORED:
-            raise HttpError(400, f"Request decode failed: unknown field {shorten(field)!r}", field)
+    fields = _read_service_fields(document)
     more = None if _MORE.keys().isdisjoint(fields) else _read_more(fields)
-    name = fields.get("name")
-    if not name:
-        raise HttpError(400, "Missing service name", "name")
-    if "/" in name:
-        raise HttpError(
-            400, "A service name cannot contain a slash: give the Namespace separately", "name"
-        )
+    name = _read_name(fields)
     own_id = fields.get("id") or name
     address, metadata = fields.get("address") or None, fields.get("meta")
-    said = metadata if isinstance(metadata, dict) else {}
-    weights = _without_null(read_fields(fields.get("weights") or {}, "weights"))
-    if not weights.get("passing"):
-        weights = {}  # the client for Go sends 0 for missing ones
-    kept: dict[str, Any] = {"id": own_id}
-    if address is None:
-        kept["home"] = True
-    if (warning := check_weight(weights.get("warning", 0 if weights else 1))) != 1:
-        kept["warning"] = warning
-    if fields.get("enabletagoverride"):
-        kept["override"] = True
-    if fields.get("taggedaddresses"):
-        places = _read_map(fields, "taggedaddresses", _PLACE)
-        kept["tagged"] = {name: _read_place(each) for name, each in places.items()}
+    meta = metadata if isinstance(metadata, dict) else {}
+    weights = _read_weights(fields)
+    kept: dict[str, Any] = {"id": own_id, **_consul_only(fields, weights)}
     if more:
         kept["more"] = more
     tags, others = split_tags(fields.get("tags", ()))
@@ -186,16 +165,60 @@ def read_service(
         tags=tags,
         metadata=metadata,
         weight=weights.get("passing", 1),
-        zone=zone_in(said.get("zone")),
-        scheme="https" if said.get("secure") == "true" else None,
+        zone=zone_in(meta.get("zone")),
+        scheme="https" if meta.get("secure") == "true" else None,
         region_address=wan_address(fields, _read_port(fields)),
         source="http",
     )
+    return SentService(own_id, registration, kept, _read_service_checks(fields, own_id))
+
+
+def _read_service_fields(document: object) -> Fields:
+    fields = _without_null(read_fields(document, "a service"))
+    check_texts(fields, "name", "id", "address")
+    for field in fields:
+        if field not in _SERVICE | _IGNORED:
+            raise HttpError(400, f"Request decode failed: unknown field {shorten(field)!r}", field)
+    return fields
+
+
+def _read_name(fields: Fields) -> str:
+    name: str | None = fields.get("name")
+    if not name:
+        raise HttpError(400, "Missing service name", "name")
+    if "/" in name:
+        raise HttpError(
+            400, "A service name cannot contain a slash: give the Namespace separately", "name"
+        )
+    return name
+
+
+def _read_weights(fields: Fields) -> Fields:
+    weights = _without_null(read_fields(fields.get("weights") or {}, "weights"))
+    return weights if weights.get("passing") else {}  # the client for Go sends 0 for missing ones
+
+
+def _consul_only(fields: Fields, weights: Fields) -> dict[str, Any]:
+    """Return the settings of a service that the registry has no fields for."""
+    kept: dict[str, Any] = {}
+    if not fields.get("address"):
+        kept["home"] = True
+    if (warning := check_weight(weights.get("warning", 0 if weights else 1))) != 1:
+        kept["warning"] = warning
+    if fields.get("enabletagoverride"):
+        kept["override"] = True
+    if fields.get("taggedaddresses"):
+        places = _read_map(fields, "taggedaddresses", _PLACE)
+        kept["tagged"] = {name: _read_place(each) for name, each in places.items()}
+    return kept
+
+
+def _read_service_checks(fields: Fields, own_id: str) -> tuple[SentCheck, ...]:
     checks = list(filter(set_fields, read_all_checks(fields)))  # some clients send an empty one
     ids = [f"service:{own_id}:{number}" for number in range(1, len(checks) + 1)]
     made = ids if len(checks) > 1 else [f"service:{own_id}"]
     last = {each.id: each for each in map(read_sent_check, checks, made)}  # as at an agent
-    return SentService(own_id, registration, kept, tuple(last.values()))
+    return tuple(last.values())
 
 
 def _read_port(fields: Fields) -> Any:

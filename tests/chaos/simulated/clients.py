@@ -269,11 +269,17 @@ def _drain_in_a_task(host: SimulatedHost, key: tuple[str, str]) -> Iterator[floa
         registry.deregister(*key, host.process.now)
         return
     registry.report(*key, DRAINING, checks=(), now=host.process.now)
-    yield _DRAIN_GRACE
-    while host.is_paused:
-        yield _READ_INTERVAL
-    if host.is_up and host.registry is registry:
+
+    def finish() -> None:
         with suppress(host.version.model.NotFound):
             if registry.get(*key).own_status == DRAINING:
                 registry.deregister(*key, host.process.now)
                 host.process.drain()
+
+    host.before_leaving.append(finish)
+    yield _DRAIN_GRACE
+    while host.is_paused:
+        yield _READ_INTERVAL
+    if host.is_up and finish in host.before_leaving:
+        host.before_leaving.remove(finish)
+        finish()

@@ -1,7 +1,7 @@
 """Simulated hosts, which run peers of this version or of a release in one mesh."""
 
 import signal
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from importlib import import_module
 from math import inf, nextafter
@@ -90,6 +90,7 @@ class SimulatedHost:
         life = Life(f"{self.name}.{self._lives}", self.disk, site.history.now(), from_disk)
         site.history.lives.append(life)
         self.peer = Peer(life, self.address[0], http=0, consul=0)
+        self.before_leaving: list[Callable[[], None]] = []
         self.process.skew = self._skew
         self._disks.install(mesh)
         mesh.on_start = self._assemble
@@ -117,6 +118,8 @@ class SimulatedHost:
         handlers[number]()
 
     def _leave(self) -> None:
+        for callback in self.before_leaving:
+            callback()
         if hasattr(self.registry, "prepare_leave"):  # releases up to 0.13.0 lack it
             self.registry.prepare_leave(self.process.now)
         self.process.leave()

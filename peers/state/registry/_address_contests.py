@@ -175,7 +175,9 @@ class AddressContests:
         if (shown := self._shown(subject, entry)) is None:
             return False
         owner, record = shown
-        is_newer = record.place != mine.place and _is_older(mine, record)
+        # A peer that was cut off knows no age, so any record of that process may have the true one.
+        theirs = [other for other in entry.records.values() if other.place == record.place]
+        is_newer = record.place != mine.place and all(_is_older(mine, other) for other in theirs)
         return is_newer and record.stamp > mine.stamp and self._view.is_here(owner)
 
     def _running(self, entry: Entry, now: float) -> Iterator[Record]:

@@ -139,3 +139,14 @@ def test_an_owner_learns_of_a_later_lease_that_expired_behind_a_partition(mesh):
     mesh.cuts.clear()
     run(mesh, TTL, service)
     assert shown(mesh) == {NEW}
+
+
+def test_an_old_process_stays_the_older_one_at_a_peer_that_does_not_know_it(mesh):
+    mesh.cut("c", "ab")
+    old, new = Service(mesh, OLD, "a", "a"), Service(mesh, NEW, "b", "b")
+    old.register(mesh["c"])
+    mesh.cuts.clear()
+    mesh.run(INTERVAL)
+    assert shown(mesh) == {OLD}
+    new.beat()
+    assert shown(mesh) == {NEW}

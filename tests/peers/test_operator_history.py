@@ -2,7 +2,7 @@
 
 import pytest
 from campaigns.operator_history import run_history
-from campaigns.restore_history import RestoreSite
+from campaigns.restore_history import AgingSite, RestoreSite
 from virtual.seeds import trial_seeds
 from virtual.whole_peers import schedule_by_seed
 
@@ -15,7 +15,14 @@ async def test_history_does_not_matter(autojump_clock, monkeypatch, tmp_path, se
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", trial_seeds(200, quick=4))
+@pytest.mark.parametrize("seed", trial_seeds(200, quick=2))
 async def test_no_restore_loses_or_revives_data(autojump_clock, monkeypatch, tmp_path, seed):
     schedule_by_seed(monkeypatch, seed)
     await run_history(tmp_path, seed, steps=15, kind=RestoreSite)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", trial_seeds(50))
+async def test_no_old_snapshot_revives_data(autojump_clock, monkeypatch, tmp_path, seed):
+    schedule_by_seed(monkeypatch, seed)
+    await run_history(tmp_path, seed, steps=1, kind=AgingSite)

@@ -100,8 +100,9 @@ class RestoreSite(Site):
 
     async def open(self):
         await super().open()
+        await until(lambda: is_well(self), 180)
         for first_step in (write_or_delete, save_snapshot):
-            self.trace.append(str(await first_step(self)))
+            self.trace.append(await first_step(self))
             await trio.sleep(1)
 
     async def take_step(self):
@@ -143,22 +144,27 @@ def _jump(hours):
     trio.lowlevel.current_clock().jump(hours * _HOUR)
 
 
+def _change(site, peer, name, *, is_deletion):
+    number, (kind, _, instance_id) = next(site.numbers), name.partition("/")
+    if is_deletion:
+        site.deleted[name] = number
+        peer.deregister("db", instance_id) if kind == "db" else peer.kv.delete(name)
+    elif kind == "db":
+        fields = {"id": instance_id, "address": "10.3.0.1", "port": number, "permanent": True}
+        peer.register_or_replace(Registration(service="db", **fields))
+    else:
+        peer.kv.put(name, str(number))
+    site.owed[name] = Change(number, is_deletion, trio.current_time())
+    return f"{'delete' if is_deletion else 'write'} {name} ({number})"
+
+
 @step(6, in_partition=True)
 async def write_or_delete(site):
-    peer, lines = site.rng.choice(site.peers), []
-    for name in site.rng.sample(NAMES, 3):
-        number, (kind, _, instance_id) = next(site.numbers), name.partition("/")
-        is_deletion = name in served(peer) and site.rng.random() < 0.6
-        if is_deletion:
-            site.deleted[name] = number
-            peer.deregister("db", instance_id) if kind == "db" else peer.kv.delete(name)
-        elif kind == "db":
-            fields = {"id": instance_id, "address": "10.3.0.1", "port": number, "permanent": True}
-            peer.register_or_replace(Registration(service="db", **fields))
-        else:
-            peer.kv.put(name, str(number))
-        site.owed[name] = Change(number, is_deletion, trio.current_time())
-        lines.append(f"{'delete' if is_deletion else 'write'} {name} ({number})")
+    peer = site.rng.choice(site.peers)
+    lines = [
+        _change(site, peer, name, is_deletion=name in served(peer) and site.rng.random() < 0.6)
+        for name in site.rng.sample(NAMES, 3)
+    ]
     return f"{peer.name}: {', '.join(lines)}"
 
 
@@ -173,14 +179,19 @@ async def save_snapshot(site):
     return f"host {host.number}: save {file.name}"
 
 
-@step(2)
+@step(3)
 async def let_days_pass(site):
+    """Usually with deletions first, which the mesh then forgets."""
     await until(lambda: not any(peer.info().reasons for peer in site.peers), 180)
+    peer = site.rng.choice(site.peers)
+    names = [name for name in served(peer) if site.rng.random() < 0.7]
+    lines = [_change(site, peer, name, is_deletion=True) for name in names]
     for _ in range(9):
         await trio.sleep(2)
         _jump(6)
     await site.converge()
-    return "54 hours pass"
+    await until(lambda: not any(peer.info().reasons for peer in site.peers), 180)
+    return ", ".join([*lines, "54 hours pass"])
 
 
 @step(3)
@@ -245,3 +256,11 @@ async def merge_what_info_names(site):
                 await site.merge(Path(place))
                 return f"merge what {peer.name} has set aside"
     return None
+
+
+class AgingSite(RestoreSite):
+    """Only old directories that return to a live mesh; among all steps, that order is rare."""
+
+    async def take_step(self):
+        for scripted in (let_days_pass, restore_directory):
+            self.trace.append(await scripted(self))

@@ -98,6 +98,8 @@ class Site:
         self.passing = set(PROBES)
         self.drained_zones: set[str] = set()
         self.keys: dict[str, str] = {}
+        self.export: dict[str, str] = {}
+        """All keys, as they were listed after the last drain began."""
         self.lost: set[str] = set()
         """The services whose last instance ended unasked."""
         self.cut_off: Host | None = None
@@ -430,6 +432,8 @@ async def drain_or_undrain_zone(site):
     site.drained_zones ^= {zone}
     if zone in site.drained_zones:
         await _drain(peer, zone)
+        items = json.loads((await request(peer, "GET", "/v1/kv/")).body)["items"]
+        site.export = {item["key"]: item["value"] for item in items}
         return f"drain {zone}"
     await request(peer, "DELETE", f"/v1/drains?zone={zone}")
     return f"end the drain of {zone}"
@@ -442,6 +446,7 @@ async def _drain(peer, zone):
 @step(1)
 async def import_keys(site):
     keys = {f"app/{site.rng.randrange(5)}": f"value {len(site.trace)}" for _ in range(3)}
+    keys = site.export | keys
     peer = site.rng.choice(site.hosts).peer
     for key, value in keys.items():
         peer.kv.put(key, value)

@@ -1,4 +1,4 @@
-"""The raw events of a run; docs/guides/run/replay.md describes their fields."""
+"""The raw events of a run, which are also the format of `events.jsonl`."""
 
 from __future__ import annotations
 
@@ -21,6 +21,30 @@ class EventLog:
     Iterating yields dictionaries in order of time, so `pandas.DataFrame(log)` works.
     Each kind has its own size limit, so that a flood of calls cannot displace the faults.
     A kind that reaches it ends with one `truncated` event.
+
+    Each event has a `time` in virtual seconds, a `kind`, and the fields of its kind:
+
+    - `fault`, an event of the scenario: `action`, `description`, `until`, `groups` (lists of
+      peers; crashes and restarts have `peer` events instead), and `hosts` (those without a peer
+      in each group).
+    - `peer`, a process changed: `peer`, `zone`, `region`, and `status` (`running`, `started`,
+      `paused`, `crashed`, `left`).
+    - `member`, a member list changed: `peer`, `member`, and `status` (`alive`, `suspect`, `dead`,
+      `left`, `unknown`).
+    - `change`, a peer published a change: `peer`, `change` (its ID), `description`, and `targets`
+      (other running peers in its region).
+    - `arrival`, a target received it: `peer`, `change`, `delay`.
+    - `change_end`, it is no longer tracked: `peer`, `change`, `delay`, and `outcome` (`arrived`,
+      `superseded`, `lost` since its owner stopped, `open`).
+    - `call`, a call began: `peer`, `service`, and `outcome` (`first`, `retried`, `unreached`).
+      After a failure or a stall, also `instance` and `reason` (`unlisted`, `cut`, `dead`,
+      `timeout`, `error`).
+    - `instance`, one of a `[[service]]` started or stopped: `peer`, `service`, `instance`, `host`,
+      `zone`, and `status` (`running`, `stopped`).
+    - `truncated`, a kind reached its limit: `dropped` (that kind).
+
+    Peers that are `running` at time 0 list those of their region as alive; a `started` peer lists
+    nobody.
     """
 
     def __init__(self, max_bytes_per_kind: int = MAX_BYTES_PER_KIND) -> None:

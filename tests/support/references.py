@@ -32,6 +32,7 @@ from gossamer.peers.runtime.settings._config import _NOT_DNS_ANSWERS
 
 _DOCS: Final = Path(__file__).resolve().parents[2] / "docs"
 _NOTICE: Final = "<!-- `make references` writes this page from the code. Do not edit it. -->"
+_SETTINGS: Final = "settings.md#the-peer"
 _CONNECTION: Final = "Which peer to call"
 # The settings of the protocol that operators change; the page links to the code for the others.
 _TUNED: Final = {
@@ -253,7 +254,7 @@ def _command_options(
     for heading, rows in sections.items():
         for row in rows:
             if _is_in_settings_page(context, heading, _flag(row)):
-                described[row] = "settings.md#the-peer"
+                described[row] = _SETTINGS
             if row in described:
                 flags_by_link.setdefault(described[row], []).append(f"`{_flag(row)}`")
             elif row not in shared:
@@ -265,6 +266,8 @@ def _command_options(
     if new:
         yield _options(new)
     unlinked = flags_by_link.pop("", [])
+    if _name(context) == "run":  # its other options are a second list of the settings
+        flags_by_link[_SETTINGS] = ["an option for nearly every setting"]
     links = [f"[{', '.join(flags)}]({link})" for link, flags in flags_by_link.items()]
     if links or unlinked:
         yield f"Also: {', '.join([*links, *unlinked])}"

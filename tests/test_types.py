@@ -78,6 +78,8 @@ def test_only_the_wrong_calls_are_rejected(checker, tmp_path):
         blocks = re.findall(r"^```python\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE)
         for number, block in enumerate(blocks):
             (tmp_path / f"{name}_{number}.py").write_text(as_program(block))
+            if saved_as := re.match(r"# (\w+\.py)\n", block):  # other blocks may import it
+                (tmp_path / saved_as[1]).write_text(block)
     (tmp_path / "calls.py").write_text(HANDLES)
     (tmp_path / "pyrightconfig.json").write_text('{"reportUndefinedVariable": false}')
     command = [sys.executable, "-m", checker, *CHECKERS[checker], "."]

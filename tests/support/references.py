@@ -28,7 +28,7 @@ from gossamer.cli.entry_point import COMMANDS, SECTIONS, main
 from gossamer.gossip import GossipConfig
 from gossamer.peers.model import DnsConfig, RegistryConfig
 from gossamer.peers.runtime.peer import http_front
-from gossamer.peers.runtime.settings._config import _NOT_DNS_ANSWERS
+from gossamer.peers.runtime.settings._checks import _NOT_DNS_ANSWERS
 
 _DOCS: Final = Path(__file__).resolve().parents[2] / "docs"
 _NOTICE: Final = "<!-- `make references` writes this page from the code. Do not edit it. -->"

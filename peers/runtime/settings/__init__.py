@@ -5,7 +5,6 @@ from gossamer.gossip import set_module
 from ._config import (
     PeerConfig as PeerConfig,
     check_config as check_config,
-    ports_to_try as ports_to_try,
     read_settings_file as read_settings_file,
     read_toml as read_toml,
     read_variables as read_variables,
@@ -16,6 +15,7 @@ from ._exposure import (
     is_local as is_local,
 )
 from ._overridden import overridden_values as overridden_values
+from ._ports import ports_to_try as ports_to_try
 from ._toml import place_of as place_of
 from ._validation import (
     ADDRESS_LIMIT as ADDRESS_LIMIT,

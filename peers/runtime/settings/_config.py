@@ -3,89 +3,39 @@
 import os
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import field, fields, replace
-from functools import partial
-from itertools import combinations
 from typing import TYPE_CHECKING, Any, Literal, Self
 
 from gossamer.gossip import (
-    NAME_LIMIT,
     Address,
     GossipConfig,
     SettingError as ProtocolError,
     late_dataclass,
-    show_value,
 )
 from gossamer.peers.inputs import at_home
 from gossamer.peers.model import (
-    MAX_RESTART_GRACE,
-    ZONE_LENGTH,
-    BadInput,
     ConfigError,
     DnsConfig,
     RegistryConfig,
-    check_each,
-    check_region,
-    check_seconds,
-    check_text,
-    check_visible,
     hide_self,
-    is_wildcard,
-    is_without_port,
-    numeric,
-    parse_address,
-    parse_advertise,
-    read_duration,
 )
 
+from ._checks import SHORT_FORMS, UNNAMED, check_settings
+from ._ports import FURTHER_BIND, DefaultBind, FixedDefaultBind
 from ._toml import place_of, read_table, unknown_key
 from ._validation import (
-    BRIDGE_SETTINGS,
-    GOSSIP_PORT,
-    PATHS,
     DefaultName,
     Seed,
-    check_paths,
-    check_word,
     default_name,
-    overlap,
     parse_bind,
     parse_seed,
     read_recursor,
-    read_seeds,
-    served_at,
 )
 from ._variables import name_variables, read_fields, read_variable
 
-_PROFILES = ("local", "lan", "wan")
-# Settings of the core that are fields of `PeerConfig`.
-_NOT_PROTOCOL = ("name", "cluster", "zone", "bootstrap_wait")
-# Represents a missing name; no name can have this character.
-_UNNAMED = "\0"
 # Settings that are tables of other settings.
 _TABLES = ("protocol", "registry", "dns_answers", "serve")
-# Settings of DNS that are fields of `PeerConfig`.
-_NOT_DNS_ANSWERS = ("domain", "recursors")
-_FLAGS = (
-    "allow_scripts", "kubernetes", "routed", "on_parallel", "on_json", "probes_show_services",
-)  # fmt: skip
-# Fronts that have a setting of their own, besides `serve`.
-_SHORT_FORMS = ("http", "dns", "consul", "nacos", "xds", "probes")
-
-
-class _DefaultBind(str):
-    """The default of `bind`, as opposed to the same text from an operator."""
-
-    __slots__ = ()
-
-
-class _FixedDefaultBind(_DefaultBind):
-    """The default of `bind` for a peer that other peers expect at this port."""
-
-    __slots__ = ()
-
-
-# For the further peers of a host. The firewall in the manual opens these ports too.
-_FURTHER_BIND = _DefaultBind("0.0.0.0:7941-7960")
+# The pickles of earlier versions have these names.
+_DefaultBind, _FixedDefaultBind = DefaultBind, FixedDefaultBind
 
 
 @late_dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,11 +46,11 @@ class PeerConfig:
     if two values contradict each other.
     """
 
-    name: str = _UNNAMED
+    name: str = UNNAMED
     """Unique name, stable across restarts. Default: the name in `data_dir`, or the host name with
     random digits, new for each peer."""
 
-    bind: str = _DefaultBind("0.0.0.0:7940")
+    bind: str = DefaultBind("0.0.0.0:7940")
     """Gossip address, for UDP and TCP. Port 0 or a range picks a free port; `[::]` is dual-stack.
     By default, `gossamer run` takes 7940, and `PeerConfig` the first free one to 7960, or any."""
 
@@ -325,9 +275,7 @@ class PeerConfig:
     def at_usual_port(self) -> Self:
         """Return these settings with the default port fixed: if it is taken, the start fails."""
         return (
-            self.merge(bind=_FixedDefaultBind(self.bind))
-            if type(self.bind) is _DefaultBind
-            else self
+            self.merge(bind=FixedDefaultBind(self.bind)) if type(self.bind) is DefaultBind else self
         )
 
     def named_by_port(self) -> Self:
@@ -351,7 +299,7 @@ class PeerConfig:
         So several peers can run on one host without settings for their ports, and 7940 stays free
         for the host's own peer.
         """
-        return self.merge(bind=_FURTHER_BIND) if isinstance(self.bind, _DefaultBind) else self
+        return self.merge(bind=FURTHER_BIND) if isinstance(self.bind, DefaultBind) else self
 
     def gossip(self) -> GossipConfig:
         """Return the settings of the protocol's core."""
@@ -386,12 +334,12 @@ class PeerConfig:
         Of a range it has the first port; `peer.address` has the port that the peer took.
         """
         host, ports = parse_bind(self.bind)
-        return "::" if isinstance(self.bind, _DefaultBind) else host, ports[0]
+        return "::" if isinstance(self.bind, DefaultBind) else host, ports[0]
 
     @property
     def takes_any_port(self) -> bool:
         """Whether to use any free port if the port is taken, because it is only the default."""
-        return type(self.bind) is _DefaultBind
+        return type(self.bind) is DefaultBind
 
     @property
     def fronts(self) -> dict[str, tuple[str, ...]]:
@@ -400,7 +348,7 @@ class PeerConfig:
         return {name: addresses for name, addresses in found.items() if addresses}
 
     def _served(self) -> Iterator[tuple[str, str | Sequence[str]]]:
-        for name in _SHORT_FORMS:
+        for name in SHORT_FORMS:
             at = getattr(self, name)
             if at is not None:
                 yield name, at
@@ -412,221 +360,17 @@ class PeerConfig:
         return tuple(map(parse_seed, self.join))
 
     def __post_init__(self) -> None:
-        for label, none in BRIDGE_SETTINGS.items():
-            if getattr(self, label) in (None, []):
-                self._set(label, none)
-        if self.bridge == "off":
-            for label, none in BRIDGE_SETTINGS.items():
-                self._set(label, none)
-        for label in PATHS:
-            self._set(label, at_home(getattr(self, label)))
-        if self.name == _UNNAMED:
-            self._set("name", DefaultName(default_name(self.data_dir)))
-        name = self.name
-        if isinstance(name, DefaultName):
-            self._set("name", str(name))  # the checks accept no subclass of `str`
-        check_each(
-            partial(check_word, "name", self.name),
-            partial(check_word, "cluster", self.cluster),
-            self._check_zone,
-            self._check_region,
-            partial(check_text, "dns_domain", self.dns_domain, NAME_LIMIT),
-            self._check_bind,
-            self._check_join,
-            self._check_advertise,
-            self._check_bridge,
-            self._check_handlers,
-            self._check_restart_grace,
-            self._check_kubernetes,
-            self._check_served,
-            self._check_choices,
-            partial(check_paths, self),
-            self._check_tables,
-            kind=ConfigError,
-        )
-        self._check_together()
-        self._set("name", name)
-
-    # The class is frozen, but a list becomes a tuple here, and "off" becomes None.
-    def _set(self, name: str, value: object) -> None:
-        object.__setattr__(self, name, value)
-
-    def _check_zone(self) -> None:
-        if self.zone is not None:
-            check_visible("zone", check_text("zone", self.zone, ZONE_LENGTH))
-
-    def _check_region(self) -> None:
-        if self.region is not None:
-            check_region(self.region)
-
-    def _check_bridge(self) -> None:
-        if any(getattr(self, name) != none for name, none in BRIDGE_SETTINGS.items()):
-            from ._bridge import read_bridge
-
-            for name, value in read_bridge(self).items():
-                self._set(name, value)
-
-    def _check_handlers(self) -> None:
-        given = (self.on,) if isinstance(self.on, str) else self.on
-        if given in (None, (), [], ("off",), ["off"]):
-            given = ()
-        else:
-            from .handlers import read_handlers
-
-            read_handlers(given)
-        self._set("on", tuple(given))
-        self._set("on_timeout", read_duration(self.on_timeout))
-        check_seconds("on_timeout", self.on_timeout, 0.001, 86_400)
-
-    def _check_restart_grace(self) -> None:
-        self._set("restart_grace", read_duration(self.restart_grace))
-        check_seconds("restart_grace", self.restart_grace, 0, MAX_RESTART_GRACE)
-
-    def _check_kubernetes(self) -> None:
-        if self.kubernetes_cluster is not None or self.kubernetes_namespaces != ():
-            from ._kubernetes import check_cluster_name, read_namespace_rules
-
-            check_cluster_name(self.kubernetes_cluster)
-            rules = read_namespace_rules(self.kubernetes_namespaces).items()
-            entries = (f"{theirs}={ours}".removesuffix("=") for theirs, ours in rules)
-            self._set("kubernetes_namespaces", tuple(entries))
-
-    def _check_bind(self) -> None:
-        parse_bind(self.bind)
-        if is_without_port(self.bind):
-            self._set("bind", f"{self.bind}:{GOSSIP_PORT}")
-
-    def _check_join(self) -> None:
-        self._set("join", read_seeds(self.join, "join"))
-
-    def _check_advertise(self) -> None:
-        if self.advertise is not None:
-            _, host, _ = parse_advertise(self.advertise)
-            if is_wildcard(host):
-                raise BadInput(
-                    "advertise",
-                    f"advertise {self.advertise} is not an address that others can reach:"
-                    " give an address of this host",
-                )
-
-    def _check_served(self) -> None:
-        for name in _SHORT_FORMS:
-            self._set(name, served_at(name, getattr(self, name)))
-        if isinstance(self.dns_recursor, str):
-            self._set("dns_recursor", (self.dns_recursor,))
-        if not isinstance(self.dns_recursor, Sequence):
-            raise BadInput(
-                "dns_recursor",
-                f"dns_recursor must be HOST or a list of them, not {show_value(self.dns_recursor)}",
-            )
-        for each in self.dns_recursor:
-            read_recursor(each)
-        if not isinstance(self.serve, Mapping):
-            raise BadInput(
-                "serve", f"serve must be a table of addresses, not {show_value(self.serve)}"
-            )
-        for name in self.serve:
-            if not isinstance(name, str):
-                raise BadInput("serve", f"serve must have names of fronts, not {show_value(name)}")
-        serve = {name: served_at(name, at) for name, at in self.serve.items()}
-        self._set("serve", {name: at for name, at in serve.items() if at is not None})
-        for name in _SHORT_FORMS:
-            if name in self.serve and getattr(self, name) is not None:
-                raise BadInput(name, f"{name} is given twice, as {name} and in serve: give it once")
-
-    def _check_choices(self) -> None:
-        if self.profile not in _PROFILES:
-            known = ", ".join(_PROFILES)
-            raise ConfigError(
-                "profile", f"profile must be one of {known}, not {show_value(self.profile)}"
-            )
-        for name in _FLAGS:
-            value = getattr(self, name)
-            # Text is refused, since "no" would mean yes.
-            if value is not None and not isinstance(value, int):
-                raise ConfigError(name, f"{name} must be true or false, not {show_value(value)}")
-            self._set(name, bool(value))
-
-    def _check_tables(self) -> None:
-        self._set("bootstrap_wait", read_duration(self.bootstrap_wait))
-        self._check_table("protocol", GossipConfig, _NOT_PROTOCOL)
-        self._check_table("registry", RegistryConfig)
-        self._check_table("dns_answers", DnsConfig, _NOT_DNS_ANSWERS)
-        self.gossip()
-        self.registry_config()
-        self.dns_config()
-
-    def _check_table(self, name: str, kind: type, without: Sequence[str] = ()) -> None:
-        table = getattr(self, name)
-        if not isinstance(table, Mapping):
-            raise ConfigError(name, f"{name} must be a table of settings, not {show_value(table)}")
-        known = [each.name for each in fields(kind) if each.name not in without]
-        for key in table:
-            if key not in known:
-                raise unknown_key(key, known, f" in {name}")
-        # No setting of these tables is a text, so a text is a time such as `5m`, except for counts.
-        whole = {each.name for each in fields(kind) if each.type in (int, "int")}
-        self._set(
-            name,
-            {key: value if key in whole else read_duration(value) for key, value in table.items()},
-        )
-
-    # Gossip uses UDP and TCP, and a front may use either, so no two of them can share a port.
-    def _check_together(self) -> None:
-        host, ports = parse_bind(self.bind)
-        binds: list[tuple[str, str, Address]] = []
-        if len(ports) == 1:
-            binds.append(("bind", self.bind, (host, ports[0])))
-        elif not isinstance(self.bind, _DefaultBind):
-            self._check_range()
-        for name, texts in _other_ports(self).items():
-            binds += [(name, text, parse_address(text, name)) for text in texts]
-        for (label, text, at), (other, other_text, other_at) in combinations(binds, 2):
-            port = at[1]
-            if overlap(at, other_at, dual=label == "bind" and numeric(self.listens_at[0]) == "::"):
-                raise ConfigError(
-                    other,
-                    f"{other} {other_text} and {label} {text} both use port {port}:"
-                    " give them different ports",
-                )
-
-    def _check_range(self) -> None:
-        if self.advertise is not None and parse_advertise(self.advertise)[2]:
-            raise ConfigError(
-                "advertise",
-                f"advertise {self.advertise} and bind {self.bind} conflict: omit the port of the"
-                " first, and the peer announces the one that it takes",
-            )
-        if next(ports_to_try(self), None) is None:
-            raise ConfigError("bind", f"bind {self.bind} has only ports that other settings use")
+        check_settings(self)
 
 
 _signature = hide_self(PeerConfig.__init__)
 # Without this, `help()` would show the arguments of `__new__`.
 PeerConfig.__signature__ = _signature.replace(  # type: ignore[attr-defined]
     parameters=[
-        each.replace(default=...) if each.default == _UNNAMED else each
+        each.replace(default=...) if each.default == UNNAMED else each
         for each in _signature.parameters.values()
     ]
 )
-
-
-def _other_ports(config: PeerConfig) -> dict[str, tuple[str, ...]]:
-    """Return the addresses at which a peer listens besides `bind`, by their settings."""
-    return config.fronts | ({} if config.bridge is None else {"bridge": (config.bridge,)})
-
-
-def ports_to_try(config: PeerConfig) -> Iterator[int]:
-    """Yield the ports for gossip in the order in which a peer tries them; 0 means any."""
-    ports = list(parse_bind(config.bind)[1])
-    if config.takes_any_port:
-        ports += [*parse_bind(_FURTHER_BIND)[1], 0]
-    host, _ = config.listens_at
-    # The others bind later, and must find their ports free.
-    others = [parse_address(at, name) for name, ats in _other_ports(config).items() for at in ats]
-    for port in dict.fromkeys(ports):
-        if not any(overlap((host, port), at, dual=numeric(host) == "::") for at in others):
-            yield port
 
 
 def check_config(config: object) -> None:

@@ -39,6 +39,7 @@ When other things change:
     _readiness            says whether lookups show all records that have arrived
     _source_states        marks the instances of sources that are not current
     _tombstones           remembers removals, for other peers that restart with ended instances
+    _owner_reminders      sends such owners the removals and overrides that they lack
     _expiry_grace         keeps showing a lease that expired elsewhere, until its owner responds
     _draining             keeps showing a deregistered instance as out of service, for its drain
     _standbys             keeps showing the latest values, until the next owner has copied them

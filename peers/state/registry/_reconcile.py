@@ -40,10 +40,11 @@ from ._conflict_resolution import shown_until
 from ._earlier_peers import outgrown_owner
 from ._entry import Decision, Entry
 from ._own_records import OwnRecords
+from ._owner_reminders import OwnerReminders
 from ._reconcile_decision import Action, Facts, decide
 from ._record_builder import with_report
 from ._remote_op_format import RemoteOp, RemoteOpKind, expiry_tail, removal_tail
-from ._remote_op_queue import OwnerReminders, RemoteOpQueue
+from ._remote_op_queue import RemoteOpQueue
 from ._standbys import is_replaced_permanent, should_copy, with_values_of
 from ._tombstones import InstanceTombstones
 from ._view import RegistryView

@@ -30,6 +30,9 @@ When other things change:
 
     _reconcile            keeps this peer's records in line with those of other peers
     _reconcile_decision   chooses its action for each record
+    _rivals               finds other owners' records of this peer's instances
+    _lease_expiry         ends the instances whose heartbeats have stopped
+    _own_changes          describes such events for the log
     _earlier_peers        ends the records that earlier versions would show for large instances
     _permanent_placement  takes over the instances that belong to no peer
     _permanent_trial      lets other peers try the checks that fail at a new owner
@@ -50,9 +53,7 @@ When other things change:
 
 from ._change_notifier import InstanceChange as InstanceChange
 from ._lookup_index import Spellings as Spellings, bare as bare
-from ._packed import PackedInstance as PackedInstance, Shown as Shown, unpacked as unpacked
-from ._permanent_placement import PermanentInstances as PermanentInstances
-from ._reconcile import (
+from ._own_changes import (
     Contested as Contested,
     Lapsed as Lapsed,
     MarkChanged as MarkChanged,
@@ -61,5 +62,7 @@ from ._reconcile import (
     OwnChange as OwnChange,
     Withdrawn as Withdrawn,
 )
+from ._packed import PackedInstance as PackedInstance, Shown as Shown, unpacked as unpacked
+from ._permanent_placement import PermanentInstances as PermanentInstances
 from ._registry import Registry as Registry
 from ._snapshots import DegradedAnswers as DegradedAnswers

@@ -30,9 +30,9 @@ from gossamer.peers.state.subscribers import (
 
 from ._lookup_index import LookupIndex
 from ._lost_services import LostServices
+from ._own_changes import Contested, Notify, OwnChange
 from ._packed import FRESH, PackedInstance, Shown, unpacked
 from ._readiness import Readiness
-from ._reconcile import Contested, Notify, OwnChange
 from ._remote_op_format import RemoteOpKind
 from ._view import RegistryView
 

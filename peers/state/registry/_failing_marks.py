@@ -11,8 +11,8 @@ from gossamer.peers.model import Conflict, Instance
 from gossamer.peers.model.failing import Mark
 from gossamer.peers.state.records import InstanceKey, write_tail
 
+from ._own_changes import MarkChanged, Notify
 from ._own_records import OwnRecords
-from ._reconcile import MarkChanged, Notify
 
 # In seconds: the pause before a mark is cleared again, if its record found no room.
 _RETRY = 1.0

@@ -8,8 +8,8 @@ from gossamer.peers.model.keepers import server_of
 from gossamer.peers.state.records import InstanceKey
 
 from ._entry import OwnerStatus
-from ._reconcile import CompetingOwners
 from ._remote_op_format import RemoteOpKind
+from ._rivals import Rivals
 from ._view import RegistryView
 
 # The most ids that an error lists.
@@ -19,7 +19,7 @@ _LISTED_IDS = 5
 class InstanceFinder:
     """Finds single instances; methods that return an instance raise `NotFound` if there is none."""
 
-    def __init__(self, me: str, view: RegistryView, rivals: CompetingOwners) -> None:
+    def __init__(self, me: str, view: RegistryView, rivals: Rivals) -> None:
         self._me = me
         self._view = view
         self._rivals = rivals

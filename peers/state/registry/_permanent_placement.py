@@ -44,9 +44,9 @@ from gossamer.peers.state.records import (
 
 from ._conflict_resolution import rank
 from ._entry import Entry
+from ._own_changes import Notify, Outdated
 from ._own_records import OwnRecords
 from ._permanent_trial import Trials, is_asked, is_former_owner, on_trial
-from ._reconcile import Notify, Outdated
 from ._record_builder import with_report
 from ._remote_op_format import decode_remote_op
 from ._tombstones import InstanceTombstones

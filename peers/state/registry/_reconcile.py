@@ -1,7 +1,7 @@
 """Reconciles this peer's own records with the records of other peers.
 
-_reconcile_decision.py chooses the action for each changed instance. In addition, a record is
-withdrawn when its lease and those of its standbys have expired, and loses an expired override.
+_reconcile_decision.py chooses the action for each changed instance. In addition, a record loses
+an expired override.
 
 If a lease ended while this peer was down, another peer may continue the instance from its own disk.
 That copy is older, so this peer sends it the last decision on the override.
@@ -12,11 +12,9 @@ If another peer ends an instance of this one, the log reports it, since the serv
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from math import ceil, inf
-from typing import NamedTuple
+from math import inf
 
-from gossamer.gossip import Quarantine, RecordTooLarge, frozen
-from gossamer.peers.model import format_address
+from gossamer.gossip import Quarantine, RecordTooLarge
 from gossamer.peers.state.records import (
     ANY_PEER,
     InstanceKey,
@@ -36,185 +34,27 @@ from gossamer.peers.state.records import (
 )
 
 from ._address_contests import AddressContests
-from ._conflict_resolution import shown_until
 from ._earlier_peers import outgrown_owner
 from ._entry import Decision, Entry
+from ._own_changes import (
+    Notify,
+    Withdrawn,
+)
 from ._own_records import OwnRecords
 from ._owner_reminders import OwnerReminders
 from ._reconcile_decision import Action, Facts, decide
 from ._record_builder import with_report
-from ._remote_op_format import RemoteOp, RemoteOpKind, expiry_tail, removal_tail
+from ._remote_op_format import RemoteOp, RemoteOpKind, removal_tail
 from ._remote_op_queue import RemoteOpQueue
+from ._rivals import Rivals
 from ._standbys import is_replaced_permanent, should_copy, with_values_of
 from ._tombstones import InstanceTombstones
 from ._view import RegistryView
 from ._write_api import with_override
 
 
-@frozen
-class Lapsed:
-    """An instance of this peer ended, because its service sent no heartbeat for `ttl` seconds."""
-
-    service: str
-    id: str
-    ttl: float
-
-
-@frozen
-class Withdrawn:
-    """An instance of this peer ended because of the peer `by`, not because of a call at this one.
-
-    `replaced` means that the other peer has registered it or taken it over.
-    """
-
-    service: str
-    id: str
-    by: str
-    replaced: bool = False
-
-
-@frozen
-class Outdated:
-    """An instance from this peer's disk ended, because the mesh's later copy does not have it."""
-
-    service: str
-    id: str
-
-
-@frozen
-class NotRestored:
-    """An instance without a lease ended with this peer's earlier life, since no disk has it."""
-
-    service: str
-    id: str
-
-
-@frozen
-class Contested:
-    """Another service, registered at the peer `by`, uses the id of an instance of this peer.
-
-    Lookups show the later registration; `shown` means that it is this peer's.
-    """
-
-    service: str
-    id: str
-    by: str
-    address: str
-    """The address of the other service, as `HOST:PORT`."""
-    shown: bool
-
-
-@frozen
-class MarkChanged:
-    """An instance of this peer got the mark `failing` for a reason, or lost it."""
-
-    service: str
-    id: str
-    reason: str | None
-
-
-OwnChange = Withdrawn | Contested | Lapsed | Outdated | NotRestored | MarkChanged
-"""The end of an own instance, a change of its mark, or a conflict of ids."""
-Notify = Callable[[OwnChange, float], object]
-"""Reports a change of an own instance, with the time."""
-
-# A lease that waits for those of its reserves is checked again after this share of its length.
-_RECHECK_SHARE = 0.05
-
-# Rivals: records of other owners with the id of an own instance.
-#
-# Lookups show the later registration as long as its owner is here. The earlier one stays in
-# reserve, and is shown again when the other owner is gone; so a partition loses nothing.
-# If both records have the same place, one service has moved to another peer, and the record in
-# reserve follows the later one.
-# Otherwise two services use one id, and the peers of both report that once.
-
-
-class CompetingOwner(NamedTuple):
-    """Another owner that is here, and its record of an instance that this peer owns too."""
-
-    owner: str
-    record: Record
-
-
-class CompetingOwners:
-    """Finds the rivals of this peer's records, and reports each new one."""
-
-    def __init__(self, me: str, view: RegistryView, notify: Notify) -> None:
-        self._me = me
-        self._view = view
-        self._notify = notify
-        # The reported rival of each instance, and whether lookups show it.
-        self._known: dict[InstanceKey, tuple[str, bool]] = {}
-        self.given_up = 0
-        """How often another owner's record replaced one of this peer in lookups."""
-
-    def __len__(self) -> int:
-        """Return the number of own instances that have rivals."""
-        return len(self._known)
-
-    def above(self, subject: InstanceKey) -> CompetingOwner | None:
-        """Return the record that lookups show in place of this peer's, if there is one."""
-        entry = self._view.entry(subject) if self._view.is_registered(subject, self._me) else None
-        mine = None if entry is None else entry.records.get(self._me)
-        if entry is None or mine is None or len(entry.records) == 1:
-            return None  # the usual case
-        best = mine.stamp, self._me
-        for name, record in entry.records.items():
-            if self._view.is_here(name) and not entry.has_ended(record):
-                best = max(best, (record.stamp, name))
-        return None if best[1] == self._me else CompetingOwner(best[1], entry.records[best[1]])
-
-    def note(self, subject: InstanceKey, mine: Record, now: float) -> None:
-        """Report a rival of this peer's record, unless it was reported before."""
-        above = self.above(subject)
-        rival = above or self._below(subject, mine)
-        state = None if rival is None else (rival.owner, above is not None)
-        known = self._known.get(subject)
-        if state == known:
-            return
-        if rival is None or state is None:
-            del self._known[subject]
-            return
-        self._known[subject] = state
-        if above is not None and above.record.has_same_values(mine):
-            return  # a reserve copy, in case the other owner is lost
-        if above is not None:
-            self.given_up += 1
-        if not self.are_one(mine, rival):
-            where = format_address(rival.record.place)
-            contested = Contested(*subject, rival.owner, where, shown=above is None)
-            self._notify(contested, now)
-        elif above is not None:
-            self._notify(Withdrawn(*subject, by=rival.owner, replaced=True), now)
-
-    def are_one(self, mine: Record, rival: CompetingOwner) -> bool:
-        """Whether a rival's record and this peer's belong to the same service."""
-        is_change = rival.owner == mine.lives_with or rival.record.lives_with == self._me
-        is_replaced = mine.permanent and rival.record.permanent
-        return is_change or is_replaced or rival.record.place == mine.place
-
-    def forget(self, subject: InstanceKey) -> None:
-        """Forget the rival of an instance that this peer does not own any more."""
-        self._known.pop(subject, None)
-
-    def _below(self, subject: InstanceKey, mine: Record) -> CompetingOwner | None:
-        """Return the latest earlier record of another service."""
-        entry = self._view.entry(subject)
-        if entry is None or len(entry.records) == 1:
-            return None
-        earlier = [
-            (record.stamp, name)
-            for name, record in entry.records.items()
-            if not self.are_one(mine, CompetingOwner(name, record))
-            and self._view.is_here(name)
-            and not entry.has_ended(record)
-        ]
-        return CompetingOwner(max(earlier)[1], entry.records[max(earlier)[1]]) if earlier else None
-
-
 class OwnRecordReconciler:
-    """Adopts other peers' decisions into this peer's records, and ends leases and overrides."""
+    """Adopts other peers' decisions into this peer's records."""
 
     def __init__(
         self,
@@ -222,6 +62,7 @@ class OwnRecordReconciler:
         view: RegistryView,
         own: OwnRecords,
         *,
+        rivals: Rivals,
         remote_ops: RemoteOpQueue,
         reports: RemoteOpQueue,
         tombstones: InstanceTombstones,
@@ -235,7 +76,6 @@ class OwnRecordReconciler:
         self._quarantine = quarantine
         self._me = mesh.name
         self._mesh = mesh
-        self._clock = mesh.clock
         self._view = view
         self._own = own
         self._tombstones = tombstones
@@ -243,22 +83,16 @@ class OwnRecordReconciler:
         self._reports = reports
         self._reminders = OwnerReminders(mesh, view, tombstones, remote_ops, reports)
         self._notify = notify
-        self.rivals = CompetingOwners(mesh.name, view, notify)
+        self._rivals = rivals
         self._contests = contests
         # Own edits, and instances with an override, that the mesh has not confirmed yet.
         self._unconfirmed: dict[InstanceKey, None] = {}
-        self.expired = 0
         self.adopted = 0
 
     @property
     def deadline(self) -> float:
         """The time at which `expire` must be called next."""
-        return min(
-            self._own.leases.deadline,
-            self._remote_ops.deadline,
-            self._reports.deadline,
-            self._reminders.deadline,
-        )
+        return min(self._remote_ops.deadline, self._reports.deadline, self._reminders.deadline)
 
     def correct(self, ms: int, now: float) -> None:
         """Move the times of all own records by `ms`, after a correction of the clock."""
@@ -275,10 +109,7 @@ class OwnRecordReconciler:
         self._unconfirmed.clear()
 
     def expire(self, now: float) -> None:
-        """End leases, and drop remote ops that are not needed any more."""
-        for subject in self._own.leases.pop_ended(now):
-            if not self._quarantine.attempt("registry", self._end_lease, subject, now):
-                self._quarantine.attempt("registry", self._own.withdraw, subject, now)
+        """Drop the remote ops that are not needed any more, and send the reminders that are due."""
         self._remote_ops.expire(now)
         self._reports.expire(now)
         self._own.unpublished += self._reminders.expire(now)
@@ -323,15 +154,12 @@ class OwnRecordReconciler:
 
     def counts(self) -> dict[str, int]:
         return {
-            "leases_expired": self.expired,
             "leases_forgotten": self._tombstones.leases_forgotten,
             "overrides_waiting": len(self._remote_ops),
             "overrides_dropped": self._remote_ops.dropped,
             "overrides_adopted": self.adopted,
             "reports_waiting": len(self._reports),
             "reports_dropped": self._reports.dropped,
-            "contested": len(self.rivals),
-            "given_up": self.rivals.given_up,
         }
 
     def _reconcile_instance(self, subject: InstanceKey, now: float) -> None:
@@ -341,7 +169,7 @@ class OwnRecordReconciler:
         if mine is None or (
             alone and not (mine.override or mine.lives_with or self._tombstones.has(subject))
         ):
-            self.rivals.forget(subject)
+            self._rivals.forget(subject)
         elif entry is not None:
             self._settle_record(subject, entry, mine, now)
         if entry is not None and entry.remote_ops and not entry.records:
@@ -404,7 +232,7 @@ class OwnRecordReconciler:
     def _facts(
         self, subject: InstanceKey, entry: Entry, removal: RemoteOp | None, report: StatusReport
     ) -> Facts:
-        mine, active = entry.records[self._me], self.rivals.above(subject)
+        mine, active = entry.records[self._me], self._rivals.above(subject)
         superseded_by = [report.stamp] if report.stamp > mine.report_stamp else []
         if active is not None and not active.record.has_same_values(mine):
             superseded_by.append(active.record.stamp)
@@ -450,8 +278,8 @@ class OwnRecordReconciler:
 
     def _merge(self, subject: InstanceKey, entry: Entry, report: StatusReport, now: float) -> None:
         mine = entry.records[self._me]
-        self.rivals.note(subject, mine, now)
-        active = self.rivals.above(subject)
+        self._rivals.note(subject, mine, now)
+        active = self._rivals.above(subject)
         if active is not None and active.owner == self._own.provenance[subject].taken_from:
             self._own.provenance.set(subject, taken_from=None)  # the service has moved back
         if active is not None and is_replaced_permanent(mine, active.record):
@@ -541,78 +369,6 @@ class OwnRecordReconciler:
                 except RecordTooLarge:
                     self._own.unpublished += 1
                 return
-
-    def _end_lease(self, subject: InstanceKey, now: float) -> None:
-        """Withdraw an instance, and write a removal for a former owner that may still have it."""
-        mine = self._own.get(subject)
-        if subject in self._view.draining:
-            self._own.withdraw(subject, now)  # an expiry must not replace the deregistration
-            return
-        if mine is not None and self._extend_for_reserve(subject, mine, now):
-            return
-        if mine is not None and mine.ttl_ms and self._own.leases.defer(subject, mine.ttl_ms, now):
-            return
-        self.expired += 1
-        before = None if mine is None else self._owner_before(subject, mine)
-        if mine is not None and before is not None:
-            lapsed_ms = self._own.leases.renewed_ms(subject)
-            tail = expiry_tail(subject, mine, lapsed_ms)
-            tail = tail or removal_tail(mine.place, lapsed_ms=lapsed_ms)
-            try:
-                self._remote_ops.write(
-                    subject, RemoteOpKind.REMOVE, mine.stamp, None, before, now, tail
-                )
-            except RecordTooLarge:
-                self._own.unpublished += 1
-        above = self.rivals.above(subject)
-        if mine is not None and mine.ttl_ms is not None and above is None:
-            self._notify(Lapsed(*subject, ttl=mine.ttl_ms / 1000), now)
-        self._own.withdraw(subject, now)
-
-    # A record may come to be shown just before its lease ends, while the heartbeats went to the
-    # former owner. That peer forwards the next one; or its lease ends too, and it withdraws.
-    # If that peer is gone, the service has one TTL to send its heartbeats elsewhere.
-    def _extend_for_reserve(self, subject: InstanceKey, mine: Record, now: float) -> bool:
-        """Extend an expired lease, by up to one TTL, while another owner may have heartbeats."""
-        entry, renewed_ms = self._view.entry(subject), self._own.leases.renewed_ms(subject)
-        if entry is None or mine.ttl_ms is None or self.rivals.above(subject) is not None:
-            return False
-        if mine.standing_at(self._me) or self._clock.time(now) - renewed_ms >= 2 * mine.ttl_ms:
-            return False
-        if not any(self._may_have_heartbeats(subject, entry, name, now) for name in entry.records):
-            return False
-        self._own.leases.renew(subject, ceil(mine.ttl_ms * _RECHECK_SHARE), now, renewed_ms)
-        return True
-
-    def _may_have_heartbeats(
-        self, subject: InstanceKey, entry: Entry, name: str, now: float
-    ) -> bool:
-        """Whether another owner may have received later heartbeats for an own instance."""
-        record, owner = entry.records[name], self._view.owner(name)
-        if name == self._me or owner is None or entry.has_ended(record):
-            return False
-        mine = entry.records[self._me]
-        if (record.place, record.ttl_ms) != (mine.place, mine.ttl_ms):
-            return False
-        if self._view.is_here(name):
-            return True
-        has_moved_here = self._own.provenance[subject].taken_from == name
-        return not has_moved_here and now < shown_until(owner, record)
-
-    def _owner_before(self, subject: InstanceKey, mine: Record) -> str | None:
-        entry = self._view.entry(subject)
-        records = {} if entry is None else entry.records
-        # An owner of an earlier address that has not marked its record has missed this lease.
-        earlier = [
-            (record.place != mine.place, record.stamp, name)
-            for name, record in records.items()
-            if record.stamp < mine.stamp
-            and (record.place == mine.place or (record.leased and not record.standing_at(name)))
-        ]
-        if earlier:
-            return max(earlier)[2]
-        name = self._own.provenance[subject].taken_from
-        return None if name is None or self._view.is_here(name) else name
 
     def _amend(self, subject: InstanceKey, record: Record, now: float) -> bool:
         try:

@@ -39,8 +39,9 @@ from gossamer.peers.state.records import (
 )
 
 from ._entry import Decision
+from ._own_changes import Notify, NotRestored, Outdated
 from ._own_records import OwnRecords
-from ._reconcile import Notify, NotRestored, Outdated, OwnRecordReconciler
+from ._reconcile import OwnRecordReconciler
 from ._remote_op_queue import RemoteOpQueue
 from ._tombstones import InstanceTombstones
 

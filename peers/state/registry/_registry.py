@@ -47,8 +47,8 @@ from gossamer.peers.state.subscribers import (
 )
 
 from ._find_instance import check_stamp
+from ._own_changes import Notify
 from ._packed import Shown
-from ._reconcile import Notify
 from ._record_builder import read_override, read_registration
 from ._remote_op_format import Manner
 from ._snapshots import Snapshot
@@ -385,7 +385,7 @@ class Registry:
         self._inside.contests.check_heartbeat(subject, now)
         # This includes an instance in reserve, since its service is alive.
         is_mine = self._own.renew(subject, now)
-        is_reserve = self._inside.reconciler.rivals.above(subject) is not None
+        is_reserve = self._inside.rivals.above(subject) is not None
         if is_reserve:
             self.finding.check_id(subject)
         if not self.readiness.joined:
@@ -612,6 +612,7 @@ class Registry:
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
         return min(
+            self._inside.lease_expiry.deadline,
             self._inside.reconciler.deadline,
             self._view.deadline,
             self.readiness.deadline,

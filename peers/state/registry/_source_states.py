@@ -25,8 +25,8 @@ from gossamer.peers.state.records import (
 
 from ._conflict_resolution import shown_until
 from ._entry import OwnerStatus
+from ._own_changes import Contested, Notify, OwnChange
 from ._own_records import OwnRecords
-from ._reconcile import Contested, Notify, OwnChange
 from ._record_builder import with_report
 from ._view import RegistryView
 from ._write_api import with_owner

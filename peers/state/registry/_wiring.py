@@ -60,19 +60,22 @@ from ._address_contests import AddressContests
 from ._change_notifier import ChangeNotifier, ServiceSubscribers
 from ._failing_marks import FailingMarks
 from ._find_instance import InstanceFinder
+from ._lease_expiry import LeaseExpiry
 from ._leases import ForwardedHeartbeats
 from ._loss_reports import LossReports
 from ._lost_services import LostServices
 from ._mass_loss import AcceptedLosses, PreservedInstances, SuspectedPartition
 from ._old_disk import OldDisk
 from ._overrides import Maintenances
+from ._own_changes import Notify
 from ._own_records import DefaultAddress, OwnRecords
 from ._permanent_placement import PermanentInstances
 from ._readiness import Readiness
-from ._reconcile import Notify, OwnRecordReconciler
+from ._reconcile import OwnRecordReconciler
 from ._record_reader import PropagationDelays
 from ._recovery import InstanceRecovery
 from ._remote_op_queue import RemoteOpQueue
+from ._rivals import Rivals
 from ._self_preservation import SelfPreservation
 from ._source_states import Sources, SourceStates
 from ._statistics import HasCounters
@@ -162,14 +165,19 @@ class RegistryObjects:
         )
         queues = {REMOTE_OPS: remote_ops, REPORTS: reports}
         self.old_disk = OldDisk(mesh, view, self.permanents, queues, config.override_kept_for)
+        report_change = self.sources.hide_replica_conflicts(self.changes.wrap(notify))
+        self.rivals = rivals = Rivals(mesh.name, view, report_change)
+        self.lease_expiry = LeaseExpiry(
+            mesh, view, self.own,
+            rivals=rivals, remote_ops=remote_ops, notify=report_change, quarantine=quarantine,
+        )  # fmt: skip
         self.reconciler = OwnRecordReconciler(
             mesh, view, self.own,
-            remote_ops=remote_ops, reports=reports, tombstones=tombstones, quarantine=quarantine,
-            contests=self.contests,
-            notify=self.sources.hide_replica_conflicts(self.changes.wrap(notify)),
+            rivals=rivals, remote_ops=remote_ops, reports=reports, tombstones=tombstones,
+            contests=self.contests, notify=report_change, quarantine=quarantine,
             place=self.permanents.instance_changed,
         )  # fmt: skip
-        self.finding = InstanceFinder(mesh.name, view, self.reconciler.rivals)
+        self.finding = InstanceFinder(mesh.name, view, rivals)
         self.recovery = InstanceRecovery(
             self.own, self.reconciler, mesh.clock, tombstones, config,
             remote_ops=remote_ops, reports=reports, quarantine=quarantine, notify=notify,
@@ -181,7 +189,7 @@ class RegistryObjects:
         self.counting: tuple[HasCounters, ...] = (
             self.own, self.actions, self.reconciler, view, self.recovery, self.losses,
             self.acceptances, self.maintenances, self.subscriptions, tombstones.noops,
-            self.permanents,
+            self.permanents, self.lease_expiry, rivals,
         )  # fmt: skip
 
     def _on_noop(
@@ -285,6 +293,7 @@ def run_due(inside: RegistryObjects, now: float) -> None:
     """Handle everything that is due; if one step fails, the others still run."""
     inside.readiness.tick()
     for step in (
+        inside.lease_expiry.expire,
         inside.reconciler.expire,
         inside.view.expire,
         partial(_read_on, inside),

@@ -14,6 +14,7 @@ from gossamer.peers.model import Instance, Registration
 from gossamer.peers.state.records._record_format import Record, decode_record
 from gossamer.peers.state.registry._change_notifier import ChangeNotifier
 from gossamer.peers.state.registry._entry import Owner
+from gossamer.peers.state.registry._lease_expiry import LeaseExpiry
 from gossamer.peers.state.registry._lookup_index import LookupIndex
 from gossamer.peers.state.registry._mass_loss import SuspectedPartition
 from gossamer.peers.state.registry._overrides import show
@@ -252,9 +253,7 @@ def test_leases_end_though_the_end_of_one_fails() -> None:
     mesh = InstantMesh("a", "b", quarantine=quarantine)
     for name in ("bad", "good"):
         mesh["a"].register(name, ttl=5)
-    with patch.object(
-        OwnRecordReconciler, "_end_lease", _failing_for("bad", OwnRecordReconciler._end_lease)
-    ):
+    with patch.object(LeaseExpiry, "_end_lease", _failing_for("bad", LeaseExpiry._end_lease)):
         mesh.run(10)
     assert told
     assert mesh["a"].ids() == mesh["b"].ids() == []

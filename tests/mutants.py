@@ -142,8 +142,8 @@ MUTANTS = (
     ),
     Mutant(
         "an owner returns with its instances from before the cut",
-        "peers/state/registry/_view.py",
-        "self.returns.hide(name, hidden, now)",
+        "peers/state/registry/_part_reader.py",
+        "self._returns.hide(name, hidden, now)",
         "pass",
     ),
     Mutant(

@@ -6,10 +6,12 @@ eventually. Unlike there, each record has one owner, and gossip replicates it.
 From a received record to the lookup:
 
     _wiring               passes each event of the core to the object that handles it
+    _part_reader          reads the changes of parts at once, or in slices
     _record_reader        decodes the changed records (formats: ../records, _remote_op_format)
     _entry                collects all owners' records of one instance
     _packed               or keeps a plain instance as bytes, until its service is looked up
     _view                 updates each changed instance
+    _instance_chooser     chooses what lookups show for it, with the next two
     _conflict_resolution  says whether it has ended, and which of its owners wins
     _overrides            makes the instance from it, with an override or a maintenance
     _lookup_index         has the finished answers, as _snapshots

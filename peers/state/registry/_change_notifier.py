@@ -136,7 +136,7 @@ class ChangeNotifier:
             self._track_losses(changes, now)
             if changes or contests:
                 self._handler([*changes, *contests])
-        self._view.new_lives.clear()
+        self._view.reader.new_lives.clear()
 
     def _track_losses(self, changes: Sequence[InstanceChange], now: float) -> None:
         for before, after, why, *_ in changes:
@@ -267,7 +267,7 @@ class ChangeNotifier:
         if has_failed and self._view.is_registered(subject, name) and _is_of_program(before):
             return "failed", name
         is_here = name == self._mesh.name or (self._view.is_here(name) and name in self._mesh.parts)
-        if name in self._view.new_lives:
+        if name in self._view.reader.new_lives:
             return "peer-restarted", name
         # A lease outlives its owner, but not the owner's part, which `forget` removes.
         is_leased = before.is_leased if isinstance(before, PackedInstance) else bool(before.ttl)

@@ -134,7 +134,9 @@ class OwnRecords:
         view: RegistryView,
         config: RegistryConfig,
         readiness: Readiness,
+        *,
         zone: str,
+        provenance: Provenances,
     ) -> None:
         self._zone = zone
         self._readiness = readiness
@@ -146,8 +148,7 @@ class OwnRecords:
         self.zones = InheritedZones(mesh.name, self._zone_of)
         self.mark_expiries = Deadlines[InstanceKey]()
         """When each mark `failing` expires."""
-        # Room for the instances of the previous run, and as many overrides from other peers.
-        self.provenance = Provenances(2 * config.instances)
+        self.provenance = provenance
         self._stepped = mesh.clock.stepped
         self.unpublished = 0
         """Changes that found no room."""
@@ -409,12 +410,12 @@ class OwnRecords:
         for key, former in moved.items():
             if key in self._records:
                 self._mesh.withdraw(former, now)
-        self._view.read_own([*records, *moved.values()], now)
+        self._view.reader.read_own([*records, *moved.values()], now)
         for subject in values:
             self._note(subject, now)
 
     def _read(self, subject: InstanceKey, keys: list[str], now: float) -> None:
-        self._view.read_own(keys, now)
+        self._view.reader.read_own(keys, now)
         self._note(subject, now)
 
     def _note(self, subject: InstanceKey, now: float) -> None:

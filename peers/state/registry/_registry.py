@@ -526,7 +526,7 @@ class Registry:
             for each in (None,) if service is None else self._view.variants.services(service):
                 owners = self._inside.losses.owners(each)
                 for key in self._inside.acceptances.accept(owners, each, now):
-                    self._view.read_own((key,), now)
+                    self._view.reader.read_own((key,), now)
         update_reasons(self._inside, now)
         self._commit(now)
         return before - self._view.staying(now)
@@ -591,7 +591,7 @@ class Registry:
                 self.maintenances.begin_maintenance(reason, by or self._mesh.name, now)
             else:
                 self.maintenances.end(now)
-        self._view.read_own((MAINTENANCE,), now)
+        self._view.reader.read_own((MAINTENANCE,), now)
 
     # Calls of the driver
 
@@ -678,7 +678,7 @@ class Registry:
             self._inside.notify(self._services.commit(), now)
         if self.readiness.joined:
             self._inside.heartbeats.replay(now)
-        self._view.end_turn()
+        self._view.reader.end_turn()
 
     def _preserve(self, now: float) -> None:
         self._view.retry_failed(now)
@@ -686,7 +686,7 @@ class Registry:
             self._inside.losses.owners_changed()
         changed = self.maintenances.changed() + self._view.outdated_owners()
         for name in (*judged, *changed, *self._view.returns.release(now)):
-            self._view.refresh(name, now)
+            self._view.reader.refresh(name, now)
         self.sources.update()
 
     # An action may come before a tick that is due. Without this, it could find an instance whose

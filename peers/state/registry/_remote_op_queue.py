@@ -370,7 +370,7 @@ class RemoteOpQueue:
         return member.status is not Status.DEAD and owner is not None and owner.epoch >= epoch
 
     def _read(self, key: str, now: float) -> None:
-        self._view.read_own((key,), now)
+        self._view.reader.read_own((key,), now)
 
 
 def _encode(subject: InstanceKey, remote_op: RemoteOp) -> bytes:

@@ -78,7 +78,7 @@ class Sources:
         if self._states.get((self._mesh.name, source)) != state:
             key = f"{SOURCE_STATES}\n{source}"
             self._mesh.publish(key, encode([FORM, *state]), now)
-            self._view.read_own((key,), now)
+            self._view.reader.read_own((key,), now)
 
     def member_changed(self, name: str) -> None:
         """Note that a member may have left or returned."""

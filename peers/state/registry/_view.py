@@ -1,16 +1,16 @@
-"""The view: keeps lookups up to date with the owner states and the members of the core.
+"""The view: the records of all owners by instance, and the lookups that result from them.
 
-Events only say what changed. The view reads the current records, and asks _conflict_resolution.py
-which of them to show. The cost is one step per changed instance and one per changed service; large
-changes are read in slices (_record_reader.py).
+Events only say what changed. _part_reader.py decides when the current records are read, and
+_instance_chooser.py what lookups show for each instance; the view connects the two.
+The cost is one step per changed instance and one per changed service.
 """
 
 from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from math import inf
 from types import MappingProxyType
 
-from gossamer.gossip import STRICT, Address, Quarantine
-from gossamer.peers.model import Instance, is_loopback
+from gossamer.gossip import STRICT, Quarantine
+from gossamer.peers.model import Instance
 from gossamer.peers.state.records import (
     INSTANCES,
     MAINTENANCE,
@@ -29,29 +29,25 @@ from gossamer.peers.state.records import (
     written_at,
 )
 
-from ._conflict_resolution import Remembered, shown_until
-from ._draining import show_draining
+from ._conflict_resolution import shown_until
 from ._drains import Drains
 from ._entry import Decision, Entry, Owner, OwnerStatus, Variants, plain
-from ._expiry_grace import ExpiryGraces
 from ._hide_until_synced import ReturningOwners
+from ._instance_chooser import InstanceChooser
 from ._lookup_index import LookupIndex
-from ._overrides import Expiries, Maintenances, show
+from ._overrides import Maintenances, show
 from ._packed import PackedRecords, Shown
+from ._part_reader import PartReader
 from ._quarantine import QuarantinedRecords
 from ._record_reader import (
-    SHOWN_SLICE,
-    SLICE,
     TURN,
     Arrived,
     Backlog,
     InstanceRecords,
-    PendingRecords,
     RecordReader,
     RemoteOpRecords,
 )
 from ._restart_grace import RestartGraces
-from ._standbys import StandbyGraces
 from ._tombstones import InstanceTombstones
 
 
@@ -59,6 +55,7 @@ class RegistryView:
     """The registry as one peer sees it; `services` has the answers to lookups.
 
     `families` has the readers for other kinds of records, such as keys.
+    `followed` has the instances of which every change must be in `touched`, so that none is packed.
     """
 
     def __init__(
@@ -69,6 +66,8 @@ class RegistryView:
         observe: Callable[[int, float], object],
         arrived: Arrived,
         is_preserved: Callable[[str, str], bool],
+        may_be_ready: Callable[[], bool],
+        followed: Container[InstanceKey],
         tombstones: InstanceTombstones,
         maintenances: Maintenances,
         owners_limit: int,
@@ -77,7 +76,7 @@ class RegistryView:
         quarantine: Quarantine = STRICT,
     ) -> None:
         self._mesh = mesh
-        self._is_preserved = is_preserved
+        self._followed = followed
         self._owners: dict[str, Owner] = {}
         self._entries: dict[InstanceKey, Entry] = {}
         self.drains = Drains()
@@ -87,20 +86,9 @@ class RegistryView:
         )
         self.region: str | None = None
         """The name that each instance shows; `name_region` sets it."""
-        self.followed: Container[InstanceKey] = ()
-        """Instances of which every change must be in `touched`, so that none is packed."""
         self._due: Deadlines[InstanceKey] = Deadlines()
         self.backlog = Backlog()
         self.returns = ReturningOwners(mesh, self.backlog)
-        # The results of the slices of a part so far; lookups show them after the last slice.
-        self._pending: dict[InstanceKey, Shown | None] = {}
-        self._is_reading_on = False
-        self.may_be_ready: Callable[[], bool] = lambda: True
-        """False if this peer will not be ready before it has read what arrives now."""
-        self.allowance = TURN
-        """The records and instances that this turn may still handle; `end_turn` renews it."""
-        self._expiries = Expiries(mesh.clock)
-        self._tombstones = tombstones
         self._maintenances = maintenances
         self._quarantine = quarantine
         self._instances = InstanceRecords(
@@ -131,10 +119,18 @@ class RegistryView:
         }
         # The index starts at the time, so that an index of an earlier life is never valid.
         self.services = LookupIndex(int(wall() * 1000), quarantine)
-        self._expiry_graces = ExpiryGraces(mesh.name, self._owners, self.services)
-        self.standby_graces = StandbyGraces(mesh.name)
-        self.draining: set[InstanceKey] = set()
-        """The deregistered instances that lookups still show; read only."""
+        self._chooser = InstanceChooser(
+            mesh,
+            self._owners,
+            self.services,
+            self.returns,
+            tombstones=tombstones,
+            maintenances=maintenances,
+            is_preserved=is_preserved,
+        )
+        self.standby_graces = self._chooser.standby_graces
+        self.draining: Container[InstanceKey] = self._chooser.draining
+        """The deregistered instances that lookups still show."""
         self.variants = Variants()
         self.quarantined = QuarantinedRecords(
             quarantine,
@@ -145,7 +141,7 @@ class RegistryView:
             packed=self._packed,
             show=self._show_entry,
         )
-        self._reading = RecordReader(
+        self._records = RecordReader(
             {
                 **families,
                 INSTANCES: self._instances,
@@ -156,14 +152,24 @@ class RegistryView:
             quarantine,
             self.quarantined,
         )
+        self.reader = PartReader(
+            mesh,
+            self._owners,
+            self.backlog,
+            self.returns,
+            instances_of=self.instances_of,
+            find=self.find,
+            read_record=self._records.read,
+            update=self._update,
+            show_all=self._show_all,
+            may_be_ready=may_be_ready,
+        )
         self.touched: dict[InstanceKey, None] = {}
         """The changed instances; `OwnRecordReconciler` handles and removes them."""
-        self.new_lives: dict[str, None] = {}
-        """The owners with a new life since changes were last reported."""
 
     @property
     def deadline(self) -> float:
-        """The time at which `expire` or `read_on` must be called next."""
+        """The time at which `expire` or `reader.read_on` must be called next."""
         return min(self._due.next, self.backlog.since, self.returns.deadline, self.drains.deadline)
 
     @property
@@ -180,7 +186,7 @@ class RegistryView:
             "waiting": sum(len(entry.waiting) for entry in entries)
             + sum(family.waiting for family in self._remote_ops.values()),
             "standbys": len(self.standby_graces),
-            "deadlines": len(self._due) + len(self._expiries) + len(self._expiry_graces),
+            "deadlines": len(self._due) + self._chooser.timers,
         }
         return tables | self.services.kept()
 
@@ -190,8 +196,8 @@ class RegistryView:
             "instances_unverified": self.services.unverified,
             "services": len(self.services.snapshots),
             "services_stale": len(self.services.stale_services),
-            "refused_records": self._reading.refused,
-            "unknown_records": self._reading.unknown,
+            "refused_records": self._records.refused,
+            "unknown_records": self._records.unknown,
             "refused_owners": self._instances.waiting,
             "refused_writers": sum(family.beyond for family in self._remote_ops.values()),
             "unread_records": len(self.backlog),
@@ -298,145 +304,16 @@ class RegistryView:
                     continue
                 if not has_part:
                     count -= 1
-                elif not self._keeps(owner, subject[0]) and (entry := self.entry(subject)):
+                elif not self._chooser.preserves(owner, subject[0]) and (
+                    entry := self.entry(subject)
+                ):
                     record = entry.records.get(name)
                     count -= record is not None and now >= shown_until(owner, record)
         return count
 
-    def apply(self, name: str, keys: Iterable[str], now: float) -> None:
-        """Read the present values of `keys` in the part of `name`; many keys are read in slices."""
-        part, owner = self._mesh.parts.get(name), self._owners.get(name)
-        is_new_life = part is not None and (owner is None or owner.epoch != part.epoch)
-        if part is None:
-            if owner is None:
-                return
-            owner.read_epoch = -1
-            keys = owner.values
-        elif is_new_life:
-            keys = dict.fromkeys([*(owner.values if owner is not None else ()), *part.records])
-        keys = list(keys)
-        fits = self._fits(name, len(keys))
-        if part is not None and is_new_life:
-            if not fits:
-                # First, or hidden records of the earlier life would show until these are read.
-                self.backlog.add(name, now)
-            self._enter(name, part.epoch, now)
-        elif part is not None and owner is not None and part.departed_at != owner.gone_at:
-            self.member_changed(name, now)
-        if fits and name not in self.backlog:
-            self._read_keys(name, keys, now)
-            self._end(name)
-            return
-        unread = self.backlog.add(name, now, keys=keys)
-        unread.is_atomic |= part is not None and bool(unread.keys) and self.may_be_ready()
-        if name == self._mesh.name:  # lookups show this peer's own changes immediately
-            self._list_stale(name, unread)
-            self._read(name, unread, len(unread), now)
-
-    def _fits(self, name: str, count: int) -> bool:
-        """Whether to handle this many records or instances of a part at once; count them if so."""
-        if count > SLICE or name in self.backlog:
-            return False
-        if count and self.allowance <= 0 and name != self._mesh.name:
-            return False
-        self.allowance -= count
-        return True
-
-    def end_turn(self) -> None:
-        """Note that the changes so far are committed."""
-        self.allowance = TURN
-
-    def _list_stale(self, name: str, unread: PendingRecords) -> None:
-        if unread.is_stale:
-            unread.is_stale = False
-            unread.subjects.update(dict.fromkeys(self.instances_of(name)))
-
-    def read_on(self, now: float) -> str | None:
-        """Read the next slice of the backlog; return the owner if its last instance was read."""
-        first = self.backlog.first()
-        if first is None:
-            return None
-        name, unread = first
-        had_instances = unread.has_instances
-        self._list_stale(name, unread)
-        self.allowance -= min(len(unread), SLICE) + 1
-        self._is_reading_on = True
-        try:
-            self._read(name, unread, SLICE, now)
-        finally:
-            self._is_reading_on = False
-        if unread.has_instances:
-            if not unread.is_atomic and len(self._pending) >= SHOWN_SLICE:
-                self._show_pending(now)
-            return None
-        if unread:
-            self.backlog.postpone(name)
-        self._show_pending(now)
-        return name if had_instances or not unread else None
-
-    def _show_pending(self, now: float) -> None:
-        pending, self._pending = self._pending, {}
-        if not self._quarantine.attempt("registry", self.services.show_all, pending):
-            for subject in pending:  # one by one, all but one can be shown
-                self._update(self.variants.spellings(subject), now)
-
-    def _read(self, name: str, unread: PendingRecords, most: int, now: float) -> None:
-        keys, subjects = unread.pop_batch(most)
-        self._read_keys(name, keys, now)
-        if subjects:
-            self._update(subjects, now)
-        if not unread:
-            self.backlog.end(name)
-        if not unread.has_instances:
-            self._end(name)
-
-    def _read_keys(self, name: str, keys: Iterable[str], now: float) -> None:
-        part, owner = self._mesh.parts.get(name), self._owners[name]
-        records = {} if part is None else part.records
-        for key in keys:
-            self._reading.read(owner, key, records.get(key), now)
-
-    def _end(self, name: str) -> None:
-        """Handle that the last instance of a part was read."""
-        owner = self._owners[name]
-        if name in self._mesh.parts:
-            if owner.read_epoch != owner.epoch:
-                self.new_lives[name] = None
-                owner.read_epoch = owner.epoch
-        elif name not in self.backlog:
-            del self._owners[name]
-
     def expect_own(self, value: bytes, record: Record) -> None:
-        """Note the bytes of a validated record, so that `read_own` need not decode them."""
+        """Note the bytes of a validated record, so that they need no decoding."""
         self._instances.published = value, record
-
-    def read_own(self, keys: Iterable[str], now: float) -> None:
-        """Read the present values of `keys` in this peer's own part."""
-        if keys:
-            self.apply(self._mesh.name, keys, now)
-
-    def member_changed(self, name: str, now: float) -> None:
-        """Handle a change of the member `name`, which may hide or show its instances."""
-        part = self._mesh.parts.get(name)
-        owner = self._owners.get(name)
-        self.returns.note(name, now)
-        if part is None and owner is None:
-            return  # most members publish nothing
-        if part is None or owner is None or part.epoch != owner.epoch:
-            self.apply(name, (), now)
-            return
-        was_lost = owner.status is OwnerStatus.LOST
-        if self._update_owner_status(owner, now):
-            if was_lost and owner.status is OwnerStatus.HERE:
-                hidden = {key for key in self.instances_of(name) if self.find(key) is None}
-                self.returns.hide(name, hidden, now)
-            self._refresh_all(owner, now)
-
-    def refresh(self, name: str, now: float) -> None:
-        """Update an owner's instances in lookups, since its preservation or maintenance changed."""
-        owner = self._owners.get(name)
-        if owner is not None:
-            self._refresh_all(owner, now)
 
     def outdated_owners(self) -> list[str]:
         """Return the owners that a drain or a restart grace has affected since the last call."""
@@ -445,8 +322,8 @@ class RegistryView:
     def name_region(self, region: str | None, now: float) -> None:
         """Show all instances with this region; many are updated in slices."""
         self.region = self._packed.region = region
-        for owner in list(self._owners.values()):
-            self._refresh_all(owner, now)
+        for name in list(self._owners):
+            self.reader.refresh(name, now)
 
     def update(self, subject: InstanceKey, now: float) -> None:
         """Update one instance in lookups."""
@@ -470,33 +347,6 @@ class RegistryView:
         """Give an entry to each instance that a lookup failed to unpack, for the quarantine."""
         while self.services.failed:
             self._update((self.services.failed.popleft(),), now)
-
-    def _enter(self, name: str, epoch: int, now: float) -> None:
-        owner = self._owners.setdefault(name, Owner(name, epoch))
-        owner.epoch = epoch
-        owner.status, owner.gone_at = OwnerStatus.HERE, inf
-        self._update_owner_status(owner, now)
-        self._refresh_all(owner, now)
-
-    def _update_owner_status(self, owner: Owner, now: float) -> bool:
-        if owner.name == self._mesh.name:
-            return False
-        departed_at = self._mesh.parts[owner.name].departed_at
-        if owner.gone_at == inf:
-            owner.unix_offset = self._mesh.clock.time(now) / 1000 - now
-        member, was_on_this_host = self._mesh.members.get(owner.name), owner.is_on_this_host
-        owner.is_on_this_host = member is not None and _same_host(
-            member.address, self._mesh.address
-        )
-        has_changed = owner.update_status(member, departed_at, now)
-        return has_changed or owner.is_on_this_host != was_on_this_host
-
-    def _refresh_all(self, owner: Owner, now: float) -> None:
-        count = len(owner.stamps) + owner.packed
-        if self._fits(owner.name, count):
-            self._update(list(self.instances_of(owner.name)), now)
-        elif count:
-            self.backlog.add(owner.name, now).is_stale = True
 
     # Called while a record is read. An error leads to the record, which `RecordReader` takes out.
     def _touch(self, subject: InstanceKey, now: float) -> None:
@@ -527,15 +377,13 @@ class RegistryView:
         return packed is not None
 
     def _show_entry(self, subject: InstanceKey, entry: Entry, now: float) -> None:
-        self.draining.discard(subject)
-        if not entry.remote_ops:
-            self._expiry_graces.forget(subject)
+        self._chooser.note_change(subject, entry)
         if packed := self._instances.pack(subject, entry, now):
             self._due.discard(subject)
-            self._expiries.forget(subject)
+            self._chooser.forget(subject)
             self._show(subject, packed)
             return
-        instance, due = self._choose(subject, entry, now)
+        instance, due = self._chooser.choose(subject, entry, self.region, now)
         if self.drains and instance is not None:
             instance = self.drains.apply(instance)
         if due < inf:
@@ -545,15 +393,17 @@ class RegistryView:
         self._show(*self.variants.show(subject, instance, exists=not entry.empty))
         if entry.empty:
             self._entries.pop(subject, None)
-            self._expiries.forget(subject)
+            self._chooser.forget(subject)
 
     def _show(self, name: InstanceKey, shown: Shown | None) -> None:
         self.drains.note_shown(name, shown)
-        if self._is_reading_on:
-            self._pending[name] = shown
-        else:
-            self._pending.pop(name, None)
+        if not self.reader.defer(name, shown):
             self.services.show(name, shown)
+
+    def _show_all(self, pending: dict[InstanceKey, Shown | None], now: float) -> None:
+        if not self._quarantine.attempt("registry", self.services.show_all, pending):
+            for subject in pending:  # one by one, all but one can be shown
+                self._update(self.variants.spellings(subject), now)
 
     def _needs_entry(self, subject: InstanceKey, owner: str) -> bool:
         """Whether an instance is used, or more than its owner's record matters for it."""
@@ -561,79 +411,7 @@ class RegistryView:
             return True
         if owner in self.returns.hidden or self._maintenances[owner] is not None:
             return True
-        return subject in self.followed or self._has_history(subject)
-
-    def _has_history(self, subject: InstanceKey) -> bool:
-        """Whether records that are gone may still affect an instance."""
-        return self._tombstones.has(subject) or subject in self.standby_graces
-
-    # Returns the instance to show, and the time at which that may change.
-    def _choose(
-        self, subject: InstanceKey, entry: Entry, now: float
-    ) -> tuple[Instance | None, float]:
-        alone = entry.alone  # a fast path for nearly every instance
-        if alone is not None and not self._has_history(subject) and not self.returns.hidden:
-            name, record = alone
-            only = self._owners[name]
-            is_plain = not (record.override or record.lives_with or record.standing_at(name))
-            if only.status is OwnerStatus.HERE and is_plain and only.offers_here(record):
-                self._expiries.forget(subject)
-                decision = Decision(record.override_stamp, None)
-                decision = self._maintenances.decide(name, entry, decision, self._owners)
-                verified = not only.is_remembered
-                return show(subject, name, record, None, decision, verified, self.region), inf
-        remembered = self._remembered(subject, entry)
-        entry, winner = self._expiry_graces.resolve(subject, entry, remembered, now)
-        if winner is None:
-            self.standby_graces.forget(subject)
-            return self._choose_draining(subject, entry, now)
-        record, grace_ends = self.standby_graces.record_to_show(subject, entry, winner.owner, now)
-        decision, expires_at = self._override(subject, entry, record, now)
-        decision = self._maintenances.decide(winner.owner, entry, decision, self._owners)
-        report = self._tombstones.later_report(subject, entry, record, now)
-        if report is None and alone is None:
-            report = entry.report(record.place, record)
-        shown = show(subject, winner.owner, record, report, decision, winner.verified, self.region)
-        return shown, min(winner.valid_until, expires_at, grace_ends)
-
-    def _choose_draining(
-        self, subject: InstanceKey, entry: Entry, now: float
-    ) -> tuple[Instance | None, float]:
-        time_ms = self._mesh.clock.time(now)
-        shown = show_draining(
-            subject, entry, self._owners, region=self.region, time_ms=time_ms, now=now
-        )
-        if shown is None:
-            return None, inf
-        self.draining.add(subject)
-        return shown
-
-    def _remembered(self, subject: InstanceKey, entry: Entry) -> Remembered:
-        records, ending = entry.records, self._tombstones.ending
-        processes = [
-            self._owners.get(record.lives_with or name) for name, record in records.items()
-        ]
-        return Remembered(
-            tombstoned=[name for name, record in records.items() if ending(subject, name, record)],
-            syncing=[name for name in records if subject in self.returns.hidden.get(name, ())],
-            preserved=[
-                owner.name for owner in processes if owner and self._keeps(owner, subject[0])
-            ],
-        )
-
-    def _override(
-        self, subject: InstanceKey, entry: Entry, record: Record, now: float
-    ) -> tuple[Decision, float]:
-        """Return the decision on the override that applies now, and when that expires."""
-        decision = self._tombstones.last_decision(subject, record, entry.decision(), now)
-        expiry = self._expiries.of(subject, decision, now)
-        if expiry is None:
-            return decision, inf
-        if now < expiry.at:
-            return decision, expiry.at
-        if now < expiry.latest and self._is_awaited(entry, decision.stamp):
-            return decision, expiry.latest
-        return Decision(decision.stamp, None), inf
+        return subject in self._followed or self._chooser.has_history(subject)
 
     def is_registered(self, subject: InstanceKey, name: str) -> bool:
         """Whether the part of an owner has an instance."""
@@ -646,26 +424,4 @@ class RegistryView:
     def is_over(self, subject: InstanceKey, stamp: int, now: float) -> bool:
         """Whether the present override of an instance has this stamp, and has expired."""
         entry = self._entries.get(subject)  # a packed instance has no override
-        if entry is None or (decision := entry.decision()).stamp != stamp:
-            return False
-        if decision.override is None:
-            return True  # another owner has published the expiry
-        expiry = self._expiries.of(subject, decision, now)
-        return expiry is not None and expiry.at <= now
-
-    def _is_awaited(self, entry: Entry, stamp: int) -> bool:
-        """Whether another peer that is here will publish the end of the override."""
-        me = self._mesh.name
-        if me in entry.records or me in entry.remote_ops:
-            return False
-        writers = [name for name, record in entry.records.items() if record.override_stamp == stamp]
-        writers += [name for name, op in entry.remote_ops.items() if op.stamp == stamp]
-        return any(self._owners[name].status is OwnerStatus.HERE for name in writers)
-
-    def _keeps(self, owner: Owner, service: str) -> bool:
-        return owner.status is OwnerStatus.LOST and self._is_preserved(owner.name, service)
-
-
-def _same_host(one: Address, other: Address) -> bool:
-    """Whether two members share a host; only that host reaches a member at a loopback address."""
-    return one[0] == other[0] or is_loopback(one[0]) or is_loopback(other[0])
+        return entry is not None and self._chooser.is_over(subject, entry, stamp, now)

@@ -70,6 +70,7 @@ from ._overrides import Maintenances
 from ._own_changes import Notify
 from ._own_records import DefaultAddress, OwnRecords
 from ._permanent_placement import PermanentInstances
+from ._provenance import Provenances
 from ._readiness import Readiness
 from ._reconcile import OwnRecordReconciler
 from ._record_reader import PropagationDelays
@@ -119,12 +120,16 @@ class RegistryObjects:
         self.maintenances = Maintenances(mesh)
         self.arrivals = PropagationDelays(mesh.clock, round(wall() * 1000))
         source_states = SourceStates()
+        # Room for the instances of the previous run, and as many overrides from other peers.
+        provenance = Provenances(2 * config.instances)
         self.view = view = RegistryView(
             mesh,
             wall=wall,
             observe=stamps.observe,
             arrived=self.arrivals.note,
             is_preserved=self.preservation.keeps,
+            may_be_ready=lambda: mesh.joined or self.readiness.from_disk,
+            followed=provenance,
             tombstones=tombstones,
             maintenances=self.maintenances,
             owners_limit=config.owners_per_instance,
@@ -141,13 +146,11 @@ class RegistryObjects:
             quarantine=quarantine,
         )
         self.readiness = Readiness(mesh, view, readiness_changed)
-        view.may_be_ready = lambda: mesh.joined or self.readiness.from_disk
         for kind in (NoopKind.CLEAR, NoopKind.REPORT, NoopKind.REMOVE):
             tombstones.noops.arrived[kind] = partial(self._on_noop, kind)
         self.changes = ChangeNotifier(mesh, view, self.lost_services, self.readiness)
         self.losses = PreservedInstances(view, self.preservation, mesh.clock)
-        self.own = OwnRecords(mesh, view, config, self.readiness, zone)
-        view.followed = self.own.provenance
+        self.own = OwnRecords(mesh, view, config, self.readiness, zone=zone, provenance=provenance)
         self.marks = FailingMarks(mesh.name, self.own, notify)
         self.sources = Sources(mesh, view, self.own, source_states)
         remote_ops = RemoteOpQueue(mesh, view, remote_op_record_key, config=config)
@@ -218,10 +221,10 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
     inside.tombstones.noops.handle(event, now)
     match event:
         case PartChanged(owner, changes):
-            inside.view.apply(owner, [key for key, _ in changes], now)
+            inside.view.reader.apply(owner, [key for key, _ in changes], now)
             inside.reconciler.review(owner, now)
         case PartDropped(owner):
-            inside.view.apply(owner, (), now)
+            inside.view.reader.apply(owner, (), now)
         case PreviousLife(_, age, kept, address, copies):
             records = inside.old_disk.take_remote_ops(event, now)
             inside.recovery.resume(records, age, now, kept=kept, is_from_disk=copies is not None)
@@ -267,7 +270,7 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
             if name is not None:
                 # Even if this fails, the view must update the member's instances.
                 inside.quarantine.attempt("registry", _update_losses, inside, event, name, now)
-                inside.view.member_changed(name, now)
+                inside.view.reader.member_changed(name, now)
                 inside.own.zones.member_changed(name)
                 inside.sources.member_changed(name)
                 inside.reconciler.review(name, now)
@@ -309,9 +312,9 @@ def run_due(inside: RegistryObjects, now: float) -> None:
 
 
 def _read_on(inside: RegistryObjects, now: float) -> None:
-    while (owner := inside.view.read_on(now)) is not None:
+    while (owner := inside.view.reader.read_on(now)) is not None:
         inside.reconciler.review(owner, now)
-        if inside.view.allowance <= 0 or owner in inside.view.backlog:
+        if inside.view.reader.allowance <= 0 or owner in inside.view.backlog:
             return
 
 
@@ -337,7 +340,7 @@ def _update_losses(inside: RegistryObjects, event: Event, name: str, now: float)
         inside.preservation.is_at(inside.zone, inside.mesh.address, now)
     _update_preservation(event, inside.preservation, now)
     _update_partition(event, inside, now)
-    inside.view.read_own(inside.acceptances.handle(event, name, now), now)
+    inside.view.reader.read_own(inside.acceptances.handle(event, name, now), now)
     inside.loss_reports.members_changed(now)
     if isinstance(event, MemberJoined | MemberReturned):
         inside.loss_reports.member_arrived(event.member, now)
@@ -359,13 +362,13 @@ def _inherit_losses(inside: RegistryObjects, lost: int, now: float) -> None:
 def _accept_replacement(inside: RegistryObjects, now: float) -> None:
     """End `loss` as an operator would, so that it also ends at peers with other seeds."""
     try:
-        inside.view.read_own([*inside.acceptances.accept((), None, now)], now)
+        inside.view.reader.read_own([*inside.acceptances.accept((), None, now)], now)
     except RecordTooLarge:
         inside.partition.end()
 
 
 def _resume_maintenance(inside: RegistryObjects, records: Mapping[str, bytes], now: float) -> None:
-    inside.view.read_own(inside.maintenances.resume(records, now), now)
+    inside.view.reader.read_own(inside.maintenances.resume(records, now), now)
 
 
 def _update_preservation(event: Event, preservation: SelfPreservation, now: float) -> None:

@@ -145,7 +145,7 @@ def test_only_a_change_of_the_owner_is_shown_in_steps(
     is_maintenance: bool, steps: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Thousands of changes in one step would block the peer; changed records belong together."""
-    monkeypatch.setattr("gossamer.peers.state.registry._view.SHOWN_SLICE", SLICE)
+    monkeypatch.setattr("gossamer.peers.state.registry._part_reader.SHOWN_SLICE", SLICE)
     reader = Reader(2 * SLICE + 1)
 
     def read() -> set[int]:

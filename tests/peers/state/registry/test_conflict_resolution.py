@@ -59,6 +59,8 @@ def from_scratch(peer: InstantPeer, owners: Iterable[str]) -> dict[str, Instance
         wall=lambda: UNIX + peer.mesh.now,
         observe=lambda _, __: None,
         arrived=lambda _, __, ___: None,
+        may_be_ready=lambda: True,
+        followed=(),
         is_preserved=peer.registry._inside.preservation.keeps,
         tombstones=peer.registry._inside.tombstones,
         maintenances=peer.registry.maintenances,
@@ -66,7 +68,7 @@ def from_scratch(peer: InstantPeer, owners: Iterable[str]) -> dict[str, Instance
         writers_limit=32,
     )
     for owner in owners:
-        view.apply(owner, (), peer.mesh.now)
+        view.reader.apply(owner, (), peer.mesh.now)
     return {each: view.find(("orders", each)) for each in IDS}
 
 

@@ -121,7 +121,7 @@ def test_packed_instances_are_verified_as_their_owner_is(pair: InstantMesh) -> N
     assert owner is not None
     for is_from_disk in (True, False):
         owner.is_remembered = is_from_disk
-        view.refresh("a", pair.now)
+        view.reader.refresh("a", pair.now)
         registry.handle_all((), pair.now)
         assert registry.services()[0].unverified == 3 * owner.is_remembered
     assert [each.why for each in changes] == ["unverified"] * 3 + ["verified"] * 3
@@ -141,7 +141,7 @@ def test_an_instance_that_cannot_be_unpacked_costs_only_itself() -> None:
     registry = mesh["b"].registry
     with (
         patch(f"{_REGISTRY}._packed.show", fail),
-        patch(f"{_REGISTRY}._view.show", fail),
+        patch(f"{_REGISTRY}._instance_chooser.show", fail),
     ):
         first = registry.lookup("orders")
         registry.handle_all((), mesh.now)

@@ -18,10 +18,10 @@ from gossamer.peers.state.registry._lease_expiry import LeaseExpiry
 from gossamer.peers.state.registry._lookup_index import LookupIndex
 from gossamer.peers.state.registry._mass_loss import SuspectedPartition
 from gossamer.peers.state.registry._overrides import show
+from gossamer.peers.state.registry._part_reader import PartReader
 from gossamer.peers.state.registry._reconcile import OwnRecordReconciler
 from gossamer.peers.state.registry._record_reader import SLICE
 from gossamer.peers.state.registry._self_preservation import SelfPreservation
-from gossamer.peers.state.registry._view import RegistryView
 
 Step = Callable[[InstantMesh], object]
 
@@ -173,7 +173,7 @@ def test_a_registry_that_fails_as_a_whole_says_what_it_lacks() -> None:
     mesh = InstantMesh("a", "b", quarantine=quarantine)
     _publish(mesh, "bills", "one", 80)
     mesh["a"].registry.register(Registration(service="orders", id="bad", port=80), mesh.now)
-    with patch.object(RegistryView, "apply", side_effect=PlantedError("planted")):
+    with patch.object(PartReader, "apply", side_effect=PlantedError("planted")):
         mesh.spread()
     assert [each.key for each in told] == ["i\norders\nbad"]
     assert (_codes(mesh, "orders"), _codes(mesh, "bills")) == (["set-aside"], [])
@@ -350,7 +350,7 @@ def test_an_instance_that_fails_after_its_owner_died_hides_no_other() -> None:
             raise PlantedError("planted")
         return show(subject, *rest)
 
-    with patch("gossamer.peers.state.registry._view.show", fail):
+    with patch("gossamer.peers.state.registry._instance_chooser.show", fail):
         mesh.run(20)
     assert [(each.id, each.verified) for each in mesh["b"].registry.lookup("orders")] == [
         ("good", False)

@@ -125,7 +125,7 @@ MUTANTS = (
     Mutant(
         "the deletion of a key that the peer does not show is dropped",
         "peers/state/kv/_store.py",
-        "self._repeated.note(wanted.key, self._writer.unpublished(wanted, by, now), now)",
+        "self._noops.note(wanted.key, self._writer.unpublished(wanted, by, now), now)",
         "pass",
     ),
     Mutant(

@@ -131,6 +131,7 @@ class PeerState:
             },
             notify=hooks.own_instance_changed,
             readiness_changed=lambda: gossip.add_event(ConditionChanged()),
+            is_restoring_keys=self.kv.is_restoring,
             drop_restored=None if self.restored is None else self.restored.drop,
             quarantine=hooks.quarantine,
         )
@@ -182,6 +183,7 @@ class PeerState:
     def _make_store(self) -> KeyValueStore:
         store = KeyValueStore(
             self.mesh,
+            self.registry,
             wall=self._wall,
             now=self._began,
             config=self.registry.config,
@@ -189,7 +191,6 @@ class PeerState:
             warn=self._hooks.warn,
             quarantine=self._hooks.quarantine,
         )
-        store.follow(self.registry)
         store.subscribe(DRAIN_KEYS, lambda key: self.registry.drains.update(store.state(key)))
         self._hooks.store_started(store)
         return store
@@ -207,9 +208,8 @@ class PeerState:
         return _PINGED if self._settings.has_fixed_port else 0.0
 
     def _has_keys(self) -> bool:
-        readiness = self.registry.readiness
         awaits_disk = any(reason.code == KEYS_ON_DISK for reason in self._gossip.reasons)
-        return readiness.joined and not (awaits_disk or readiness.is_restoring())
+        return self.registry.readiness.joined and not (awaits_disk or self.kv.is_restoring())
 
     def _awaits_handover(self, owner: str, now: float) -> bool:
         store = self.kv.started

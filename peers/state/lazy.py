@@ -115,6 +115,10 @@ class LazyStore(Lazy[KeyValueStore]):
         """Whether this peer's part has records of the store."""
         return self.started is not None and self.started.has_own
 
+    def is_restoring(self) -> bool:
+        """As `KeyValueStore.is_restoring`."""
+        return self.started is not None and self.started.is_restoring()
+
     def _is_needed(self, events: Sequence[Event]) -> bool:
         part = self._gossip.parts[self._gossip.name]
         records = len(part.records)

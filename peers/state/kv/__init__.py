@@ -5,7 +5,8 @@ there are no quorums, and readers get one value: the last writer wins.
 
 From `put` to the wire, and from a received record to `get`:
 
-    _store              the methods for users; passes records and events to the objects below
+    _store              the methods for users
+    _replica            passes records and events to the objects below
     _writer             checks the quota, and publishes writes with the chunks of large values
     _record_format      the record of one write, with its version vector
     _chunks             the records of large values
@@ -22,6 +23,7 @@ From `put` to the wire, and from a received record to `get`:
     _disk_notices       tells the others that a disk has keys which they may lack
     _eviction           makes room in a full part
     _packed_tombstones  many deletions in one record
+    _statistics         lists the metrics
 """
 
 from ._eviction import Core as Core

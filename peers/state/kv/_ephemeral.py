@@ -15,7 +15,7 @@ from collections.abc import Callable
 from math import inf
 from typing import Protocol
 
-from gossamer.peers.model import Instance, missing, one_name
+from gossamer.peers.model import Instance, one_name
 from gossamer.peers.state.records import Deadlines, InstanceKey, NoopDecisions
 from gossamer.peers.state.subscribers import (
     Subscription,
@@ -31,18 +31,11 @@ class _Finder(Protocol):
     def has_kept(self, subject: InstanceKey, time_ms: int, /) -> bool: ...
 
 
-class _Readiness(Protocol):
-    is_restoring: Callable[[], bool]
-
-
 class InstanceRegistry(Protocol):
     """What the store needs of the registry. `Registry` implements it, and explains each member."""
 
     @property
     def finding(self) -> _Finder: ...
-
-    @property
-    def readiness(self) -> _Readiness: ...
 
     @property
     def noops(self) -> NoopDecisions: ...
@@ -57,17 +50,13 @@ class InstanceRegistry(Protocol):
 class EphemeralKeys:
     """Finds the keys that depend on a service, and checks their instances."""
 
-    def __init__(self) -> None:
-        self._registry: InstanceRegistry | None = None
+    def __init__(self, registry: InstanceRegistry) -> None:
+        self._registry = registry
         # By service: the keys whose latest write names an instance of it. Dicts serve as sets.
         self._keys: dict[str, dict[str, None]] = {}
         self._subscriptions: dict[str, Subscription] = {}
         self._changed: dict[str, None] = {}
         self._hidden: Deadlines[str] = Deadlines()
-
-    def follow(self, registry: InstanceRegistry) -> None:
-        """Set the registry that has the instances."""
-        self._registry = registry
 
     @property
     def deadline(self) -> float:
@@ -77,8 +66,6 @@ class EphemeralKeys:
     def registered_ms(self, instance: str) -> int:
         """Return the time of an instance's registration, by the mesh's clock; raises `NotFound`."""
         service, _, name = instance.rpartition("/")
-        if self._registry is None:
-            raise missing(service)
         return _ms(self._registry.get(service, name).registered_at)
 
     def shows(self, write: Write) -> bool:
@@ -86,21 +73,20 @@ class EphemeralKeys:
         if not write.instance:
             return True
         service, _, name = write.instance.rpartition("/")
-        found = None if self._registry is None else self._registry.find(service, name)
+        found = self._registry.find(service, name)
         return found is not None and _ms(found.registered_at) <= write.written_ms
 
     def has_ended(self, write: Write) -> bool:
         """Whether no peer's part has the instance that a write names."""
         service, _, name = write.instance.rpartition("/")
-        registry = self._registry
-        return registry is None or not registry.finding.has_kept((service, name), write.written_ms)
+        return not self._registry.finding.has_kept((service, name), write.written_ms)
 
     def tie(self, key: str, write: Write) -> None:
         """Add the latest write of a key, if it names an instance."""
         if write.instance:
             service = one_name(write.instance.rpartition("/")[0])
             self._keys.setdefault(service, {})[key] = None
-            if self._registry is not None and service not in self._subscriptions:
+            if service not in self._subscriptions:
                 self._subscriptions[service] = self._registry.subscribe(service, self._note)
             self._changed[key] = None
 
@@ -112,8 +98,7 @@ class EphemeralKeys:
             self._keys[service].pop(key, None)
             if not self._keys[service]:
                 del self._keys[service]
-                if service in self._subscriptions:
-                    self._subscriptions.pop(service).close()
+                self._subscriptions.pop(service).close()
 
     def take_changed(self) -> list[str]:
         """Return the keys whose services have changed since the last call."""

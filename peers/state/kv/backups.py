@@ -50,7 +50,7 @@ class KeyMerger(NamedTuple):
     clock: SharedClock
     keyspace: Keyspace
     writer: Writer
-    noops: NoopDeletions | None
+    noops: NoopDeletions
 
     def remembers_since_ms(self, now: float) -> int:
         """Return the time since which the mesh remembers every deletion."""
@@ -64,7 +64,7 @@ class KeyMerger(NamedTuple):
             raise RecordRefused("the record belongs to another key")
         has_ended = write.over_since(self.clock.time(now)) is not None
         outcome = self._compare(key, write, has_ended, now)
-        if outcome == "superseded" and self.noops is not None and not dry_run:
+        if outcome == "superseded" and not dry_run:
             self.noops.check(key, write, now)  # other peers may not know this deletion
         if dry_run or outcome in ("unchanged", "superseded"):
             return outcome
@@ -94,6 +94,6 @@ class KeyMerger(NamedTuple):
             return "superseded"
         if has_ended:
             return "deleted" if has_value else "remembered"
-        if self.noops is not None and self.noops.after(one_name(key), write.stamp, now):
+        if self.noops.after(one_name(key), write.stamp, now):
             return "superseded"
         return "replaced" if has_value else "added"

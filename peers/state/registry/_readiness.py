@@ -41,12 +41,17 @@ class Readiness:
     """Follows the core and the view's backlog; `changed` is called when the result differs."""
 
     def __init__(
-        self, mesh: Replication, view: RegistryView, changed: Callable[[], object]
+        self,
+        mesh: Replication,
+        view: RegistryView,
+        changed: Callable[[], object],
+        is_restoring_keys: Callable[[], bool],
     ) -> None:
         self._mesh = mesh
         self._view = view
         self._backlog = view.backlog
         self._changed = changed
+        self._is_restoring_keys = is_restoring_keys
         self.joined = mesh.joined
         """Whether it shows what it received when it joined, or has begun a mesh."""
         self.from_disk = False
@@ -55,8 +60,6 @@ class Readiness:
         """What it adds to the reasons of the core."""
         self.deadline = inf
         """The time at which `finish` must be called, even without a change."""
-        self.is_restoring: Callable[[], bool] = lambda: False
-        """Whether the key-value store still restores keys; the store sets it."""
         # When the core joined; infinite unless the records of that time are still read.
         self._arrived_at = inf
         self._has_disk = False
@@ -104,7 +107,7 @@ class Readiness:
             self.joined, self._arrived_at = False, inf
         elif not self.joined and not self.is_loading:
             self._arrived_at = now
-            if self._has_disk or self.is_restoring():
+            if self._has_disk or self._is_restoring_keys():
                 # Later in this turn, records from the disk end; that is a part of joining.
                 self.deadline = now
         self.from_disk &= self._has_disk or self.is_loading
@@ -134,7 +137,7 @@ class Readiness:
 
     def tick(self) -> None:
         """Note that the turn in which the core joined is over, unless keys still wait."""
-        if not self.is_restoring():
+        if not self._is_restoring_keys():
             self.deadline = inf
 
     def _update_reasons(self) -> bool:

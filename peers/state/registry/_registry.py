@@ -68,6 +68,7 @@ class Registry:
     an id.
     `families` read the records of other packages, by the first word of their keys.
     `readiness_changed` is called when `readiness` changes its reasons; the core has no event then.
+    `is_restoring_keys` delays readiness; a registry without a key-value store omits it.
     `drop_restored` drops the records of lost owners that `mesh` has only from a disk.
 
     Any thread may call `lookup`, `peek`, `knows` and `services`, since they only read references
@@ -85,6 +86,7 @@ class Registry:
         families: Mapping[str, Family] = MappingProxyType({}),
         notify: Notify = lambda _, __: None,
         readiness_changed: Callable[[], object] = lambda: None,
+        is_restoring_keys: Callable[[], bool] = lambda: False,
         drop_restored: Callable[[float], object] | None = None,
         quarantine: Quarantine = STRICT,
     ) -> None:
@@ -100,6 +102,7 @@ class Registry:
             families=families,
             notify=notify,
             readiness_changed=readiness_changed,
+            is_restoring_keys=is_restoring_keys,
             quarantine=quarantine,
         )
         self._view = inside.view

@@ -99,6 +99,7 @@ class RegistryObjects:
         families: Mapping[str, Family],
         notify: Notify,
         readiness_changed: Callable[[], object],
+        is_restoring_keys: Callable[[], bool],
         quarantine: Quarantine,
     ) -> None:
         self.quarantine = quarantine
@@ -145,7 +146,7 @@ class RegistryObjects:
             },
             quarantine=quarantine,
         )
-        self.readiness = Readiness(mesh, view, readiness_changed)
+        self.readiness = Readiness(mesh, view, readiness_changed, is_restoring_keys)
         for kind in (NoopKind.CLEAR, NoopKind.REPORT, NoopKind.REMOVE):
             tombstones.noops.arrived[kind] = partial(self._on_noop, kind)
         self.changes = ChangeNotifier(mesh, view, self.lost_services, self.readiness)

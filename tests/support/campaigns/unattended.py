@@ -50,7 +50,7 @@ _SMALL_CACHES = (
     "peers.state.kv._decider._PAIRS_KEPT",
     "peers.state.kv._keyspace._CHANGES",
     "peers.state.kv._placement._SETS",
-    "peers.state.kv._store.DECIDED_MOST",
+    "peers.state.kv._replica.DECIDED_MOST",
 )
 # In these hours no new peer lives for an hour, for longer than a deletion is remembered.
 _HECTIC_HOURS = range(12 * 24, 12 * 24 + 52)

@@ -12,7 +12,7 @@ from gossamer import BadInput, Changed, Unavailable
 from gossamer.gossip import Malformed, encode
 from gossamer.gossip.sync import QuestionCall
 from gossamer.peers.model import KV_VALUE_BYTES
-from gossamer.peers.state.kv import _decider, _store, compare_and_set
+from gossamer.peers.state.kv import _decider, _replica, _store, compare_and_set
 from gossamer.peers.state.kv._decider import SETTLE, Question, Result, Step
 from gossamer.testing import memory_mesh
 
@@ -251,7 +251,7 @@ async def test_each_peer_knows_the_first_result_of_a_request(autojump_clock):
 
 
 async def test_a_peer_remembers_a_limited_number_of_requests(monkeypatch, autojump_clock):
-    monkeypatch.setattr(_store, "DECIDED_MOST", 3)
+    monkeypatch.setattr(_replica, "DECIDED_MOST", 3)
     async with memory_mesh(1) as mesh:
         for number in range(5):
             await mesh.peers[0].kv.put(f"a{number}", "1", cas=0)

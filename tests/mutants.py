@@ -129,7 +129,7 @@ MUTANTS = (
         "pass",
     ),
     Mutant(
-        "a registration in reserve keeps its values",
+        "a standby keeps its values",
         "peers/state/registry/_reconcile.py",
         "        mine = self._follow(subject, entry, mine, now)\n",
         "",

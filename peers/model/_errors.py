@@ -57,7 +57,7 @@ class Conflict(GossamerError):
 class IdTaken(Conflict):
     """Another process has since registered an instance with the same service and id.
 
-    Lookups show the other instance. Yours stays in reserve, and its lease was renewed.
+    Lookups show the other instance. Yours stays a standby, and its lease was renewed.
     """
 
     def __init__(self, sentence: str, *, owner: str, address: str) -> None:

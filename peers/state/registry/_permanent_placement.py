@@ -2,14 +2,14 @@
 
 All copies of a registration have its stamp. So a removal or a later registration wins over all of
 them, and lookups show the same instance whichever copy they choose (`Rank`).
-The keeper is the owner that is here and has had its copy for the longest time. It runs the checks.
+The holder is the owner that is here and has had its copy for the longest time. It runs the checks.
 
-- If there is no keeper, the next peer in the `Succession` copies the record into its own part.
+- If there is no holder, the next peer in the `Succession` copies the record into its own part.
   Lookups show the copy of the absent owner meanwhile.
-- A new keeper whose checks fail asks others to take over; see `_permanent_trial.py`.
+- A new holder whose checks fail asks others to take over; see `_permanent_trial.py`.
 - If a part ends with the only copy, or only this peer's disk has one, the record stays in memory
-  under the owner `NO_PEER`, until there is a keeper.
-- Other copies, as after a partition or a restart, take the keeper's results, and are withdrawn.
+  under the owner `NO_PEER`, until there is a holder.
+- Other copies, as after a partition or a restart, take the holder's results, and are withdrawn.
   A peer at which the instance was registered again keeps its copy: it has acknowledged that.
 - A removal stays for two days (`ANY_PEER`). `_old_disk.py` decides about older disks.
 """
@@ -57,7 +57,7 @@ from ._write_api import with_override, with_owner
 _FIRST = 0.25
 # In seconds: the head start of the former owner in a trial.
 _HEAD_START = 0.5
-# In seconds. Other peers must have the keeper's copy before they lose this one.
+# In seconds. Other peers must have the holder's copy before they lose this one.
 _SPARE_FOR = 10.0
 # In seconds, until the next attempt after there was no room, or while records were unread.
 _FULL_FOR = 60.0
@@ -88,7 +88,7 @@ class PermanentInstances:
         self._notify = notify
         self._vacant: Deadlines[InstanceKey] = Deadlines()
         self._spare: Deadlines[InstanceKey] = Deadlines()
-        # The stamps of the instances that this peer is the keeper of.
+        # The stamps of the instances that this peer is the holder of.
         self._kept: dict[InstanceKey, int] = {}
         # The stamps of the copies from a disk that is older than any removal.
         self._old: dict[InstanceKey, int] = {}
@@ -110,7 +110,7 @@ class PermanentInstances:
 
     @property
     def has_own(self) -> bool:
-        """Whether this peer is the keeper of an instance."""
+        """Whether this peer is the holder of an instance."""
         return bool(self._kept)
 
     def awaits_handover(self, owner: str) -> bool:
@@ -195,11 +195,11 @@ class PermanentInstances:
             return
         self._has_seen_one = True
         best = self._best(subject, entry)
-        if NO_PEER in entry.records and (best is None or self._is_keeper(best[0])):
+        if NO_PEER in entry.records and (best is None or self._is_holder(best[0])):
             self._view.drop_orphan(subject, now)
         self._plan(subject, best, now)
         mine = entry.records.get(self._me)
-        if best is not None and mine is not None and self._is_keeper(best[0]):
+        if best is not None and mine is not None and self._is_holder(best[0]):
             self._take_results(subject, entry, mine, best[1], now)
 
     def tick(self, now: float) -> None:
@@ -227,15 +227,15 @@ class PermanentInstances:
         ]
         return (name := max(ranks).owner, entry.records[name]) if ranks else None
 
-    def _is_keeper(self, name: str) -> bool:
+    def _is_holder(self, name: str) -> bool:
         owner = self._view.owner(name)
         return owner is not None and owner.is_verified
 
     def _needs_successor(self, owner: str, record: Record) -> bool:
-        return not self._is_keeper(owner) or is_asked(self._me, owner, record)
+        return not self._is_holder(owner) or is_asked(self._me, owner, record)
 
     def _delay(self, subject: InstanceKey, owner: str, record: Record, now: float) -> float:
-        if not self._is_keeper(owner):
+        if not self._is_holder(owner):
             return self._succession.delay(subject, now)
         if is_former_owner(self._me, record):
             return 0.0
@@ -243,12 +243,12 @@ class PermanentInstances:
         return _HEAD_START + self._succession.delay((*subject, str(record.held_since)), now)
 
     def _is_spare(self, subject: InstanceKey, best: tuple[str, Record]) -> bool:
-        """Whether this peer has a copy that another keeper makes unnecessary."""
+        """Whether this peer has a copy that another holder makes unnecessary."""
         mine = self._own.get(subject)
         if mine is None or not mine.permanent or best[0] == self._me:
             return False
         is_promised = mine.stamp == best[1].stamp and self._own.provenance[subject].repeated > 0
-        return self._is_keeper(best[0]) and not is_promised
+        return self._is_holder(best[0]) and not is_promised
 
     def _plan(self, subject: InstanceKey, best: tuple[str, Record] | None, now: float) -> None:
         if best is None or not self._needs_successor(*best):
@@ -274,7 +274,7 @@ class PermanentInstances:
         (owner, theirs), mine = best, self._own.get(subject)
         if not self._needs_successor(owner, theirs):
             return
-        # An unread record may be the keeper's copy, or a removal.
+        # An unread record may be the holder's copy, or a removal.
         if not self._has_read_all(now):
             self._vacant.set(subject, now + _SOON + self._delay(subject, *best, now))
             return
@@ -285,8 +285,8 @@ class PermanentInstances:
         record = with_override(theirs, entry.decision())
         with suppress(RecordTooLarge):  # else the report's writer keeps it
             record = with_report(record, entry.report(theirs.place, theirs) or theirs.report)
-        # The longest holder wins, so the successor of a living keeper must seem to be earlier.
-        since = theirs.held_since - 1 if self._is_keeper(owner) else self._mesh.clock.time(now)
+        # The oldest copy wins, so the successor of a living holder must seem to be earlier.
+        since = theirs.held_since - 1 if self._is_holder(owner) else self._mesh.clock.time(now)
         record = on_trial(held_from(with_owner(record, owner, self._me), since), owner, theirs)
         try:
             self._own.check_capacity(subject)
@@ -305,11 +305,11 @@ class PermanentInstances:
         if not self._is_spare(subject, best):
             return
         if best[1].override_stamp < entry.records[self._me].override_stamp:
-            self._spare.set(subject, now + _SPARE_FOR)  # the keeper has not adopted it yet
+            self._spare.set(subject, now + _SPARE_FOR)  # the holder has not adopted it yet
         else:
             self._own.withdraw(subject, now)
 
-    # Lookups show this copy as soon as the keeper is gone, and earlier versions may do so now.
+    # Lookups show this copy as soon as the holder is gone, and earlier versions may do so now.
     def _take_results(
         self, subject: InstanceKey, entry: Entry, mine: Record, theirs: Record, now: float
     ) -> None:

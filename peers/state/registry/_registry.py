@@ -378,7 +378,7 @@ class Registry:
         Does nothing for an instance without a lease.
         Raises `NotFound`, also if it is unclear which address is meant; then the service should
         register again.
-        Raises `IdTaken` if another service has the id: this one stays in reserve, and its lease is
+        Raises `IdTaken` if another service has the id: this one stays a standby, and its lease is
         renewed.
         """
         self._advance_leases(now)
@@ -386,14 +386,14 @@ class Registry:
         if subject in self._view.draining:
             return
         self._inside.contests.check_heartbeat(subject, now)
-        # This includes an instance in reserve, since its service is alive.
+        # This includes a standby, since its service is alive.
         is_mine = self._own.renew(subject, now)
-        is_reserve = self._inside.rivals.above(subject) is not None
-        if is_reserve:
+        is_standby = self._inside.rivals.above(subject) is not None
+        if is_standby:
             self.finding.check_id(subject)
         if not self.readiness.joined:
             self._inside.heartbeats.broadcast(subject, now)
-        if is_mine and not is_reserve:
+        if is_mine and not is_standby:
             return
         shown = self.finding.shown(subject)
         if shown.ttl is None or self._inside.heartbeats.forward(

@@ -65,7 +65,7 @@ class Rivals:
             return
         self._known[subject] = state
         if above is not None and above.record.has_same_values(mine):
-            return  # a reserve copy, in case the other owner is lost
+            return  # a standby, in case the other owner is lost
         if above is not None:
             self._given_up += 1
         if not self.are_one(mine, rival):

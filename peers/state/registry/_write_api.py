@@ -285,9 +285,9 @@ class InstanceActions:
                 copy = on_trial(copy, shown.owner, theirs)
                 self._own.publish(subject, with_owner(copy, shown.owner, self._me), now)
         elif mine is None or not mine.has_same_values(record):
-            reserve = replace(with_report(theirs, report), stamp=standby_stamp(theirs.stamp))
-            reserve = with_owner(reserve, shown.owner, self._me)
-            self._own.publish(subject, reserve, now)
+            standby = replace(with_report(theirs, report), stamp=standby_stamp(theirs.stamp))
+            standby = with_owner(standby, shown.owner, self._me)
+            self._own.publish(subject, standby, now)
         self._own.repeat(subject, stamp, now)
         return True
 

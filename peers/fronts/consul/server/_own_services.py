@@ -138,7 +138,7 @@ class OwnServices:
         former = self._at_former_port(sent) if is_shared else []
         if has_ttl or (address is not None and not is_shared):
             # The client reports here from now on, so this peer must become the owner. It would
-            # only keep a reserve if the registration were equal to that at another peer.
+            # only keep a standby if the registration were equal to that at another peer.
             sent = sent._replace(kept={**sent.kept, "at": self._mark})
         # The new record may reach a peer before the end of its own, which must not give way.
         marked = sent._replace(kept={**sent.kept, "was": former[0].port}) if former else sent

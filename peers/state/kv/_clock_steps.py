@@ -66,11 +66,13 @@ class ClockSteps:
         """The time at which `tick` must be called next."""
         return self._due.next if self._stepped == self._clock.stepped else 0.0
 
-    def note_restored(self, write: Write, now: float) -> None:
-        """Note a write that this process did not make."""
-        if write.ends_ms is not None and self._clock.is_alone:
+    def note_received(self, write: Write, now: float) -> None:
+        """Note a write from another peer, or from an earlier life of this one."""
+        if write.ends_ms is None:
+            return
+        if self._clock.is_alone:
             self._restored.add(write.id)
-        elif write.ends_ms is not None and write.ends_ms <= self._clock.time(now):
+        elif write.ends_ms <= self._clock.time(now):
             self._expired_on_arrival.keep(write.id, now)
 
     def follow(self, now: float) -> None:

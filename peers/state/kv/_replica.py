@@ -136,7 +136,7 @@ class KeyReplica:
             if known is None or known.data != value:
                 write, is_unknown = read_write(write_id, value), not self.keyspace.history(name)
                 if owner != self._mesh.name:
-                    self._steps.note_restored(write, now)
+                    self._steps.note_received(write, now)
                 self._apply_write(name, write, now)
                 if is_unknown and self._may_be_deleted(owner, write):
                     self._returned.set(name, now + _RETURNED_FOR + self.placement.place(key, now))
@@ -202,7 +202,7 @@ class KeyReplica:
                     self.writer.end(key, history[0], now, is_conflict=True)
 
     def _restore_write(self, key: str, write: Write, now: float) -> None:
-        self._steps.note_restored(write, now)
+        self._steps.note_received(write, now)
         self._apply_write(key, write, now)
 
     def _apply_write(self, key: str, write: Write, now: float) -> None:

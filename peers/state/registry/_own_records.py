@@ -355,7 +355,9 @@ class OwnRecords:
     def follow_step(self) -> None:
         """Handle a step of the mesh's time: after one back, old repeats must not beat new calls."""
         step_ms, self._stepped = self._mesh.clock.stepped - self._stepped, self._mesh.clock.stepped
-        for subject, known in list(self.provenance.items()) if step_ms < 0 else ():
+        if step_ms >= 0:
+            return
+        for subject, known in list(self.provenance.items()):
             self.provenance.set(subject, repeated=corrected_stamp(known.repeated, step_ms))
 
     def counts(self) -> dict[str, int]:

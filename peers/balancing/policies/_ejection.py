@@ -5,8 +5,8 @@ instances have shown that the fault is its own; only that is counted and reporte
 
 1. Five consecutive failures block an instance. If working instances fail often too, as under bad
    requests or overload, it takes a streak that their failure rate cannot explain.
-2. It is ejected if others succeed meanwhile. If they fail too, and then recover, the requests were
-   at fault, and these failures are forgotten.
+2. It is ejected once ten calls to others have succeeded, and chance is ruled out. If they fail too,
+   and then recover, the requests were at fault, and these failures are forgotten.
 3. An instance that fails only some calls is ejected if its share of failures is significantly
    higher than that of the best instance. If that one then begins to fail, it needs the help:
    the ejection is undone, and this rule pauses.
@@ -38,9 +38,11 @@ _BASELINE_CALLS, _BASELINE_MOST = 20, 0.8
 # After this many consecutive failures of the whole service, one failure blocks an instance, so that
 # calls soon get through a large broken rank.
 _OUTAGE = 20
-# Rule 2: the successes of other instances that turn a block into an ejection, from half as many
-# as its failures.
+# Rule 2: the successes of other instances that make a block last, from half as many as its failures.
+# An ejection takes the second number: fewer occur by chance when bad requests begin.
 _WITNESSES, _WITNESSES_MOST = 3, 10
+# An ejection needs a streak this unlikely, since every failure is another occasion for one.
+_PROVEN = 1e-9
 
 # Rule 3. Counts decay with this time constant, in steps of a second.
 _MEMORY = 30.0
@@ -49,7 +51,9 @@ _COMPARED = 16
 # Equal instances exceed this G-statistic in 1 of 20,000 comparisons.
 _SIGNIFICANT = 15.0
 # Smaller differences are not worth an instance's capacity, however significant they are.
-_ODDS_RATIO, _LEAST_EXCESS, _LEAST_FAILURES = 3.0, 0.02, 3.5
+_ODDS_RATIO, _LEAST_EXCESS = 3.0, 0.02
+# As many as in rule 1, after a little decay.
+_LEAST_FAILURES = _STREAK - 0.5
 # The best instance needs help from this recent failure rate on, or half that of the ejected one.
 _OVERLOADED = 0.15
 
@@ -165,8 +169,8 @@ class Judge:
         # The failures since the last success of any instance.
         self._outage: dict[Record, int] = {}
         self._outage_failures = 0
-        # It is blocked, failed alone, and lacks only witnesses to be ejected.
-        self._suspect: Record | None = None
+        # They are blocked, and lack only the successes of others to be ejected.
+        self._suspects: dict[Record, None] = {}
         self._compares_from = -inf
 
     def record_of(self, target: Target) -> Record:
@@ -212,9 +216,8 @@ class Judge:
         else:
             self._witnesses += 1
         self._baseline *= 1 - 1 / _BASELINE_CALLS
-        suspect = self._suspect
-        if suspect is not None and self._has_witnesses(suspect) and self._is_unexplained(suspect):
-            self._eject(suspect, now)
+        if self._suspects:
+            self._judge_next_suspect(now)
 
     def fail(
         self, target: Target, now: float, seconds: float, error: str, targets: Collection[Target]
@@ -261,8 +264,11 @@ class Judge:
 
     def _judge_by_comparison(self, record: Record, now: float, targets: Collection[Target]) -> None:
         is_unexplained = self._is_unexplained(record)
-        if is_unexplained and self._has_witnesses(record):
+        if self._is_proven(record):
             self._eject(record, now)
+        elif is_unexplained and self._has_witnesses(record):
+            self._block(record, now, _FIRST)
+            self._suspects[record] = None
         elif is_unexplained or self._outage_failures > _OUTAGE:
             self._block_until_success(record, now)
         elif comparison := self._compare(record, now, targets):
@@ -282,10 +288,27 @@ class Judge:
         is_by_streak = self._health.eject_after is None and record.comparison is None
         if is_by_streak and self._chance_of(record) > _PLAUSIBLE:
             self._shorten(record, now)
-        elif self._witnesses > record.witnesses_before:
+        elif self._witnesses_of(record):
             self._eject(record, now)
         else:
             self._block_until_success(record, now)
+
+    def _judge_next_suspect(self, now: float) -> None:
+        """Judge the suspects in turn, so that a success costs the same for any number of them."""
+        suspect = next(iter(self._suspects))
+        del self._suspects[suspect]
+        if self._is_proven(suspect):
+            self._eject(suspect, now)
+        elif self._witnesses_of(suspect) < _WITNESSES_MOST:
+            self._suspects[suspect] = None  # otherwise only its trial can bring new evidence
+
+    def _is_proven(self, record: Record) -> bool:
+        """Return whether a streak is the instance's own fault."""
+        if not self._is_unexplained(record):
+            return False
+        if self._health.eject_after is not None:
+            return self._has_witnesses(record)
+        return self._witnesses_of(record) >= _WITNESSES_MOST and self._chance_of(record) < _PROVEN
 
     def _is_unexplained(self, record: Record) -> bool:
         if (limit := self._health.eject_after) is not None:
@@ -298,7 +321,10 @@ class Judge:
 
     def _has_witnesses(self, record: Record) -> bool:
         needed = min(max(_WITNESSES, record.streak / 2), _WITNESSES_MOST)
-        return self._witnesses - record.witnesses_before >= needed
+        return self._witnesses_of(record) >= needed
+
+    def _witnesses_of(self, record: Record) -> int:
+        return self._witnesses - record.witnesses_before
 
     def _compare(
         self, record: Record, now: float, targets: Collection[Target]
@@ -321,6 +347,9 @@ class Judge:
         best = min(others, key=lambda x: (x.counts.failures + 1) / (x.counts.calls + 2))
         if best.streak or not _is_worse(record.counts, best.counts, len(others)):
             return None
+        # Its counts may be older than the bad requests that both instances get now.
+        if _needs_help(best, record.counts.share):
+            return None
         return _Comparison(record.counts.share, best)
 
     def _undo_overload(self, failed: Record, now: float) -> None:
@@ -329,7 +358,7 @@ class Judge:
             return
         for record in list(self.blocked):
             share, best = record.comparison or (0.0, None)
-            if best is failed and failed.recent_failure_rate >= share / 2:
+            if best is failed and _needs_help(failed, share):
                 record.is_needed = True
                 self._restore(record, now)
                 self._compares_from = now + _MEMORY
@@ -358,7 +387,7 @@ class Judge:
             elif record.awaits_success:
                 self._shorten(record, now + _SOON)
                 if len(outage) == 1 and record.ejection is None:
-                    self._suspect = record
+                    self._suspects[record] = None
 
     def _raise_baseline(self, failures: int, now: float) -> None:
         """Count the failures of an instance that works, which may explain the streaks of others."""
@@ -400,8 +429,7 @@ class Judge:
         del self.blocked[record]
         record.blocked_until = min(record.blocked_until, record.blocked_at)
         record.is_on_trial = False
-        if self._suspect is record:
-            self._suspect = None
+        self._suspects.pop(record, None)
         self._health.version += 1
 
     def _eject(self, record: Record, now: float) -> None:
@@ -413,8 +441,7 @@ class Judge:
         record.backoff = min(2 * record.backoff or _FIRST, longest)
         self._block(record, now, record.backoff * (0.5 + self._health.rng.random() / 2))
         record.witnesses_before, record.is_needed = self._witnesses, False
-        if self._suspect is record:
-            self._suspect = None
+        self._suspects.pop(record, None)
         self._health.ejections += 1
         if is_new:
             record.ejection = Ejection(
@@ -424,14 +451,21 @@ class Judge:
 
     def _restore(self, record: Record, now: float) -> None:
         self._unblock(record)
-        record.streak, record.counts = 0, _Counts()
+        record.counts.forget_failures(record.streak)
+        record.streak = 0
         if record.ejection is None:
             return
+        record.counts = _Counts()
         record.ejection = record.comparison = None
         record.restored_at = now
         if not record.is_needed:
             record.warms_from = now
         self._health.report(record.instance, None)
+
+
+def _needs_help(best: Record, share: float) -> bool:
+    """Return whether the best instance now fails too often to replace one with this `share`."""
+    return best.recent_failure_rate >= max(_OVERLOADED, share / 2)
 
 
 def _describe(record: Record) -> str:

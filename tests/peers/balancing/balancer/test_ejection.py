@@ -16,6 +16,8 @@ from gossamer.peers.balancing.balancer import CallTable
 from gossamer.peers.model import ALL_REGIONS, Lookup, Traffic
 
 _SEEDS = range(int(os.environ.get("CASES", "24")))
+# In these, one instance gets an unlikely share of the bad requests.
+_UNLUCKY_SEEDS = 53, 113, 128, 138, 192, 205, 214, 223, 234, 292, 338, 382, 471, 491, 560
 _POLICIES = ["p2c", "least-outstanding", "weighted", "random", "round-robin", "peak-ewma"]
 _LATENCY = 0.1
 
@@ -138,19 +140,15 @@ def test_calls_reach_the_only_working_instance_in_any_rank_or_region(seed):
 
 
 @pytest.mark.long
-def test_requests_that_fail_everywhere_eject_nobody():
-    """When they begin, one instance may get a long streak by chance: in 1 of 100 cases."""
-    ejecting = []
-    for seed in _SEEDS:
-        rng = Random(seed)
-        number, share = rng.randint(2, 6), rng.choice([0.05, 0.2, 0.5, 0.8, 1.0])
-        service = Service(seed, instances(number), policy=rng.choice(_POLICIES[:-1]))
-        service.run(rng.choice([0, 30]), service.broken(()))
-        service.run(rng.choice([1, 40]), service.broken((), bad_requests=share))
-        assert_equal_shares(service.run(10, service.broken(()))[0], number)
-        if service.ejections:
-            ejecting.append(seed)
-    assert len(ejecting) <= len(_SEEDS) // 50, ejecting
+@pytest.mark.parametrize("seed", sorted({*_SEEDS, *_UNLUCKY_SEEDS}))
+def test_requests_that_fail_everywhere_eject_nobody(seed):
+    rng = Random(seed)
+    number, share = rng.randint(2, 6), rng.choice([0.05, 0.2, 0.5, 0.8, 1.0])
+    service = Service(seed, instances(number), policy=rng.choice(_POLICIES[:-1]))
+    service.run(rng.choice([0, 30]), service.broken(()))
+    service.run(rng.choice([1, 40]), service.broken((), bad_requests=share))
+    assert_equal_shares(service.run(10, service.broken(()))[0], number)
+    assert service.ejections == 0
 
 
 @pytest.mark.long
@@ -214,6 +212,13 @@ def test_eject_after_counts_consecutive_failures(eject_after, failures):
             if chosen.port == 1:
                 call.fail()
     assert service.balancer.statistics()["failures"] == failures
+
+
+def test_four_failures_eject_nobody_however_many_calls_succeed_elsewhere():
+    service, calls = Service(1, instances(2), policy="weighted"), count()
+    service.show([instance(1), instance(2, weight=20)])
+    service.run(20, lambda port: (0.0, "error" if port == 1 and next(calls) < 4 else "ok"))
+    assert (service.balancer.statistics()["failures"], service.ejections) == (4, 0)
 
 
 def test_an_early_cancellation_is_no_failure():

@@ -120,7 +120,7 @@ def test_operators_see_an_ejection_with_its_cause_until_a_new_registration():
         Register(peer)("orders", *services)
         assert "ejected" not in get("/v1/services/orders").json()
         services[0].status = 500
-        call(open_requests, peer, 12)
+        call(open_requests, peer, 20)
 
         cause = "5 consecutive calls failed (status 500)"
         for path in "services/orders", "services/orders?nearest", "summary/orders":

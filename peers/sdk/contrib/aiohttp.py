@@ -170,7 +170,7 @@ class _Connector(aiohttp.TCPConnector):
             _shortest(limits.total, limits.sock_read),
         )
         key = req.headers.get(KEY_HEADER)
-        described = Request(url.scheme, url.raw_path_qs, key, timeouts, self._tls_of(req))
+        described = Request(url.scheme, key, timeouts, self._tls_of(req))
         port = None if url.is_default_port() else url.port
         avoid = None if failure is None else failure.instance
         try:

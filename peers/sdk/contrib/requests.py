@@ -293,7 +293,7 @@ class _Adapter(HTTPAdapter):
             return None
         key = request.headers.get(KEY_HEADER)
         key = key.decode(errors="replace") if isinstance(key, bytes) else key
-        described = Request(url.scheme, request.path_url, key, _seconds_of(timeout), tls)
+        described = Request(url.scheme, key, _seconds_of(timeout), tls)
         try:
             return self._services.choose_instance(url.hostname, port, described)
         except GossamerError as error:

@@ -63,8 +63,6 @@ class Request(NamedTuple):
     """What balancing needs to know of a request, from any library."""
 
     scheme: str = "http"
-    path: str = "/"
-    """With the query."""
     key: str | None = None
     """The value of `KEY_HEADER`."""
     timeouts: tuple[float | None, ...] = ()
@@ -89,7 +87,7 @@ class Attempts:
         rules = balancer.traffic
         self._client = client
         self._balancer = balancer
-        self._key = request.path if request.key is None and client.needs_key else request.key
+        self._key = request.key
         self._timeouts = request.timeouts
         self._ends = None if rules.timeout is None else balancer._clock() + rules.timeout
         self._tried: list[Instance] = []
@@ -245,7 +243,6 @@ class ServiceCalls:
         self.retries = retries
         self.failure_statuses = read_failure_rule(is_failure, FAILURE_STATUSES)
         self.deadline = Deadline()
-        self.needs_key = balancing.get("policy") in ("ring", "maglev")
         self._route = route
         self._suffix = _read_suffix(suffix)
         self._peer = read_peer(peer)

@@ -66,7 +66,6 @@ class _Transport:
         timeouts = request.extensions.get("timeout", {})
         described = Request(
             url.scheme,
-            url.raw_path.decode(),
             request.headers.get(KEY_HEADER),
             (timeouts.get("connect"), timeouts.get("read")),
             (self._tls, name) if (name := request.extensions.get("sni_hostname")) else self._tls,

@@ -240,7 +240,7 @@ def test_a_response_that_the_inner_transport_has_read_ends_its_call(peer, pair):
 
 @all_clients
 @pytest.mark.parametrize("policy", ["ring", "maglev"])
-def test_requests_with_one_key_or_one_url_reach_one_instance(open_client, peer, pair, policy):
+def test_requests_with_one_key_reach_one_instance(open_client, peer, pair, policy):
     def reached(requests):
         for service in pair:
             service.asked.clear()
@@ -248,8 +248,7 @@ def test_requests_with_one_key_or_one_url_reach_one_instance(open_client, peer, 
             call(open_client, peer, 1, policy=policy, request=request)
         return sum(bool(service.asked) for service in pair)
 
-    assert reached([{"path": "/cart"}] * 8) == 1
-    assert reached({"path": f"/{number}"} for number in range(8)) == 2
+    assert reached([{"path": "/cart"}] * 24) == 2
     assert reached({"path": f"/{number}", "gossamer-key": "ann"} for number in range(8)) == 1
     assert reached({"gossamer-key": f"user-{number}"} for number in range(8)) == 2
 

@@ -252,8 +252,7 @@ class Balancer:
                 found = self._find_in(region=self._region or FAILOVER)
                 if rules.failover and self._region is None and self._rules.filter.is_subset:
                     found = self._for_subset(found, rules.failover)
-            if found.reasons:
-                _refuse_forked(found)
+            frozen_by = self._warn_if_forked(found) if found.reasons else ""
             pool = self._pool
             try:
                 target = pool.begin_call(found, now, key, names, rules.canary, failover, patience)
@@ -264,7 +263,19 @@ class Balancer:
                 if remote is None:
                     raise self._with_suggestion(error, found) from None
                 target = remote
-            return Attempt(pool, target, deadline, timeouts), now
+            return Attempt(pool, target, deadline, timeouts, frozen_by), now
+
+    def _warn_if_forked(self, found: Lookup) -> str:
+        """Return why a fork has frozen a lookup, if it has; its addresses may still work."""
+        forked = next((reason for reason in found.reasons if reason.code == "forked"), None)
+        if forked is None:
+            return ""
+        explanation = (
+            f"the addresses of {found.service!r} are no longer updated: {forked.text},"
+            " or use the handle of a web helper or of gossamer.client.attach"
+        )
+        self._results.warn_once(explanation)
+        return explanation
 
     def _with_suggestion(self, error: NoInstanceError, found: Lookup) -> NoInstanceError:
         # In tests of users, the peer may be an object with `lookup` alone.
@@ -346,17 +357,6 @@ class Balancer:
 _balancers: WeakSet[Balancer] = WeakSet()
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=Balancer._after_fork)
-
-
-def _refuse_forked(found: Lookup) -> None:
-    """Raise for a lookup that a fork has frozen: calls would go to old addresses for ever."""
-    for reason in found.reasons:
-        if reason.code == "forked":
-            raise NoInstanceError(
-                f"cannot call {found.service!r}: {reason.text}, or use the handle of a web"
-                " helper or of gossamer.client.attach",
-                field="peer",
-            )
 
 
 def _read_service(service: object, namespace: str | None) -> str:

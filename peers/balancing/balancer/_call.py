@@ -61,11 +61,27 @@ class Deadline:
 class Attempt:
     """A call in flight, and what is known about its end."""
 
-    __slots__ = ("deadline", "error", "instance", "pool", "target", "timed_out", "timeouts")
+    __slots__ = (
+        "deadline",
+        "error",
+        "frozen_by",
+        "instance",
+        "pool",
+        "target",
+        "timed_out",
+        "timeouts",
+    )
 
     def __init__(
-        self, pool: Pool, target: Target, deadline: Deadline, timeouts: tuple[float | None, ...]
+        self,
+        pool: Pool,
+        target: Target,
+        deadline: Deadline,
+        timeouts: tuple[float | None, ...],
+        frozen_by: str,
     ) -> None:
+        """`frozen_by` says why the address may be outdated; usually it is empty."""
+        self.frozen_by = frozen_by
         self.pool = pool
         self.target = target
         self.instance = target.instance
@@ -74,6 +90,15 @@ class Attempt:
         self.error = ""
         # With an unknown result, it means that the call was cancelled and may be late.
         self.timed_out = False
+
+    def explain(self, error: BaseException | None) -> None:
+        """Add to a connection error that the address may be outdated, and keep its type."""
+        if not self.frozen_by or error is None:
+            return
+        if isinstance(error, OSError) and error.strerror:
+            error.strerror = f"{error.strerror}; {self.frozen_by}"
+        else:
+            error.args = *error.args, self.frozen_by
 
     def finish(self, now: float, seconds: float, succeeded: bool | None) -> None:
         """Give the result to the pool; the caller has the pool's lock."""
@@ -140,6 +165,8 @@ class Call:
         succeeded: bool | None = not self._failed
         if error is not None and succeeded:
             attempt.error = type(error).__name__
+            if attempt.frozen_by:
+                error.add_note(attempt.frozen_by)  # the program's own exception keeps its text
             attempt.timed_out = is_cancellation(error) and not self._is_superseded
             succeeded = False if isinstance(error, Exception) else None
         self._balancer.end(attempt, self._began, succeeded)

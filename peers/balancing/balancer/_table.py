@@ -51,7 +51,14 @@ class Results:
         # also while the same thread has the lock.
         self.lock = RLock()
         self._balancers: dict[Hashable, object] = {}
+        self._has_warned = False
         self._all.add(self)
+
+    def warn_once(self, text: str) -> None:
+        """Log a warning, unless these results have had one."""
+        if not self._has_warned:
+            self._has_warned = True
+            _logger.warning("%s", text)
 
     def keep(self, options: Hashable, balancer: object) -> object:
         """Return the balancer with these options, which is the given one if there was none."""

@@ -118,6 +118,8 @@ class Attempts:
         self, failure: FailureKind, error: BaseException | None = None, *, timed_out: bool = False
     ) -> bool:
         """End the failed attempt, as `end` does; return whether to try the new `instance`."""
+        if failure is FailureKind.UNSENT and self._attempt is not None:
+            self._attempt.explain(error)
         self.end(failure, error, timed_out=timed_out)
         if not should_retry(
             failure,

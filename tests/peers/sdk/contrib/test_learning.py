@@ -17,6 +17,7 @@ import httpx
 import requests
 from real.command_line import gossamer
 from real.http_services import Register, http_services, rules
+from real.ports import free_port
 from samples.certificates import certificate_for
 
 from gossamer import BadInput, PeerConfig, as_async, run_in_thread
@@ -281,24 +282,43 @@ def test_what_could_never_work_is_refused_when_the_client_is_made(peer, make, fi
 
 @pytest.mark.processes
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no fork")
-def test_a_client_that_a_fork_has_frozen_says_so():
+def test_clients_that_a_fork_has_frozen_still_call_and_say_why_they_fail(pair):
     program = """
-import os, requests
+import asyncio, os, sys, aiohttp, httpx, requests
 from gossamer import PeerConfig, start_peer
+from gossamer.balance import Balancer
+from gossamer.contrib.aiohttp import connector
+from gossamer.contrib.httpx import transport
 from gossamer.contrib.requests import session
-from gossamer.peers import format_address
+
+async def with_aiohttp(url):
+    async with aiohttp.ClientSession(connector=connector(peer)) as client:
+        await client.get(url)
+
+def report(error_type, call, argument):
+    try:
+        call(argument)
+    except error_type as error:
+        print(error, flush=True)
+
 peer = start_peer(PeerConfig(bind="127.0.0.1:0", http=None))
-peer.register("orders", port=1, address="127.0.0.1")
-client = session(peer)
+peer.register("orders", port=int(sys.argv[1]), address="127.0.0.1")
+peer.register("moved", port=int(sys.argv[2]), address="127.0.0.1")
+client, balancer = session(peer), Balancer(peer, "orders")
 if os.fork():
     os.wait()
 else:
-    for name in "orders", "unknown":
-        try:
-            client.get(f"http://{name}/")
-        except requests.ConnectionError as error:
-            print(error, flush=True)
+    with balancer.call():
+        print(client.get("http://orders/").status_code, client.get("http://orders/").status_code)
+    report(requests.ConnectionError, client.get, "http://unknown/")
+    report(requests.ConnectionError, client.get, "http://moved/")
+    report(httpx.ConnectError, httpx.Client(transport=transport(peer)).get, "http://moved/")
+    report(aiohttp.ClientConnectorError, asyncio.run, with_aiohttp("http://moved/"))
     os._exit(0)
 """
-    printed = subprocess.check_output([sys.executable, "-c", program], text=True, timeout=60)
-    assert printed.count("this process was forked") == 2
+    command = [sys.executable, "-c", program, str(pair[1].port), str(free_port())]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=120, check=True)
+    statuses, *errors = result.stdout.splitlines()
+    assert statuses == "200 200"
+    assert ["this process was forked" in error for error in errors] == [True] * 4, result
+    assert result.stderr.count("'orders' are no longer updated") == 2

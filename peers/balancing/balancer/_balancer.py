@@ -46,7 +46,7 @@ from gossamer.peers.model import (
 
 from ._call import Attempt, Barred, Call, Deadline
 from ._hedge import Hedge, Slow
-from ._table import CallTable, Results
+from ._table import CallTable, Results, new_rng
 
 T = TypeVar("T")
 
@@ -144,7 +144,7 @@ class Balancer:
             distances=distances_of(peer) if policy == "nearest" else None,
         )
         self._clock = clock
-        self._rng = rng or Random()
+        self._rng = rng or new_rng(peer)
         self._deadline = Deadline()
         # A user's policy may have no hash; its id is unique while this balancer keeps it alive.
         same_policy = policy if isinstance(policy, str) else id(policy)

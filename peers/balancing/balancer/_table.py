@@ -30,6 +30,16 @@ def _keep(entries: dict[Hashable, _Value], key: Hashable, value: _Value, limit: 
     return kept
 
 
+def _owner_of(handle: Any) -> Any:
+    return handle._table_owner() if hasattr(type(handle), "_table_owner") else handle
+
+
+def new_rng(handle: object) -> Random:
+    """Return a generator for a balancer; the peer of a test mesh makes it repeatable."""
+    owner = _owner_of(handle)
+    return cast(Random, owner._new_rng()) if hasattr(type(owner), "_new_rng") else Random()
+
+
 class Results:
     """The results of calls to one service, under one set of failure rules."""
 
@@ -104,7 +114,7 @@ class CallTable:
     @classmethod
     def of(cls, handle: Any) -> "CallTable":
         """Return the table of a handle; all handles of a peer have the same one."""
-        owner = handle._table_owner() if hasattr(type(handle), "_table_owner") else handle
+        owner = _owner_of(handle)
         # In tests of users, the peer may be any object with `lookup`.
         attributes = getattr(owner, "__dict__", None)
         if not isinstance(attributes, dict):
@@ -123,7 +133,7 @@ class CallTable:
         key = service, eject_after, rules
         with _tables_lock:
             known = self._shared.get(key)
-            results = known or Results(peer, service, eject_after, self._clock, Random())
+            results = known or Results(peer, service, eject_after, self._clock, new_rng(peer))
             return _keep(self._shared, key, results, _RESULTS_LIMIT)
 
     def note_ejection(self, results: Results) -> None:

@@ -157,6 +157,7 @@ class Peer(Lookups, Actions, Broadcasting):
 
     def _after_fork(self) -> None:
         self._freeze(_FORKED)
+        self._balancer_seeds.seed()
         self._watches.after_fork()
         self._life.after_fork()
 

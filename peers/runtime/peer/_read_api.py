@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
+from copy import copy
 from random import Random
 from time import time
 from typing import TYPE_CHECKING, Unpack
@@ -95,6 +96,8 @@ class Lookups(Reading):
         self._doubted = DegradedAnswers(registry.snapshots, _STALLED, verified=True)
         self._life = life
         self._rng = rng
+        # A copy, so that making a balancer does not change what `choose` returns for a seed.
+        self._balancer_seeds = copy(rng)
         self._history = history
         self._rules = rules
         # Any thread may count: CPython lets no other one in between.
@@ -109,6 +112,10 @@ class Lookups(Reading):
     def _now(self) -> float:
         """For balancers: the time by this peer's clock, in any thread."""
         return self._life.now
+
+    def _new_rng(self) -> Random:
+        """For balancers: a generator that follows the seed of a test mesh."""
+        return Random(self._balancer_seeds.getrandbits(64))
 
     def _stop(self) -> None:
         self._freeze(_STOPPED)

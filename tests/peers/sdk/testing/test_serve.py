@@ -235,6 +235,16 @@ async def test_a_broken_release_is_marked_and_the_next_one_is_not(autojump_clock
         assert await outcome(client, "http://orders/") == 200
 
 
+async def test_a_seed_repeats_the_choices_of_clients(autojump_clock):
+    async def statuses(seed):
+        async with memory_mesh(2, seed=seed) as mesh, async_client(mesh.peers[0]) as client:
+            await mesh.serve(0, asgi(200), "orders")
+            await mesh.serve(1, asgi(500), "orders")
+            return [await outcome(client, "http://orders/") for _ in range(15)]
+
+    assert await statuses(1) == await statuses(1) != await statuses(2)
+
+
 async def test_health_checks_reach_the_application(autojump_clock):
     async with memory_mesh(1) as mesh:
         (peer,) = mesh.peers

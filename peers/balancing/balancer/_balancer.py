@@ -238,7 +238,7 @@ class Balancer:
     ) -> tuple[Attempt, float]:
         """Choose an instance, and count the call; for `Call` and the HTTP clients."""
         rules, deadline = self.traffic, deadline or self._deadline
-        patience = deadline.patience(timeouts)
+        patiences = deadline.patiences(timeouts)
         failover = None
         if rules.failover and self._region is None:
             failover = partial(self._other_regions, rules.failover)
@@ -255,11 +255,11 @@ class Balancer:
             frozen_by = self._warn_if_forked(found) if found.reasons else ""
             pool = self._pool
             try:
-                target = pool.begin_call(found, now, key, names, rules.canary, failover, patience)
+                target = pool.begin_call(found, now, key, names, rules.canary, failover, patiences)
             except NoInstanceError as error:
                 # The registry lists an instance that has died for some seconds more.
                 regions = failover() if failover and names and not isinstance(barred, Slow) else ()
-                remote = pool.begin_elsewhere(regions, now, key, names, patience)
+                remote = pool.begin_elsewhere(regions, now, key, names, patiences)
                 if remote is None:
                     raise self._with_suggestion(error, found) from None
                 target = remote

@@ -19,6 +19,8 @@ _INTERRUPTS = (GeneratorExit, KeyboardInterrupt, SystemExit)
 _SAME_DEADLINE = 1.5
 # In seconds. A shorter deadline says more about the caller than about the instance.
 _TELLING_DEADLINE = 0.25
+# A client is new until this many calls have ended.
+_FIRST_CALLS = 3
 
 
 @lru_cache(256)
@@ -28,32 +30,36 @@ def _round_timeouts(timeouts: tuple[float | None, ...]) -> tuple[int | None, ...
 
 
 class Deadline:
-    """The deadline that a client puts around its calls, as far as cancellations have shown it."""
+    """The deadline that a client puts around its calls, as far as cancellations have shown it.
 
-    __slots__ = ("seconds",)
+    A new client's deadline is unknown. So that clients that live for one request learn too, the
+    first calls of all clients share one more patience; later calls are not affected by it.
+    """
+
+    __slots__ = ("_ended_calls", "seconds")
 
     def __init__(self) -> None:
         self.seconds: float | None = None
+        self._ended_calls = 0
 
-    def patience(self, timeouts: tuple[float | None, ...]) -> Hashable:
-        """Return the patience of a call that the client has given these timeouts."""
+    def patiences(self, timeouts: tuple[float | None, ...]) -> tuple[Hashable, ...]:
+        """Return the patiences of a call that the client has given these timeouts."""
         if self.seconds is not None:
-            return _round_timeouts((*timeouts, self.seconds))
-        return _round_timeouts(timeouts) if timeouts else None
+            return (_round_timeouts((*timeouts, self.seconds)),)
+        usual = _round_timeouts(timeouts)
+        return (usual, ("new", usual)) if self._ended_calls < _FIRST_CALLS else (usual,)
 
-    def expire(self, seconds: float, timeouts: tuple[float | None, ...]) -> Hashable:
-        """Note a late cancellation; return the patience of the calls that should learn from it.
-
-        Clients without a known deadline learn from the first one of each client. So clients that
-        live for one request learn too, and an impatient one costs the others a single failure.
-        """
-        known, usual = self.seconds, self.patience(timeouts)
+    def expire(self, seconds: float, timeouts: tuple[float | None, ...]) -> tuple[Hashable, ...]:
+        """Note a late cancellation; return the patiences of the calls that should learn from it."""
+        known, of_new_clients = self.seconds, self.patiences(timeouts)[1:]
         if known is None or not known / _SAME_DEADLINE < seconds < known * _SAME_DEADLINE:
             self.seconds = seconds
-        return usual if known is None and seconds >= _TELLING_DEADLINE else self.patience(timeouts)
+        self._ended_calls += 1
+        return self.patiences(timeouts) + (of_new_clients if seconds >= _TELLING_DEADLINE else ())
 
     def outlast(self, seconds: float) -> None:
         """Note that a call has lasted this long without a cancellation."""
+        self._ended_calls += 1
         if self.seconds is not None and seconds > self.seconds * _SAME_DEADLINE:
             self.seconds = None
 
@@ -104,12 +110,14 @@ class Attempt:
         """Give the result to the pool; the caller has the pool's lock."""
         pool, deadline = self.pool, self.deadline
         if self.timed_out and succeeded is None and pool.is_late(seconds):
-            succeeded, patience = False, deadline.expire(seconds, self.timeouts)
+            succeeded, patiences = False, deadline.expire(seconds, self.timeouts)
         else:
-            patience = deadline.patience(self.timeouts)
+            patiences = deadline.patiences(self.timeouts)
+            if succeeded is False:
+                patiences = patiences[:1]  # it says nothing about the deadlines of new clients
             deadline.outlast(seconds)
         timed_out = self.timed_out and succeeded is False
-        pool.give(self.target, now, seconds, succeeded, self.error, timed_out, patience)
+        pool.give(self.target, now, seconds, succeeded, self.error, timed_out, patiences)
 
 
 class Recorder(Protocol):

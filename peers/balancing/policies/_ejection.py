@@ -14,7 +14,8 @@ instances have shown that the fault is its own; only that is counted and reporte
    as long. If all instances are blocked, each gets its trial within a second.
 
 With `eject_after`, that many consecutive failures replace rules 1 and 3. They eject at once,
-without a comparison, as long as at most half of the instances are ejected.
+without a comparison, as long as at most half of the instances are ejected, and for up to
+five minutes.
 
 The backoff follows Finagle's failure accrual, and the trial is a circuit breaker's half-open state.
 """
@@ -38,7 +39,7 @@ _BASELINE_CALLS, _BASELINE_MOST = 20, 0.8
 # After this many consecutive failures of the whole service, one failure blocks an instance, so that
 # calls soon get through a large broken rank.
 _OUTAGE = 20
-# Rule 2: the successes of other instances that make a block last, from half as many as its failures.
+# Rule 2: the successes of others that make a block last, from half as many as its failures.
 # An ejection takes the second number: fewer occur by chance when bad requests begin.
 _WITNESSES, _WITNESSES_MOST = 3, 10
 # An ejection needs a streak this unlikely, since every failure is another occasion for one.
@@ -438,6 +439,8 @@ class Judge:
             record.backoff = 0.0
         between_calls = _MEMORY / max(self._totals.calls, 1.0)
         longest = min(max(_LONG, _CALLS_PER_TRIAL * between_calls), _LONGEST)
+        if self._health.eject_after is not None:
+            longest = _LONGEST
         record.backoff = min(2 * record.backoff or _FIRST, longest)
         self._block(record, now, record.backoff * (0.5 + self._health.rng.random() / 2))
         record.witnesses_before, record.is_needed = self._witnesses, False
@@ -461,6 +464,9 @@ class Judge:
         if not record.is_needed:
             record.warms_from = now
         self._health.report(record.instance, None)
+
+
+Judges = tuple[Judge, ...]
 
 
 def _needs_help(best: Record, share: float) -> bool:
@@ -499,13 +505,19 @@ class ServiceHealth:
         self.version = 0
         """Grows whenever a block begins, ends early or changes."""
 
-    def timeouts_of(self, patience: Hashable, create: bool = False) -> Judge | None:
-        """Return the judge of timeouts for a patience; None if no such call has timed out."""
-        if len(self.timeouts) >= _PATIENCES_LIMIT and patience not in self.timeouts:
-            patience = None
-        if create and patience not in self.timeouts:
-            self.timeouts[patience] = Judge(self)
-        return self.timeouts.get(patience)
+    def judges_of(self, patiences: Iterable[Hashable], create: bool = False) -> Judges:
+        """Return the general judge, and those of the patiences with which a call has timed out."""
+        judges: Judges = (self.general,)
+        if not (self.timeouts or create):
+            return judges
+        for patience in patiences:
+            is_full = len(self.timeouts) >= _PATIENCES_LIMIT
+            key = None if is_full and patience not in self.timeouts else patience
+            if create and key not in self.timeouts:
+                self.timeouts[key] = Judge(self)
+            if (judge := self.timeouts.get(key)) and judge not in judges:
+                judges += (judge,)
+        return judges
 
     def ejected(self, now: float) -> list[Ejection]:
         """Return the instances that are ejected for any calls; any thread may ask."""

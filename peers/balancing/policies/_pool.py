@@ -5,7 +5,7 @@ A call gets its instance in these steps:
 1. Only instances that are routed, and that the filter selects, are candidates.
 2. Ejected ones are left out (`_ejection.py`), and of the others the best rank stays. If ejections
    have emptied the best rank, the regions of the failover rule compete with the next one.
-   If all are ejected, they all count as if none were.
+   If all are ejected, they all count as if none were ejected or marked as failing.
 3. A canary gets its share of the calls, and in each version the caller's own zone comes first.
 4. With the policy `nearest`, only the nearest stay. Of many, a caller always uses the same few.
 5. The policy chooses.
@@ -15,6 +15,7 @@ up. Lookups and the time come in: a pool reads no clock, and belongs to one thre
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
+from dataclasses import replace
 from math import inf
 from random import Random
 from typing import TYPE_CHECKING
@@ -33,7 +34,7 @@ from gossamer.peers.model import (
 )
 
 from ._chooser import ZoneGroup, nearest, nothing, spread
-from ._ejection import Judge, ServiceHealth
+from ._ejection import Judges, ServiceHealth
 from ._latencies import LatencyHistogram
 from ._picker import Picker, Target, WeightedDraw, name_of
 from ._policies import BITS, PickerMaker, hash_of
@@ -107,6 +108,12 @@ def _rank(target: Target) -> int:
     return rank_of(target.instance)
 
 
+def _rank_without_mark(target: Target) -> int:
+    """Return the rank for a time when all instances fail: the unmarked are no better then."""
+    instance = target.instance
+    return rank_of(replace(instance, failing=False) if instance.failing else instance)
+
+
 def _best_rank(targets: Iterable[Target]) -> int:
     return min(map(_rank, targets), default=ABSENT)
 
@@ -126,7 +133,7 @@ class _Prepared:
 class Pool:
     """Chooses instances for calls, and learns from their results.
 
-    A call's `patience` stands for its timeouts: calls with another one ignore its timeout.
+    A call's `patiences` stand for its timeouts: calls that share none of them ignore its timeout.
     """
 
     def __init__(self, rules: PoolRules, rng: Random, health: ServiceHealth | None = None) -> None:
@@ -139,8 +146,7 @@ class Pool:
         self._targets: dict[str, Target] = {}
         # Those of other regions, since a retry or a failover last needed them.
         self._remote: dict[str, Target] = {}
-        # By the judge of the calls' timeouts, if one has expired.
-        self._prepared: dict[Judge | None, _Prepared] = {}
+        self._prepared: dict[Judges, _Prepared] = {}
         self._usual_latency: float | None = None
         self.health = health or ServiceHealth(rules.failures, rng)
         self.latencies = LatencyHistogram()
@@ -156,7 +162,7 @@ class Pool:
         barred: Collection[str] = (),
         canary: Canary | None = None,
         failover: Callable[[], Iterable[Lookup]] | None = None,
-        patience: Hashable = None,
+        patiences: Sequence[Hashable] = (None,),
     ) -> Target:
         """Return the target of a call that begins now; `found` is the present lookup.
 
@@ -167,21 +173,21 @@ class Pool:
         health = self.health
         if found is not self._found or canary != self._canary:
             self._update(found, canary, now)
-        timeouts = health.timeouts_of(patience) if health.timeouts else None
-        prepared = self._prepared.get(timeouts) or self._prepared.setdefault(timeouts, _Prepared())
+        judges = health.judges_of(patiences)
+        prepared = self._prepared.get(judges) or self._prepared.setdefault(judges, _Prepared())
         if now >= (
             prepared.stale_at if prepared.version == health.version else prepared.rests_until
         ):
-            self._prepare(prepared, now, failover, timeouts)
+            self._prepare(prepared, now, failover, judges)
         if not prepared.pickers:
             raise nothing(found, self._rules.filter)
         picker = prepared.pickers[0 if prepared.lot is None else _draw_group(prepared.lot, key)]
         if barred:
-            target = self._pick_other(picker, now, key, barred, timeouts)
+            target = self._pick_other(picker, now, key, barred, judges)
         else:
             target = picker.pick(now, key)
             self.budget.call(now)
-        return self._begin(target, now, timeouts)
+        return self._begin(target, now, judges)
 
     def begin_elsewhere(
         self,
@@ -189,10 +195,10 @@ class Pool:
         now: float,
         key: str | None,
         barred: Collection[str],
-        patience: Hashable = None,
+        patiences: Sequence[Hashable] = (None,),
     ) -> Target | None:
         """Return a target in another region, for a retry that finds none in this one."""
-        timeouts = self.health.timeouts_of(patience)
+        judges = self.health.judges_of(patiences)
         regions = [
             untried
             for targets in self._meet_regions(answers)
@@ -200,9 +206,9 @@ class Pool:
         ]
         if not regions:
             return None
-        available = (self._available(targets, now, timeouts) for targets in regions)
+        available = (self._available(targets, now, judges) for targets in regions)
         target = self._pick_once(next(filter(None, available), regions[0]), now, key)
-        return self._begin(target, now, timeouts)
+        return self._begin(target, now, judges)
 
     def give(
         self,
@@ -212,7 +218,7 @@ class Pool:
         succeeded: bool | None,
         error: str = "",
         timed_out: bool = False,
-        patience: Hashable = None,
+        patiences: Sequence[Hashable] = (None,),
     ) -> None:
         """Record the end of a call with its duration; `succeeded` is None if that is unknown.
 
@@ -220,11 +226,9 @@ class Pool:
         """
         target.outstanding -= 1
         health = self.health
-        timeouts = health.timeouts_of(patience, timed_out) if timed_out or health.timeouts else None
         if succeeded:
-            health.general.succeed(target, now, seconds)
-            if timeouts is not None:
-                timeouts.succeed(target, now, seconds)
+            for judge in health.judges_of(patiences):
+                judge.succeed(target, now, seconds)
             target.measure(seconds, now)
             self.latencies.add(seconds)
             usual = self._usual_latency
@@ -233,10 +237,20 @@ class Pool:
         # A fast failure must not look like a fast answer; a late failure counts as a slow one.
         if seconds > target.latency:
             target.measure(seconds, now)
-        responsible = timeouts if timed_out else health.general
-        for judge in self._judges(timeouts):
-            if succeeded is False and judge is responsible:
-                self.failures += 1
+        if succeeded is None:
+            for judge in health.judges_of(patiences):
+                judge.abandon(target, now)
+            return
+        self.failures += 1
+        # `eject_after` counts errors and timeouts in one streak, which a judge of timeouts keeps.
+        counts_both = bool(health.eject_after)
+        general, *of_timeouts = health.judges_of(patiences, create=timed_out or counts_both)
+        if timed_out:
+            general.abandon(target, now)
+        else:
+            general.fail(target, now, seconds, error, self._targets.values())
+        for judge in of_timeouts:
+            if timed_out or (counts_both and general.record_of(target) not in general.blocked):
                 judge.fail(target, now, seconds, error, self._targets.values())
             else:
                 judge.abandon(target, now)
@@ -259,25 +273,18 @@ class Pool:
             "retries_refused": self.budget.refused,
         }
 
-    def _begin(self, target: Target, now: float, timeouts: Judge | None) -> Target:
-        general = self.health.general
-        if general.blocked:
-            general.begin(target, now)
-        if timeouts is not None:
-            timeouts.begin(target, now)
+    def _begin(self, target: Target, now: float, judges: Judges) -> Target:
+        for judge in judges:
+            if judge.blocked:
+                judge.begin(target, now)
         target.outstanding += 1
         self.calls += 1
         return target
 
-    def _judges(self, timeouts: Judge | None) -> list[Judge]:
-        return [self.health.general] if timeouts is None else [self.health.general, timeouts]
-
-    def _available(
-        self, targets: Iterable[Target], now: float, timeouts: Judge | None
-    ) -> list[Target]:
+    def _available(self, targets: Iterable[Target], now: float, judges: Judges) -> list[Target]:
         """Return the targets that are not blocked."""
         available = list(targets)
-        for judge in self._judges(timeouts):
+        for judge in judges:
             if judge.blocked:
                 available = [x for x in available if judge.record_of(x).blocked_until <= now]
         return available
@@ -288,7 +295,7 @@ class Pool:
         now: float,
         key: str | None,
         barred: Collection[str],
-        timeouts: Judge | None,
+        judges: Judges,
     ) -> Target:
         if any(each.name not in barred for each in picker.targets):
             return picker.pick_other(now, key, barred)
@@ -300,7 +307,7 @@ class Pool:
                 " are excluded: give up, or wait for one",
                 field="exclude",
             )
-        return self._pick_once(self._available(untried, now, timeouts) or untried, now, key)
+        return self._pick_once(self._available(untried, now, judges) or untried, now, key)
 
     def _pick_once(self, targets: list[Target], now: float, key: str | None) -> Target:
         """Run steps 2 to 5 for one retry."""
@@ -333,21 +340,21 @@ class Pool:
         prepared: _Prepared,
         now: float,
         failover: Callable[[], Iterable[Lookup]] | None,
-        timeouts: Judge | None,
+        judges: Judges,
     ) -> None:
-        rules, judges = self._rules, self._judges(timeouts)
+        rules = self._rules
         changes = [now + _DISTANCES_LAST] if rules.distances is not None else []
         local = list(self._targets.values())
         regions = [local]
-        available = self._available(local, now, timeouts)
+        available = self._available(local, now, judges)
         if failover is not None and _best_rank(available) > _best_rank(local):
             regions += self._meet_regions(failover())
-            available = min((self._available(x, now, timeouts) for x in regions), key=_best_rank)
+            available = min((self._available(x, now, judges) for x in regions), key=_best_rank)
             changes.append(now + _REGIONS_LAST)
         if not available:
             for judge in judges:
                 judge.retry_soon([target for targets in regions for target in targets], now)
-        best = keep_best(available or local, _rank)
+        best = keep_best(available, _rank) or keep_best(local, _rank_without_mark)
         if [target for target in best if target.warm_up(now, rules.slow_start)]:
             changes.append(now + rules.slow_start / _STEPS)
         changes += [judge.next_return(now) for judge in judges]

@@ -93,9 +93,8 @@ SCENARIOS = {
         is_sticky=rng.random() < 0.3,
     ),
     "bad network": lambda rng, size: Scenario(size, 8 * size, cut_paths=rng.randint(1, size)),
-    # Marks may remove half of the weight, so bad requests must not need over half of the capacity.
     "idle": lambda rng, size: Scenario(
-        size, rng.choice([0, 0.05, 0.3, 1]), load=0.4, bad_rate=rng.choice([0.5, 5, 15]),
+        size, rng.choice([0, 0.05, 0.3, 1]), bad_rate=rng.choice([0.5, 5, 15]),
         is_sticky=rng.random() < 0.3, seconds=400,
     ),
     "overload": lambda rng, size: Scenario(size, 16 * size, load=rng.choice([1.1, 1.5, 3])),

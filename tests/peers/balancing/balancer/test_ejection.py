@@ -5,14 +5,14 @@ import os
 from collections import Counter
 from dataclasses import replace
 from heapq import heappop, heappush
-from itertools import count
+from itertools import count, cycle
 from random import Random
 
 import pytest
 from samples.balanced import instance, lookup
 
 from gossamer.balance import Balancer
-from gossamer.peers.balancing.balancer import CallTable
+from gossamer.peers.balancing.balancer import CallTable, Deadline
 from gossamer.peers.model import ALL_REGIONS, Lookup, Traffic
 
 _SEEDS = range(int(os.environ.get("CASES", "24")))
@@ -212,6 +212,39 @@ def test_eject_after_counts_consecutive_failures(eject_after, failures):
             if chosen.port == 1:
                 call.fail()
     assert service.balancer.statistics()["failures"] == failures
+
+
+def test_eject_after_counts_errors_and_timeouts_in_one_streak():
+    service = Service(1, instances(2), policy="round-robin", eject_after=4)
+    balancer, timed_out = service.balancer, cycle([False, True])
+    for _ in range(40):
+        attempt, began = balancer.begin(None, ())
+        is_broken = attempt.instance.port == 1
+        attempt.timed_out = is_broken and next(timed_out)
+        balancer.end(attempt, began, not is_broken)
+    assert (balancer.statistics()["failures"], service.ejections) == (4, 1)
+
+
+def test_with_eject_after_ejections_grow_to_five_minutes():
+    service = Service(1, instances(2), rate=5, eject_after=5)
+    service.run(320, service.broken({1}))
+    assert service.run(300, service.broken({1}))[0][1] <= 2
+
+
+def test_deadlines_of_short_lived_clients_teach_new_clients_but_no_others():
+    service = Service(1, instances(2), policy="round-robin")
+
+    def call(client, patience):
+        attempt, began = service.balancer.begin(None, (), client)
+        latency = 0.4 if attempt.instance.port == 1 else 0.001
+        service.now += min(latency, patience)
+        attempt.timed_out = latency > patience
+        service.balancer.end(attempt, began, None if attempt.timed_out else True)
+        return attempt.instance.port
+
+    assert [call(Deadline(), 0.3) for _ in range(40)].count(1) == 5
+    patient = Deadline()
+    assert [call(patient, 30) for _ in range(9)].count(1) == 3
 
 
 def test_four_failures_eject_nobody_however_many_calls_succeed_elsewhere():

@@ -3,9 +3,9 @@
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from copy import copy
 from dataclasses import replace
 from functools import cached_property, partial
-from copy import copy
 from random import Random
 from time import time
 from typing import TYPE_CHECKING, Unpack

@@ -26,7 +26,7 @@ from vendors.eureka_programs import BUILD
 PROGRAMS = BUILD / "kubernetes" / "bin"
 _HOST = "127.0.0.1"
 _ADMIN = "admin-of-the-test"
-_START_LIMIT = 60.0
+_START_LIMIT = 180.0
 _ENDPOINT_CONTROLLERS = ("endpointslice", "endpointslice-mirroring")
 _WORKLOAD_CONTROLLERS = ("daemonset", "deployment", "disruption", "replicaset", "statefulset")
 
@@ -86,7 +86,9 @@ class ControlPlane:
                 self.host.call(connection.connect)
             connection.request(method, path, json.dumps(body), headers)
             answer = connection.getresponse()
-            said = json.loads(answer.read())
+            content = answer.read()
+            is_json = answer.headers.get_content_type() == "application/json"
+            said = json.loads(content) if is_json else content
         finally:
             connection.close()
         assert answer.status < 300, said
@@ -195,10 +197,12 @@ class ControlPlane:
         def answers() -> bool:
             assert self._api.poll() is None, (self.directory / "kube-apiserver.log").read_text()
             with suppress(OSError, AssertionError, ValueError):
+                # The controller manager exits if the server is unhealthy for 10 s.
+                self.ask("GET", "/readyz")
                 return bool(self.ask("GET", "/api/v1/namespaces/default"))
             return False
 
-        eventually(answers, _START_LIMIT, pause=0.1, what="the API server answers")
+        eventually(answers, _START_LIMIT, pause=0.5, what="the API server answers")
 
     def _run(self, program: str, *flags: str) -> subprocess.Popen[bytes]:
         with (self.directory / f"{program}.log").open("ab") as log:

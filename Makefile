@@ -99,7 +99,7 @@ release-check:
 
 .PHONY: outside-ci
 outside-ci: $(VENV)/.installed-test-all
-	GOSSAMER_LAB=1 $(BIN)/pytest $(WAITING) -m "outside_ci or only_lab"
+	GOSSAMER_LAB=1 $(BIN)/pytest $(WAITING) -m "outside_ci or only_lab" --ignore tests/interop
 
 long: $(VENV)/.installed-test-all
 	$(BIN)/pytest $(WAITING) -m long
@@ -135,6 +135,9 @@ OWN_INTEROP := $(wildcard $(addprefix tests/interop/test_,dashboard*.py web_serv
 
 interop-own: $(VENV)/.installed-test-all
 	$(BIN)/pytest -n 3 $(BY_FILE) $(OWN_INTEROP)
+
+DOCKER := $(CURDIR)/build/interop/docker/usr
+interop interop-all: export PATH := $(DOCKER)/bin:$(DOCKER)/sbin:$(PATH)
 
 interop: $(VENV)/.installed-test-all
 	@$(MAKE) --no-print-directory -C tests/interop -j 3 usual PYTHON="$(CURDIR)/$(BIN)/python"

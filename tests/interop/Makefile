@@ -12,7 +12,7 @@ PACKAGES := default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsm
 
 .PHONY: usual all tools helm
 
-usual: helm $(addprefix $(BUILD)/,.java .clients kubernetes consul-client envoy \
+usual: helm $(addprefix $(BUILD)/,.java .clients kubernetes docker consul-client envoy \
 	nacos-python-0.1.17 nacos-python-3.2.0)
 
 all: usual $(BUILD)/coredns $(BUILD)/web-servers
@@ -80,6 +80,13 @@ $(BUILD)/kubernetes: | tools
 	@if command -v micromamba >/dev/null 2>&1; then echo "Installing the servers of Kubernetes ..."; \
 		$(CONDA) --prefix "$(abspath $@)" kubernetes-server kubernetes-client etcd >/dev/null || { rm -rf $@; exit 1; }; \
 	else echo "There is no micromamba, so nothing is tried with Kubernetes."; fi
+
+# Unpacked, since an installation would start a daemon, or replace the host's.
+$(BUILD)/docker:
+	@if command -v apt-get >/dev/null 2>&1; then echo "Unpacking Docker ..."; mkdir -p $@; \
+		(cd $@ && apt-get download -qq docker.io containerd tini \
+		&& for package in *.deb; do dpkg -x $$package . || exit 1; done && rm *.deb) || { rm -rf $@; exit 1; }; \
+	else echo "There is no apt-get, so only a dockerd on the PATH is tried."; fi
 
 helm: $(BUILD)/helm
 	@:

@@ -1,8 +1,8 @@
 """A real dockerd that stops and starts again; the test needs root.
 
 The daemon has its own socket, storage and namespaces, so it does not disturb one of the host.
-Debian's packages need no installation: unpack docker.io, containerd and tini with `dpkg -x`, and
-put their usr/bin and usr/sbin on the PATH.
+`make interop` unpacks Debian's packages into build/interop/docker, and puts its usr/bin and
+usr/sbin on the PATH.
 """
 
 import json

@@ -267,16 +267,15 @@ class SecretFiles:
 
 
 def _is_of_fs_group(status: os.stat_result) -> bool:
-    """Whether this user's file has mode 0660, with a group of this user and of no other one.
+    """Whether a file has mode 0660, with a group of this user and of no other one.
 
-    Kubernetes gives the files on a volume this mode and the pod's `fsGroup`.
+    Kubernetes gives the files on a volume this mode and the pod's `fsGroup`, whoever owns them.
     """
     import grp
     import pwd
 
     user, group = os.geteuid(), status.st_gid
-    is_own = status.st_uid == user and group in (os.getegid(), *os.getgroups())
-    if not is_own or stat.S_IMODE(status.st_mode) != 0o660:
+    if group not in (os.getegid(), *os.getgroups()) or stat.S_IMODE(status.st_mode) != 0o660:
         return False
     try:
         members = grp.getgrgid(group).gr_mem

@@ -139,19 +139,22 @@ def test_digest_may_let_a_group_read_its_file() -> None:
             path.chmod(mode)
             with another_user(12345):
                 assert read_key_file(path).use == 1
-        for mode in (0o660, 0o444):
+        for mode in (0o664, 0o444):
             path.chmod(mode)
             with another_user(12345), pytest.raises(ConfigError, match=f"mode {mode:04o}"):
                 read_key_file(path)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
-@pytest.mark.parametrize(("group", "is_accepted"), [(12345, True), (12346, False)])
-def test_the_peers_own_group_may_write_as_after_fs_group(group, is_accepted):
+@pytest.mark.parametrize(
+    ("owner", "group", "is_accepted"),
+    [(12345, 12345, True), (0, 12345, True), (12345, 12346, False)],
+)
+def test_the_peers_own_group_may_write_as_after_fs_group(owner, group, is_accepted):
     with TemporaryDirectory() as place:
         Path(place).chmod(0o755)
         path = write(Path(place, "mesh.key"), GOOD, 0o660)
-        os.chown(path, 12345, group)
+        os.chown(path, owner, group)
         expectation = nullcontext() if is_accepted else pytest.raises(ConfigError, match="0660")
         with another_user(12345), expectation:
             assert read_key_file(path).use == 1

@@ -37,6 +37,8 @@ _SLEWED = 1 / 8
 _GREETING_DELAY = 30.0
 # In seconds: for how long acks say that this host's clock was set.
 _RECENTLY = 600.0
+# In seconds: for how long after a clock was set a peer collects the others more often.
+_SETTLING = 20.0
 
 
 class MeshClock:
@@ -54,6 +56,7 @@ class MeshClock:
         self._moved = 0.0
         self._moved_at = -inf
         self._was_set = False
+        self._settles_at = -inf
         # Number of clocks to receive again before the median can be trusted, since one was set.
         self._doubted = 0
         self.slewing = 0.0
@@ -87,7 +90,7 @@ class MeshClock:
             self._mesh, self._ahead, self.slewing = own, 0.0, 0.0
         elif abs(moved) > _STEP:
             self._moved, self._moved_at = self._moved + moved, now
-            self._note_set(None, moved)
+            self._note_set(None, moved, now)
             self._correct()
 
     def wake(self, seconds: float) -> None:
@@ -106,6 +109,10 @@ class MeshClock:
     def was_set(self, now: float) -> bool:
         """Whether this host's clock has moved recently, and not because the host slept."""
         return now < self._moved_at + _RECENTLY
+
+    def is_settling(self, now: float) -> bool:
+        """Whether any clock was just set, so that the others may follow."""
+        return now < self._settles_at
 
     def time(self, now: float) -> int:
         """Return the time of the mesh."""
@@ -181,7 +188,7 @@ class MeshClock:
             if own > _STEP and abs(moved - own) <= _STEP and not was_set:
                 self._wake(own, name)
             elif abs(moved) > _STEP:
-                self._note_set(name, moved)
+                self._note_set(name, moved, when)
         self._correct()
 
     def forget(self, name: str) -> None:
@@ -189,8 +196,9 @@ class MeshClock:
         if self._clocks.pop(name, None) is not None and len(self._clocks) + 1 < _LEAST:
             self._guide, self._ahead = None, self._mesh - self._own
 
-    def _note_set(self, name: str | None, moved: float) -> None:
+    def _note_set(self, name: str | None, moved: float, now: float) -> None:
         """Advance evenly although a clock was set; wait for the other clocks, which may follow."""
+        self._settles_at = now + _SETTLING
         self._was_set = True
         self._doubted = len(self._clocks)
         if name == self._guide:

@@ -244,6 +244,9 @@ class Prober(Component):
             when = sum(round_trip) / 2
             self._clock.record(source, ack.clock, when, between=round_trip, was_set=ack.was_set)
             self._signals.clock_heard(source, now)
+            if self._clock.is_settling(now):  # so that all peers correct the mesh's time together
+                self._urgent.draw()
+                self._urgent.start(now)
 
     def on_ack(self, sequence: int, source: str, epoch: int, now: float) -> None:
         """Handle the target's answer."""
@@ -416,7 +419,8 @@ class Prober(Component):
             probe.timers.append(self._timers.at(probe.ends_at, partial(self._conclude, probe)))
         probe.timers.append(self._timers.at(now + timeout, partial(self._ask_others, probe)))
         self._periods += 1
-        asks = self._periods % _CLOCK_PERIODS == 0 or not self._clock.is_sure
+        needs_clocks = not self._clock.is_sure or self._clock.is_settling(now)
+        asks = needs_clocks or self._periods % _CLOCK_PERIODS == 0
         ping = Ping(probe.sequence, row.name, PingFlags.CLOCK if asks else 0)
         if in_turn:
             ping.coordinates = self._coordinates.ask(row)

@@ -108,7 +108,7 @@ long: $(VENV)/.installed-test-all
 LOWEST := tests/gossip/messages tests/gossip/envelope tests/peers/system/http \
 	tests/peers/runtime/encryption tests/peers/fronts/dns/test_answers.py \
 	tests/peers/sdk tests/peers/balancing/balancer tests/peers/runtime/health \
-	tests/peers/test_asyncio.py tests/peers/test_thread.py \
+	tests/peers/features/embedding/test_asyncio.py tests/peers/features/embedding/test_thread.py \
 	tests/cli/test_usage.py tests/cli/commands/test_lookup.py
 
 lowest: $(VENV)-lowest/.installed
@@ -188,7 +188,7 @@ reality: $(VENV)/.installed-test
 
 # The same as in `make test-all`, five times as often; it takes two minutes, and tells what has grown.
 embed-leaks: $(VENV)/.installed-test
-	@GOSSAMER_STARTS=$${STARTS:-1000} $(BIN)/pytest -rP tests/peers/test_leaks.py
+	@GOSSAMER_STARTS=$${STARTS:-1000} $(BIN)/pytest -rP tests/peers/features/embedding/test_leaks.py
 
 clean:
 	rm -rf $(VENV) $(VENV)-lowest build dist src/*.egg-info .mypy_cache .pytest_cache .ruff_cache .hypothesis

@@ -288,7 +288,7 @@ class ChangedFields(_Values, total=False):
 # To add a field, write its check in `_validation.py`, and call it in `registry/_record_builder.py`.
 # Add it with a default at the end of `RecordExtensions` (`records/_extensions.py`), and as a
 # property of `Record`, since the 14 items before are frozen; then to `Instance`, `InstanceJson`
-# and `REGISTERED_FIELDS`. tests/peers/test_fields.py finds the comparisons that lack it.
+# and `REGISTERED_FIELDS`. The tests in `test_fields.py` find the comparisons that lack it.
 class RegistrationFields(_Values, total=False):
     """The keyword arguments of methods such as `peer.register("orders", port=8080)`.
 

@@ -33,7 +33,7 @@ GUARDS = {
     "The later decision wins": (
         _HISTORIES,
         "peers/state/kv/test_merge.py",
-        "peers/test_compare_and_set.py::test_no_addition_is_lost[each is killed]",
+        "peers/features/keys/test_compare_and_set.py::test_no_addition_is_lost[each is killed]",
     ),
     "Each entry has a lifetime": (
         _HISTORIES,
@@ -51,7 +51,7 @@ GUARDS = {
     "A response is marked": (
         "mesh/test_small_worlds.py::test_what_was_acknowledged_holds_or_the_answer_is_degraded",
         "peers/state/registry/test_partitions.py",
-        "peers/test_seed_restarts.py::test_restarted_seeds_give_no_unmarked_empty_response",
+        "peers/features/membership/test_seed_restarts.py::test_restarted_seeds_give_no_unmarked_empty_response",
     ),
     "Programs of released versions keep working": (
         "promises/test_first_version.py",
@@ -73,8 +73,8 @@ GUARDS = {
 _LOST_WRITES = (
     "lab/test_procedures.py",
     "lab/test_quorum.py",
-    "peers/test_compare_and_set.py",
-    "peers/test_group_commit.py",
+    "peers/features/keys/test_compare_and_set.py",
+    "peers/features/keys/test_group_commit.py",
     "promises/test_stored.py",
     "promises/test_stored_6fc8d742.py",
     "promises/test_stored_7790b951.py",

@@ -72,6 +72,22 @@ def test_an_instance_that_fails_every_call_is_ejected(peers: Peers, shop: Shop) 
     eventually(lambda: caller.hears("a", "b"), LIMIT)
 
 
+@outside_ci
+def test_calls_leave_a_marked_instance_until_most_are_marked(peers: Peers, shop: Shop) -> None:
+    xds = free_address()
+    peer = peers.start("peer", "--xds", xds)
+    register(peer, *shop.instances("a", "b", "c"))
+    caller = shop.caller(xds)
+    eventually(lambda: caller.hears("a", "b", "c"), LIMIT)
+    for name, serving in ("c", "ab"), ("a", "ab"), ("b", "abc"):
+        assert peer.ask("PUT", f"{PATH}/{name}/failing", {"expires": 600})[0] == 200
+        eventually(lambda serving=serving: caller.hears(*serving), LIMIT)
+    peer.ask("DELETE", f"{PATH}/a/failing")
+    peer.ask("DELETE", f"{PATH}/c/failing")
+    eventually(lambda: caller.hears("a", "c"), LIMIT)
+    assert caller.end() == ([], [])
+
+
 def test_a_canary_comes_and_goes(peers: Peers, shop: Shop) -> None:
     """No call fails while its share changes; the others get all calls before it has an instance."""
     xds, key = free_address(), "gossamer/traffic/orders"

@@ -15,7 +15,9 @@ from urllib.request import Request, urlopen
 import pytest
 from real.namespaces import unavailable
 from real.needed import only_all
+from real.ports import free_port
 from real.processes import Peers, eventually
+from real.web_servers import documented, servers_in
 from vendors.gateway_programs import DEPLOY, LIMIT, PROGRAMS, Edge, Kind, Load, Site, find_program
 
 from gossamer.cli.gateways._output_file import OutputFile
@@ -130,6 +132,28 @@ async def test_nginx_refuses_one_instance_and_takes_the_others(tmp_path: Path) -
     ((subject, why),) = template.left_out.items()
     assert subject == ("orders", unknown.id)
     assert "host not found" in why
+
+
+@only_all
+def test_a_helper_lingers_until_nginx_has_left_it(site: Site, tmp_path: Path) -> None:
+    """nginx would hide a refused connection by a retry, so the test reads what it has tried."""
+    if find_program("nginx-file") is None:
+        pytest.skip("needs nginx")
+    port, seed = free_port(), site.peers[1].gossip
+    (tmp_path / "shop.py").write_text(documented("asgi", "orders", str(port), seed))
+    site.open_gateway("nginx-file")
+    load, tried = Load(site.port), set()
+
+    def has_ended() -> bool:
+        tried.add(load.ask("X-Tried"))
+        return server.poll() is not None
+
+    with servers_in(tmp_path) as start:
+        server = start("uvicorn", "shop:app", "--port", str(port))
+        eventually(lambda: load.works() and f":{port}" in load.ask("X-Tried"), LIMIT, pause=0.05)
+        server.terminate()
+        eventually(has_ended, LIMIT, pause=0.01)
+    assert not [addresses for addresses in tried if "," in addresses]
 
 
 @only_all

@@ -462,6 +462,7 @@ async def _live(
 
     from gossamer.peers import GossamerError, Unavailable, collect_rarely, open_peer
     from gossamer.peers.runtime.peer import follow_settings, restart_grace
+    from gossamer.peers.system.process import installation
 
     # Under `nohup` the signal is ignored, and the peer outlives its terminal.
     ends_with_terminal = signal.getsignal(signal.SIGHUP) != signal.SIG_IGN and _has_terminal()
@@ -491,6 +492,7 @@ async def _live(
                         with trio.move_on_after(_BRIDGE_START), suppress(Unavailable):
                             await peer.joined()
                     _announce(peer, as_json)
+                    installation.preserve()
                     with suppress(Unavailable):  # it has stopped already
                         await peer.settled()
                     await peer.left()

@@ -173,7 +173,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} met a mesh of another id, and set aside data that this mesh lacks."
+          summary: "{{ $labels.instance }} has data of an old snapshot or an earlier mesh that this mesh lacks."
           action: Run "gossamer info" at this peer, then the "gossamer snapshot restore DIR --merge" that it names.
 
       - alert: GossamerFewDescriptors

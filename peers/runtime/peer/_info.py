@@ -360,7 +360,7 @@ DISK = (
     gauge(
         "disk_unmerged",
         "directories",
-        "Data that this peer set aside when it met a mesh of another id, and that this mesh lacks.",
+        "Data of an old snapshot or an earlier mesh that this peer has, and this mesh lacks.",
     ),
 )
 

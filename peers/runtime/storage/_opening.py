@@ -26,7 +26,15 @@ from gossamer.peers.model import ConfigError
 from gossamer.peers.state.disk import SavedState, StoredState, disk_age, mesh_of
 from gossamer.peers.system.log import logger
 
-from ._data_directory import RESTORED, UNKNOWN_AGE, DataDirectory, kept_mesh, kept_sign
+from ._data_directory import (
+    RESTORED,
+    STATE,
+    UNKNOWN_AGE,
+    DataDirectory,
+    kept_mesh,
+    kept_sign,
+    write_sign,
+)
 from ._database import (
     NAME,
     RegistryFile,
@@ -147,6 +155,32 @@ _PLACE = "earlier-mesh-"
 # A host that often changes between meshes must not fill its disk.
 PLACES_LIMIT = 16
 UNMERGED = "unmerged"
+OLD_SNAPSHOT = "old-snapshot"
+# In seconds: a little less than the age at which a running mesh stops trusting a disk.
+_OLD = 45 * 3600
+
+
+def keep_old_snapshot(directory: Path, signed: float | None) -> None:
+    """Copy restored data, of which the peer will drop what its mesh may have deleted."""
+    place = directory / OLD_SNAPSHOT
+    if (place / UNMERGED).exists():
+        return
+    shutil.rmtree(place, ignore_errors=True)  # an interrupted copy
+    try:
+        place.mkdir(mode=0o700)
+        for path in (*files_of(directory / NAME), directory / STATE):
+            shutil.copy(path, place)
+        if signed is not None:
+            write_sign(place, signed)
+        (place / UNMERGED).touch(mode=0o600)
+    except OSError as error:
+        shutil.rmtree(place, ignore_errors=True)
+        logger.warning(
+            "%s cannot be written (%s): to see what the mesh lacks of the restored data, run"
+            " 'gossamer snapshot restore FILE --merge --dry-run'",
+            place,
+            error.strerror,
+        )
 
 
 def set_mesh_aside(
@@ -175,6 +209,7 @@ def set_mesh_aside(
         if path.exists():
             path.replace(place / path.name)
     (directory / RESTORED).unlink(missing_ok=True)
+    shutil.rmtree(directory / OLD_SNAPSHOT, ignore_errors=True)  # `place` is reported instead
     storage.is_of_another = False
     storage.catch_up()
     logger.warning(
@@ -243,6 +278,8 @@ class EarlierLife(NamedTuple):
                     f"data directory {directory} belongs to another cluster, and its records cannot"
                     f" be moved ({error.strerror}): choose another with the setting data_dir",
                 ) from error
+        elif storage.is_restored and age > _OLD and files_of(directory / NAME):
+            await worker.do(partial(keep_old_snapshot, directory, storage.signed))
         try:
             file, kept = await worker.do(partial(open_file, directory))
             ids = mesh_of(kept)

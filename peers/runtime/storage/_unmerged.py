@@ -1,11 +1,15 @@
-"""Reports data that a peer set aside although nobody meant it to change its mesh.
+"""Reports data that an operator expects in the mesh, but that the peer did not bring in.
 
-That happens to a restored directory, or to one whose seeds are unchanged, if the other peers have
-started empty and founded a new mesh. The data has a marker file until the mesh has its keys and
-permanent instances, or an operator deletes it.
+- A restored directory, or one whose seeds are unchanged, is set aside if the other peers have
+  started empty and founded a new mesh.
+- An old snapshot adds nothing to a mesh that has run on, since that may have deleted it.
+
+The data has a marker file until the mesh has its keys and permanent instances, or an operator
+deletes it.
 """
 
 import shlex
+import shutil
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -14,7 +18,7 @@ import trio
 
 from gossamer.peers.model import FailingComponent
 
-from ._opening import UNMERGED
+from ._opening import OLD_SNAPSHOT, UNMERGED
 
 
 class UnmergedData:
@@ -45,18 +49,28 @@ class UnmergedData:
         self.places = tuple(path for path in self.places if path != place)
         with suppress(OSError):  # the next start compares it again
             (place / UNMERGED).unlink()
+        if place.name == OLD_SNAPSHOT:
+            shutil.rmtree(place, ignore_errors=True)  # only a copy
 
     @property
     def trouble(self) -> FailingComponent | None:
         """As `ReportsProblems.trouble`."""
         if places := self.places:
-            reason = (
-                "this peer joined a mesh of another id, and set its data aside: run 'gossamer"
-                f" snapshot restore {shlex.quote(str(places[0]))} --merge', or delete that"
-                " directory to discard it"
-            )
+            reason = _describe(places[0])
         elif self._is_expected():
             reason = "this peer joined a mesh of another id, and is setting its data aside"
         else:
             return None
         return FailingComponent("restore", True, len(places) or 1, self._since, reason)
+
+
+def _describe(place: Path) -> str:
+    command = f"gossamer snapshot restore {shlex.quote(str(place))} --merge"
+    if place.name == OLD_SNAPSHOT:
+        advice = (
+            "this peer was restored from an old snapshot, and leaves out what the mesh may have"
+            f" deleted since: run '{command}' to list that, and add --force to restore it"
+        )
+    else:
+        advice = f"this peer joined a mesh of another id, and set its data aside: run '{command}'"
+    return f"{advice}, or delete that directory to discard it"

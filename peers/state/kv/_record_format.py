@@ -212,6 +212,11 @@ class Write:
             return False
         return other.id == self.base or has_seen(self.context, other.context, other.stamp)
 
+    def withholds(self, other: "Write") -> bool:
+        """Whether this deletion is no user's, but hides a value from an old disk as a conflict."""
+        is_just_above = self.written_ms == other.written_ms
+        return self.is_deletion and is_just_above and other.id in self.kept_conflicts
+
     def over_since(self, time_ms: int) -> int | None:
         """Return when the key ended, by this deletion or its time to live; None if it has not."""
         if self.is_deletion:

@@ -177,26 +177,42 @@ class Writer:
 
         Raises `Unavailable` if this peer is full.
         """
-        history, value = self._keyspace.history(key), write.show(key).value
-        stamp = min(write.stamp + 1, STAMP_LIMIT)
-        copy = make_write(
+        value = write.show(key).value
+        copy = self._copy(key, write, value, after=write, ends_ms=ends_ms, now=now)
+        self._publish_all(_records_of(key, copy, value), now, [record_key(key, write.id)])
+
+    def restore(self, key: str, write: Write, chunks: Mapping[str, bytes], now: float) -> None:
+        """Publish a write from a backup; raises the errors of `check_capacity`.
+
+        It stays unchanged, unless `end` has made it a conflict; then a copy follows that deletion.
+        """
+        value = b"".join(chunks[chunk_key(digest)] for digest in write.chunks)
+        value = value or write.show(key).value
+        self.check_capacity([Draft(key, value, write.content_type, None)])
+        records = {**chunks, record_key(key, write.id): write.data}
+        for latest in self._keyspace.history(key)[:1]:
+            if latest.withholds(write):
+                copy = self._copy(key, write, value, after=latest, ends_ms=write.ends_ms, now=now)
+                records = _records_of(key, copy, value)
+        self._publish_all(records, now, grows=True)
+
+    def _copy(
+        self, key: str, write: Write, value: bytes, *, after: Write, ends_ms: int | None, now: float
+    ) -> Write:
+        """Return a copy of a write, with a stamp just above that of `after`."""
+        history, stamp = self._keyspace.history(key), min(after.stamp + 1, STAMP_LIMIT)
+        conflicts = self._keyspace.open_conflicts(key, self._mesh.clock.time(now))
+        return make_write(
             stamp,
             base=write.id,
             by=write.by,
             content_type=write.content_type,
             value=value,
-            ttl_ms=min(ends_ms - written_at(stamp), MOMENT_MOST),
+            ttl_ms=None if ends_ms is None else min(ends_ms - written_at(stamp), MOMENT_MOST),
             context=make_context(self._mesh.name, ((old.context, old.stamp) for old in history)),
-            kept_conflicts=self._keyspace.open_conflicts(key, self._mesh.clock.time(now)),
+            kept_conflicts=[conflict for conflict in conflicts if conflict != write.id],
             instance=write.instance,
         )
-        self._publish_all(_records_of(key, copy, value), now, [record_key(key, write.id)])
-
-    def restore(self, key: str, write: Write, chunks: Mapping[str, bytes], now: float) -> None:
-        """Publish a write from a backup unchanged; raises the errors of `check_capacity`."""
-        value = b"".join(chunks[chunk_key(digest)] for digest in write.chunks)
-        self.check_capacity([Draft(key, value or write.show(key).value, write.content_type, None)])
-        self._publish_all({**chunks, record_key(key, write.id): write.data}, now, grows=True)
 
     def unpublished(self, deletion: Draft, by: str | None, now: float) -> Write:
         """Return the write of a deletion, without publishing it."""

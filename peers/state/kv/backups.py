@@ -84,7 +84,7 @@ class KeyMerger(NamedTuple):
                 known.id
                 for spelling in {key, *self.keyspace.spellings(key)}
                 for known in self.keyspace.history(spelling)[:1]
-                if spelling == key or known.is_deletion
+                if (spelling == key or known.is_deletion) and not known.withholds(write)
             ),
             default="",
         )

@@ -176,6 +176,7 @@ async def test_old_snapshots_merge_in_any_order(autojump_clock, site, tmp_path, 
     await site.stop(1, 2, 3)
     autojump_clock.jump(100 * HOUR)
     await site.start(1, 2, 3)
+    await site.until(lambda peer: not peer.info().reasons)
 
     assert merge(site.peers[1], tmp_path / "late.snap") is None
     for number, name in enumerate(order, 1):
@@ -241,3 +242,27 @@ async def test_an_old_snapshot_revives_nothing(autojump_clock, site, tmp_path, m
     for peer in site.peers.values():
         assert (peer.kv.keys(), ids(peer, "db")) == (KEYS[1:], ["db-2", "db-3"])
         assert "p1/0" in [conflict.key for conflict in peer.kv.conflicts()]
+    if source.startswith("snapshot"):
+        place = tmp_path / "d1" / "old-snapshot"
+        assert f"gossamer snapshot restore {place} --merge" in problems(site.peers[1])["restore"]
+        assert merge(other, place) is None
+
+        merge(site.peers[1], place, force=True)
+
+        await site.until(lambda peer: peer.kv.keys() == KEYS)
+        await site.until(lambda peer: not problems(peer) and not peer.info().drains)
+        assert "p1/0" not in [conflict.key for conflict in other.kv.conflicts()]
+        assert not place.exists()
+
+
+async def test_an_old_snapshot_is_no_problem_if_all_of_it_returns(autojump_clock, site, tmp_path):
+    files = {n: await save(peer, tmp_path / f"{n}.snap") for n, peer in site.peers.items()}
+    await site.stop(1, 2, 3)
+    autojump_clock.jump(100 * HOUR)
+    for number, file in files.items():
+        restore_snapshot(file, tmp_path / f"d{number}")
+    await site.start(1, 2, 3)
+    await site.until(lambda peer: not problems(peer), 90)
+    await trio.sleep(2)
+    for peer in site.peers.values():
+        assert (peer.kv.keys(), len(ids(peer, "db"))) == (KEYS, 3)

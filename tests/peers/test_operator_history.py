@@ -2,7 +2,7 @@
 
 import pytest
 from campaigns.operator_history import run_history
-from campaigns.restore_history import AgingSite, RestoreSite
+from campaigns.restore_history import AgingSite, DisasterSite, RestoreSite
 from virtual.seeds import trial_seeds
 from virtual.whole_peers import schedule_by_seed
 
@@ -26,3 +26,10 @@ async def test_no_restore_loses_or_revives_data(autojump_clock, monkeypatch, tmp
 async def test_no_old_snapshot_revives_data(autojump_clock, monkeypatch, tmp_path, seed):
     schedule_by_seed(monkeypatch, seed)
     await run_history(tmp_path, seed, steps=1, kind=AgingSite)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", trial_seeds(50))
+async def test_a_new_mesh_gets_what_snapshots_hold(autojump_clock, monkeypatch, tmp_path, seed):
+    schedule_by_seed(monkeypatch, seed)
+    await run_history(tmp_path, seed, steps=1, kind=DisasterSite)

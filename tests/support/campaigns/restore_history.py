@@ -45,12 +45,7 @@ class Change(NamedTuple):
 class Snapshot(NamedTuple):
     file: Path
     host: operator_history.Host
-    time: float
     changes: dict[str, Change]
-
-    @property
-    def is_old(self):
-        return trio.current_time() - self.time > _MEMORY
 
 
 def served(peer):
@@ -101,9 +96,16 @@ class RestoreSite(Site):
     async def open(self):
         await super().open()
         await until(lambda: is_well(self), 180)
-        for first_step in (write_or_delete, save_snapshot):
-            self.trace.append(await first_step(self))
+        await self.run(write_all, save_snapshot)
+
+    async def run(self, *steps):
+        """Take these steps, which must apply."""
+        for scripted in steps:
+            line = await scripted(self)
+            assert line is not None, f"{scripted} does not apply"
+            self.trace.append(line)
             await trio.sleep(1)
+            await nothing_is_lost_or_revived(self)
 
     async def take_step(self):
         await super().take_step()
@@ -127,11 +129,10 @@ class RestoreSite(Site):
                 _jump(2)
         await self.converge()
 
-    async def merge(self, source):
-        """Merge at any peer, as an operator who accepts what `--force` may bring back."""
-        peer = self.rng.choice(self.peers)
+    async def merge(self, peer, source):
+        """Merge as an operator who accepts what `--force` may bring back."""
         await until(lambda: not peer.info().reasons, 180)
-        if merge(peer, source) is None:
+        if source.exists() and merge(peer, source) is None:  # a peer removes what it has merged
             self.excuse(lambda change: change.is_forgotten)
             merge(peer, source, force=True)
 
@@ -175,28 +176,42 @@ async def save_snapshot(site):
     host = site.rng.choice(site.hosts)
     file = await save(host.peer, site.directory / f"{len(site.snapshots)}.snap")
     changes = {name: change for name, change in site.owed.items() if not change.is_forgotten}
-    site.snapshots.append(Snapshot(file, host, trio.current_time(), changes))
+    site.snapshots.append(Snapshot(file, host, changes))
     return f"host {host.number}: save {file.name}"
+
+
+async def delete_some(site):
+    """Delete some of the keys and some of the instances; all only if there is one."""
+    await until(lambda: not any(peer.info().reasons for peer in site.peers), 180)
+    peer, lines = site.rng.choice(site.peers), []
+    for kind in ("kept/", "db/"):
+        names = [name for name in served(peer) if name.startswith(kind)]
+        site.rng.shuffle(names)
+        chosen = names[: site.rng.randint(1, max(1, len(names) - 1))]
+        lines += [_change(site, peer, name, is_deletion=True) for name in chosen]
+    return f"{peer.name}: {', '.join(lines)}"
+
+
+async def write_all(site):
+    lines = [_change(site, site.rng.choice(site.peers), name, is_deletion=False) for name in NAMES]
+    return ", ".join(lines)
 
 
 @step(3)
 async def let_days_pass(site):
-    """Usually with deletions first, which the mesh then forgets."""
-    await until(lambda: not any(peer.info().reasons for peer in site.peers), 180)
-    peer = site.rng.choice(site.peers)
-    names = [name for name in served(peer) if site.rng.random() < 0.7]
-    lines = [_change(site, peer, name, is_deletion=True) for name in names]
+    """With deletions first, which the mesh then forgets."""
+    deletions = await delete_some(site)
     for _ in range(9):
         await trio.sleep(2)
         _jump(6)
     await site.converge()
     await until(lambda: not any(peer.info().reasons for peer in site.peers), 180)
-    return ", ".join([*lines, "54 hours pass"])
+    return f"{deletions}; 54 hours pass"
 
 
 @step(3)
-async def lose_disks(site):
-    lost = site.rng.sample(site.hosts, site.rng.choice([1, 2, 3, 3]))
+async def lose_disks(site, counts=(1, 2, 3, 3)):
+    lost = site.rng.sample(site.hosts, site.rng.choice(counts))
     stopped = site.rng.choice([lost, site.hosts])
     if not is_well(site):
         return None  # the only copy may be on a disk that was set aside
@@ -231,20 +246,20 @@ async def restore_directory(site):
     await site.start(host)
     await site.converge()
     await trio.sleep(1)
-    # An old disk brings nothing into a mesh that has run on, since that may have deleted it.
-    if not snapshot.is_old or any(directory.glob("earlier-*")):
-        site.owe(_values(snapshot.changes))
+    site.owe(_values(snapshot.changes))
     return f"host {host.number}: restore {snapshot.file.name}"
 
 
 @step(2)
-async def merge_snapshot(site):
-    if not site.snapshots:
-        return None
-    snapshot = site.rng.choice(site.snapshots)
-    await site.merge(snapshot.file)
-    site.owe(snapshot.changes)
-    return f"merge {snapshot.file.name}"
+async def merge_snapshots(site):
+    """Merge two, so that the deletions of one meet the values of the other."""
+    snapshots = site.rng.sample(site.snapshots, min(2, len(site.snapshots)))
+    for snapshot in snapshots:
+        await site.merge(site.rng.choice(site.peers), snapshot.file)
+        now = trio.current_time()  # a merge renews the deletions
+        site.owe({name: change._replace(time=now) for name, change in snapshot.changes.items()})
+        await trio.sleep(1)
+    return f"merge {', '.join(snapshot.file.name for snapshot in snapshots)}"
 
 
 @step(3)
@@ -253,14 +268,35 @@ async def merge_what_info_names(site):
         for component in peer.info().failing:
             if component.name == "restore":
                 place = component.reason.partition("snapshot restore ")[2].partition(" --merge")[0]
-                await site.merge(Path(place))
+                await site.merge(peer, Path(place))
                 return f"merge what {peer.name} has set aside"
     return None
 
 
+async def lose_all_disks(site):
+    """The new mesh then runs for so long that a restored directory cannot join it."""
+    line = await lose_disks(site, counts=[len(site.hosts)])
+    await until(lambda: is_well(site), 180)
+    _jump(2)
+    await trio.sleep(15)
+    await site.converge()
+    await until(lambda: is_well(site), 180)
+    return line
+
+
+# Among all steps, the following orders are rare.
+
+
 class AgingSite(RestoreSite):
-    """Only old directories that return to a live mesh; among all steps, that order is rare."""
+    """An old directory returns to a live mesh, which has forgotten deletions."""
 
     async def take_step(self):
-        for scripted in (let_days_pass, restore_directory):
-            self.trace.append(await scripted(self))
+        await self.run(let_days_pass, restore_directory)
+
+
+class DisasterSite(RestoreSite):
+    """A new mesh gets a directory and snapshots from before and after some deletions."""
+
+    async def take_step(self):
+        await self.run(delete_some, save_snapshot)
+        await self.run(lose_all_disks, restore_directory, merge_snapshots)

@@ -21,6 +21,7 @@ from ._event_stream import (
 )
 from ._failover import (
     ATTACH_CONNECT_TIMEOUT as ATTACH_CONNECT_TIMEOUT,
+    ATTACH_FIRST_WAIT as ATTACH_FIRST_WAIT,
     ATTACH_SILENCE as ATTACH_SILENCE,
     Failover as Failover,
     TryNextPeer as TryNextPeer,

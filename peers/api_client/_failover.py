@@ -17,6 +17,7 @@ Result = TypeVar("Result")
 # In seconds. A peer sends an attached program a sign of life every 2 s.
 ATTACH_SILENCE = 6.0
 ATTACH_CONNECT_TIMEOUT = 2.0
+ATTACH_FIRST_WAIT = 2.0
 
 
 class TryNextPeer(Exception):

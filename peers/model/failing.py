@@ -26,6 +26,10 @@ from ._validation import check_reason, check_seconds, clean_output
 FIRST_LEASE = 5.0
 """The seconds for which a first mark lasts."""
 MAX_LEASE = 30.0
+STUCK_AFTER = 1.0
+"""The seconds for which a request must have waited to count as stuck."""
+COUNT_INTERVAL = 0.2
+"""The seconds between two updates of the rule."""
 _MAX_EXPIRES = 3600.0
 
 _FAILURES = 10

@@ -2,18 +2,21 @@
 
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final
 
 from gossamer.peers.model import GossamerError
-from gossamer.peers.model.failing import FIRST_LEASE, Counts, FailingRule, Mark, add_counts
+from gossamer.peers.model.failing import (
+    COUNT_INTERVAL,
+    FIRST_LEASE,
+    STUCK_AFTER,
+    Counts,
+    FailingRule,
+    Mark,
+    add_counts,
+)
 
 from ._tcp_call import Result, Server
 from ._truth import Provider
 from ._world import World
-
-# In seconds: between two updates of a helper's rule, and until it counts a request as stuck.
-_UPDATE_INTERVAL: Final = 0.2
-_STUCK_AFTER: Final = 1.0
 
 
 @dataclass(slots=True)
@@ -46,7 +49,7 @@ class Applications:
         is_hanging = provider.helper and world.truth.hanging[provider.subject]
         if is_hanging and world.connects(caller, provider.place):
             stuck = Counts(stuck=1, callers=frozenset({str(caller)}))
-            world.mesh.clock.call_at(world.now + _STUCK_AFTER, self._add, (provider, stuck))
+            world.mesh.clock.call_at(world.now + STUCK_AFTER, self._add, (provider, stuck))
 
     def count(self, provider: Provider, caller: int, result: Result) -> bool:
         """Count an attempt from a place at the instance's helper; return whether it succeeded."""
@@ -73,7 +76,7 @@ class Applications:
         if provider not in world.truth:
             del self._helpers[provider.id]
             return
-        world.mesh.clock.call_at(world.now + _UPDATE_INTERVAL, self._update, helper)
+        world.mesh.clock.call_at(world.now + COUNT_INTERVAL, self._update, helper)
         before, helper.mark = helper.mark, helper.rule.update(world.now, add_counts(helper.counts))
         helper.counts.clear()
         peer = provider.renewed_at

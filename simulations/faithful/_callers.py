@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from random import Random
 from typing import Final
 
+from gossamer.peers.api_client import ATTACH_FIRST_WAIT
 from gossamer.peers.model import Lookup
 from gossamer.simulations.scenario import ServiceCaller
 
@@ -21,8 +22,6 @@ from ._world import World
 # In seconds: between a peer's signs of life, and between attempts to reconnect.
 _REFRESH: Final = 2.0
 _RECONNECT: Final = 0.5
-# A program that has just started waits so long for its first result (`first_wait` of `attach`).
-_FIRST_WAIT: Final = 2.0
 
 
 class Caller:
@@ -79,7 +78,7 @@ class Caller:
         if self.downtime.is_down:
             return False
         has_result = self.is_direct or (self._cache is not None and self._cache[0] == self.life)
-        return has_result or self._world.now >= self.downtime.up_since + _FIRST_WAIT
+        return has_result or self._world.now >= self.downtime.up_since + ATTACH_FIRST_WAIT
 
     def serving_peer(self) -> int | None:
         """Return the peer whose results it gets now, if any."""

@@ -13,7 +13,7 @@ from time import monotonic
 from typing import TYPE_CHECKING, Any, Self
 
 from gossamer.gossip import Address, set_module
-from gossamer.peers.api_client import ConnectionSettings
+from gossamer.peers.api_client import ATTACH_FIRST_WAIT, ConnectionSettings
 from gossamer.peers.inputs import Credentials, Json, clean_token
 from gossamer.peers.model import (
     AccessDenied,
@@ -96,7 +96,7 @@ class AttachedPeer(AttachedMethods, Handle):
         self.kv = AttachedKeyValues(attachment)
 
     @staticmethod
-    def from_env(*, timeout: float = 10.0, first_wait: float = 2.0) -> "AttachedPeer":
+    def from_env(*, timeout: float = 10.0, first_wait: float = ATTACH_FIRST_WAIT) -> "AttachedPeer":
         """Like `attach`, with `GOSSAMER_HTTP` and the CLI's token and TLS variables."""
         return attach(**arguments_from_env(), timeout=timeout, first_wait=first_wait)
 
@@ -305,7 +305,7 @@ def attach(
     certificate: "StrPath | None" = None,
     key: "StrPath | None" = None,
     timeout: float = 10.0,
-    first_wait: float = 2.0,
+    first_wait: float = ATTACH_FIRST_WAIT,
 ) -> AttachedPeer:
     """Attach this program to a peer in another process, until `close` or exit.
 

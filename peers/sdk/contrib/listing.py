@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from gossamer.peers.model import Check, Instance
-from gossamer.peers.model.failing import FailingRule
+from gossamer.peers.model.failing import COUNT_INTERVAL, FailingRule
 from gossamer.peers.sdk.checks import ProgramCheck
 from gossamer.peers.system.log import logger
 
@@ -32,9 +32,6 @@ from .reconciler import Reconciler
 from .response_counter import ResponseCounter
 from .signals import SignalDelay
 from .simulated import simulated_host
-
-# In seconds.
-COUNT_INTERVAL = 0.2
 
 
 def make_listing(handle: Any, *args: Any) -> "Listing":

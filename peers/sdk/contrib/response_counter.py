@@ -21,7 +21,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 
 from gossamer.gossip import BoundedMap
-from gossamer.peers.model.failing import Counts
+from gossamer.peers.model.failing import STUCK_AFTER, Counts
 
 from .options import HelperOptions
 
@@ -33,8 +33,7 @@ AsgiApplication = Callable[[Any, Any, Any], Awaitable[None]]
 # The rule needs no exact numbers, so each count has at most this many of the latest responses.
 _SAMPLE = 32
 _MAX_ROUTES = 512
-# Both in seconds.
-_STUCK_AFTER = 1.0
+# In seconds.
 _SLOWEST_KEPT = 600.0
 _TCP_ESTABLISHED = 1
 
@@ -249,7 +248,7 @@ class ResponseCounter:
     def _sticks(self, wait: _Wait, now: float) -> bool:
         """Return whether a request becomes stuck now."""
         waited = now - wait.since
-        if wait.is_stuck or wait.route is None or waited < _STUCK_AFTER:
+        if wait.is_stuck or wait.route is None or waited < STUCK_AFTER:
             return False
         known = self._slowest.get(wait.route)
         wait.is_stuck = wait.is_abandoned if known is None else waited > 2 * known[0]

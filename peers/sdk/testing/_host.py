@@ -7,10 +7,10 @@ from typing import Any
 import trio
 
 from gossamer.peers.model import GossamerError, Instance
-from gossamer.peers.model.failing import FailingRule
+from gossamer.peers.model.failing import COUNT_INTERVAL, FailingRule
 from gossamer.peers.sdk.contrib.handles import GivenPeer
 from gossamer.peers.sdk.contrib.listeners import accepts
-from gossamer.peers.sdk.contrib.listing import COUNT_INTERVAL, Listing
+from gossamer.peers.sdk.contrib.listing import Listing
 from gossamer.peers.sdk.contrib.owner_calls import wait_until
 from gossamer.peers.sdk.contrib.reconciler import Reconciler
 from gossamer.peers.sdk.contrib.signals import SignalDelay

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from math import floor
 from typing import Any, Final, Literal, cast
 
-from gossamer.peers.model import TomlPath
+from gossamer.peers.model import TomlPath, one_name
 
 from ._groups import PEER_LIMIT, check_groups
 from ._model import (
@@ -259,12 +259,17 @@ def _action(table: Table, key: str) -> Action:
             return _fault(table, key)
 
 
-def _of_service(kind: type[ServiceAction], table: Table, mesh: PlannedMesh) -> ServiceAction:
-    key = _action_key(table)
-    name = table.text(key, "", limit=200)
-    if name not in mesh.services:
-        near = suggestion(name, mesh.services) if mesh.services else "add one with this name"
+def read_service_name(table: Table, names: Collection[str], key: str = "service") -> str:
+    """Return the value of `key`, which must be the name of a `[[service]]`."""
+    name = one_name(table.text(key, "", limit=200))
+    if name not in names:
+        near = suggestion(name, names) if names else "add one with this name"
         raise table.error(key, f"there is no [[service]] named {shown(name)}; {near}")
+    return name
+
+
+def _of_service(kind: type[ServiceAction], table: Table, mesh: PlannedMesh) -> ServiceAction:
+    name = read_service_name(table, mesh.services, _action_key(table))
     return kind(service=name, who=_who(table, "peers") if "peers" in table else ("all",))
 
 

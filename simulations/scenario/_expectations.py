@@ -2,8 +2,8 @@
 
 from typing import Final
 
+from ._events import read_service_name
 from ._model import Event, Expectation, NamedService, ServiceCaller, Zone, event_name
-from ._services import read_service_name
 from ._table import Table, shown, suggestion
 
 EXPECTATION_LIMIT: Final = 100

@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
 from dataclasses import replace
 from itertools import chain
 from typing import Final
 
 from gossamer.peers.balancing.policies import DEFAULT_RETRIES, PICKERS
-from gossamer.peers.model import TTL_LEAST, TTL_MOST, BadInput, Canary, check_name, check_visible
+from gossamer.peers.model import (
+    TTL_LEAST,
+    TTL_MOST,
+    BadInput,
+    Canary,
+    check_name,
+    check_visible,
+    one_name,
+)
 
-from ._events import DAY, PlannedMesh, check_in_mesh, read_group
+from ._events import DAY, PlannedMesh, check_in_mesh, read_group, read_service_name
 from ._groups import PEER_LIMIT, can_name_zone
 from ._model import Group, NamedService, ServiceCaller
-from ._table import Table, shown, suggestion
+from ._table import Table, shown
 
 # For services and for callers; the report has totals for each service after each event.
 SERVICE_LIMIT: Final = 1000
@@ -186,17 +193,8 @@ def _canary(table: Table) -> Canary:
         raise table.error("canary", str(error).removeprefix("canary ")) from None
 
 
-def read_service_name(table: Table, names: Collection[str]) -> str:
-    """Return the value of `service`, which must be the name of a `[[service]]`."""
-    name = table.text("service", "", limit=NAME_LENGTH)
-    if name not in names:
-        near = suggestion(name, names) if names else "add one with this name"
-        raise table.error("service", f"there is no [[service]] named {shown(name)}; {near}")
-    return name
-
-
 def _name(table: Table) -> str:
-    name = table.text("name", "", limit=NAME_LENGTH)
+    name = one_name(table.text("name", "", limit=NAME_LENGTH))
     try:
         _check_name(name)
     except BadInput as error:

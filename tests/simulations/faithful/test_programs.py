@@ -182,3 +182,16 @@ def test_probes_measure_convergence_and_are_in_no_other_count():
 def test_a_name_that_peers_refuse_is_refused_with_its_line():
     with pytest.raises(ScenarioError, match=r":2: service.name: .*zero width joiner"):
         simulate_text('peers = 2\nservice = [{ name = "👩\u200d💻" }]')
+
+
+def test_both_unicode_forms_of_a_name_are_one_service():
+    report = simulate_text("""
+        peers = 2
+        duration = 4
+        service = [{ name = "cafe\u0301" }]
+        caller = [{ service = "caf\u00e9", lookups = 5 }]
+        event = [{ at = 2, for = 1, stop = "cafe\u0301" }]
+    """)
+    [row] = report.judged_reach()
+    assert row.service == "caf\u00e9"
+    assert row.unreached == pytest.approx(0.25, abs=0.15)

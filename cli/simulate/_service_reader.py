@@ -17,7 +17,11 @@ from gossamer.peers.model import FAILOVER_KEYS, TRAFFIC_KEYS, BadInput, Traffic,
 from ._mesh_facts import Gaps, Kind, Region, Service
 
 _INHERITED_ZONES = (
-    "the zones of instances outside the mesh that have only inherited their peer's; set zone"
+    "the zones of instances outside the mesh that have only inherited their peer's, so set zone"
+)
+_DOUBTFUL_ZONES = (
+    "whether instances outside the mesh have only inherited their peer's zone, which a registration"
+    " before 0.14.0 does not tell, so check zone"
 )
 
 
@@ -101,12 +105,7 @@ class ServiceReader:
             if member not in self._members:
                 self._gaps["instances of members that are gone"].append(name)
                 continue
-            zone = instance["zone"] if external and self._has_zones else None
-            if zone and instance.get("zone_from"):
-                zone = None
-                self._gaps[_INHERITED_ZONES].append(name)
-            elif instance["zone"] not in (None, zone, self._members[member]["zone"]):
-                self._gaps["zones of instances that differ from their member's"].append(name)
+            zone = self._zone(name, instance, member, external=external)
             if instance.get("permanent") and instance.get("checks"):
                 self._gaps["health checks of permanent instances"].append(name)
             is_canary = canary in (*instance["tags"], instance["metadata"].get("version"))
@@ -116,7 +115,7 @@ class ServiceReader:
                 external=external,
                 version=canary if is_canary else "",
                 host=host,
-                zone=zone or "",
+                zone=zone,
             )
             owner = instance["owner"]
             if kind.lease and owner != member and owner in self._members:
@@ -125,6 +124,24 @@ class ServiceReader:
             else:
                 counts[kind][member] += 1
         return counts
+
+    def _zone(self, name: str, instance: Json, member: str, *, external: bool) -> str:
+        """Return the zone of an external instance; empty for others, and if it is unknown."""
+        zone: str = instance["zone"] or ""
+        is_members = zone == self._members[member]["zone"]
+        if not zone:
+            return ""
+        if not (external and self._has_zones):
+            if not is_members:
+                self._gaps["zones of instances that differ from their member's"].append(name)
+            return ""
+        if instance.get("zone_from"):
+            self._gaps[_INHERITED_ZONES].append(name)
+            return ""
+        # Older records do not say that a zone is inherited, and they outlive an upgrade.
+        if is_members:
+            self._gaps[_DOUBTFUL_ZONES].append(name)
+        return zone
 
     def _only_host(self, instances: Sequence[Json]) -> str:
         """Return the host without a member that runs all instances, if there is one.

@@ -177,7 +177,14 @@ def test_an_inherited_zone_is_unknown(described):
     instance = {"address": "10.0.0.9", "permanent": True, "zone": "z", "zone_from": "a"}
     scenario = described([instance])
     assert scenario.services[0].zone == ""
-    assert "inherited their peer's; set zone (db)" in scenario.left_out
+    assert "inherited their peer's, so set zone (db)" in scenario.left_out
+
+
+@pytest.mark.parametrize(("zone", "is_doubtful"), [("z", True), ("north", False)])
+def test_a_zone_that_an_older_release_may_have_inherited_is_named(described, zone, is_doubtful):
+    scenario = described([{"address": "10.0.0.9", "permanent": True, "zone": zone}])
+    assert scenario.services[0].zone == zone
+    assert ("so check zone (db)" in scenario.left_out) == is_doubtful
 
 
 def test_a_lease_keeps_its_owner_and_its_host_and_gets_no_fallback(described):

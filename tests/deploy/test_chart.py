@@ -8,7 +8,7 @@ from samples.deployed import WORKLOADS, peer_container
 from gossamer import __version__
 from gossamer.cli.commands.run import run
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.extras]
 
 EVERYTHING = {
     "image": {"repository": "registry.example/gossamer", "tag": 20261228, "pullPolicy": "Always"},
@@ -48,7 +48,6 @@ def test_the_plain_manifests_are_up_to_date():
 
 
 @needs_helm
-@pytest.mark.extras
 def test_all_values_together_give_valid_objects_and_command_lines():
     validator = pytest.importorskip("kubernetes_validate")
     helm("lint", "--strict", str(CHART), values=EVERYTHING)

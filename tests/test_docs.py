@@ -44,6 +44,7 @@ def test_there_are_commands_to_check() -> None:
     assert len(_commands()) >= 5
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("line", _commands())
 def test_commands_in_the_pages_are_accepted(line: str) -> None:
     """Each command line in the pages names an existing command and existing options."""

@@ -101,6 +101,7 @@ def test_what_a_core_keeps_inside_is_for_tests_alone() -> None:
     assert not wrong, "\n".join(wrong)
 
 
+@pytest.mark.long
 def test_what_is_private_to_a_folder_is_imported_in_it_alone() -> None:
     """Only a folder and its packages import names that begin with an underscore there."""
     wrong = [
@@ -192,6 +193,7 @@ def test_a_system_without_file_locks_can_embed_a_peer() -> None:
     assert done.stdout.strip() == "imported"
 
 
+@pytest.mark.long
 def test_the_registry_does_not_read_the_clock() -> None:
     """It writes times into JSON, so it may import `datetime`."""
     wrong = [
@@ -205,6 +207,7 @@ def test_the_registry_does_not_read_the_clock() -> None:
     assert not wrong, "\n".join(wrong)
 
 
+@pytest.mark.long
 def test_the_core_calls_no_builtin_that_reaches_outside() -> None:
     """The linter only bans modules; these builtins also do I/O or differ between runs.
 

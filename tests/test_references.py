@@ -18,6 +18,7 @@ from gossamer.peers.runtime.settings._variables import variable_for
 _ROOT = Path(__file__).resolve().parents[1]
 
 
+@pytest.mark.long
 def test_the_generated_pages_are_up_to_date() -> None:
     """When you change a command, a setting or their texts, run `make references`."""
     pages = reference_pages()

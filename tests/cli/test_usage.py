@@ -43,6 +43,7 @@ def test_help_all_names_every_command() -> None:
         assert f"\n  {name} " in shown.out
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", COMMANDS)
 def test_each_command_explains_itself(name: str) -> None:
     """Each command has a help text, and the option `--json` if it prints an answer."""

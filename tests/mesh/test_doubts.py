@@ -22,6 +22,7 @@ def doubts(peer):
     ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("accusers", "expected"),
     [("23", []), ("2222", []), ("232", [("p1", Doubt.UNSTABLE), ("p1", Doubt.NONE)])],
@@ -66,6 +67,7 @@ def seconds_until_all_doubt(seed, lag):
     return mesh.now - crashed_at
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_a_short_lag_does_not_delay_doubts_after_three_periods(seed):
     assert seconds_until_all_doubt(seed, lag=0.3) < seconds_until_all_doubt(seed, lag=0) + 1

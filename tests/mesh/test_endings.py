@@ -82,6 +82,7 @@ class Fleet:
         return {entry and entry.value for entry in entries}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("end", "skew"), [("leave", 0), ("leave", -600), ("crash", 600)])
 def test_joining_peers_continue_the_lease_of_a_departed_owner(end, skew):
     fleet = Fleet("abc")
@@ -107,6 +108,7 @@ def test_a_disk_does_not_show_a_lease_that_the_mesh_knows_to_be_over():
     assert fleet.shown() == {None}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", ["leave", "crash"])
 def test_a_peer_that_missed_a_departure_does_not_start_the_lease_again(end):
     fleet = Fleet("abcd")
@@ -237,6 +239,7 @@ def test_an_expiry_behind_a_partition_never_hides_a_lease_with_heartbeats():
     assert fleet.shown() == {("v2", "OUT_OF_SERVICE")}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ending", ["timeout", "deregistration"])
 def test_the_wait_for_an_owner_that_ignores_an_expiry_ends(ending, monkeypatch):
     monkeypatch.setattr(OwnRecordReconciler, "_settle_record", lambda *_: None)

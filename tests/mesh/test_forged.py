@@ -174,6 +174,7 @@ def _news_of(mesh: Mesh, name: str, status: Status, **changes: int) -> bytes:
     ])  # fmt: skip
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("status", Status)
 @pytest.mark.parametrize("jump", [0, 1, 1000, 2**20, 2**32, 2**63, 2**64 - 2, 2**64 - 1])
 def test_a_forged_eviction_does_not_last(status: Status, jump: int) -> None:

@@ -63,6 +63,7 @@ def refused_keys(mesh: Mesh, peers: list[SimulatedPeer]) -> list[tuple[int, bool
     ]
 
 
+@pytest.mark.long
 def test_a_mesh_with_a_key_is_a_mesh_like_any_other() -> None:
     """Peers with one key converge and detect a crash; datagrams fit and hide their content."""
     mesh, _, peers = keyed_mesh(ring(ONE))
@@ -80,6 +81,7 @@ def test_a_mesh_with_a_key_is_a_mesh_like_any_other() -> None:
     assert total(peers, "refused_key") == total(peers, "refused_replay") == 0
 
 
+@pytest.mark.long
 def test_keys_are_rotated_without_losing_a_datagram() -> None:
     """While keys are added, used and removed, no record is lost and no member suspected."""
     mesh, holders, peers = keyed_mesh(ring(ONE))
@@ -150,6 +152,7 @@ def test_a_peer_that_has_not_joined_decides_nothing() -> None:
     mesh.run_until(lambda: holders.uses([*peers, late]) == {2}, 3.0)
 
 
+@pytest.mark.long
 def test_a_key_is_not_removed_while_an_absent_member_seals_with_it() -> None:
     """The error names the dead member; the key can go after it returns and uses the new one."""
     mesh, holders, peers = keyed_mesh(ring(ONE))

@@ -47,6 +47,7 @@ def test_a_join_storm(seed: int) -> None:
     assert mesh.accused() == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [5, 16])
 @pytest.mark.parametrize("seed", trial_seeds(20, quick=4))
 def test_a_crash_is_known_and_nobody_else_accused(count: int, seed: int) -> None:
@@ -107,6 +108,7 @@ def test_three_of_sixteen_crash_at_once(seed: int) -> None:
     assert mesh.accused() == sorted(victim.name for victim in victims)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [2, 5, 32])
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_a_leave_is_known_within_300_ms(count: int, seed: int) -> None:

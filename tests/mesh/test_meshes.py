@@ -190,6 +190,7 @@ def test_peers_that_start_at_once_with_each_other_as_seeds_begin_one_mesh(seed: 
     assert None not in _ids(peers)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(5))
 def test_peers_that_start_at_once_are_no_meshes_that_became_one(seed: int) -> None:
     """Some of them meet in pairs first, which is not reported as a merge."""

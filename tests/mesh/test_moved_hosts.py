@@ -45,6 +45,7 @@ def _as_earlier_version(peer: SimulatedPeer) -> None:
         seed.invitation = _Invitation.BY_JOIN
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
 @pytest.mark.parametrize("late", [0.0, 6.0, 100.0])
 def test_a_peer_waits_for_a_seed_that_comes_up_late(seed: int, late: float) -> None:
@@ -111,6 +112,7 @@ def test_a_peer_without_other_seeds_is_taken_back_by_its_address(own: bool) -> N
     assert {peer.gossip.mesh_id for peer in peers} == {others[0].gossip.mesh_id}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_earlier", [False, True])
 def test_an_operator_joins_two_meshes_also_where_a_host_has_moved(is_earlier: bool) -> None:
     """An earlier meeting at that address does not prevent the join."""

@@ -51,6 +51,7 @@ def _told(peer: SimulatedPeer, kind: type) -> int:
     return sum(isinstance(event, kind) for _, event in peer.history)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
 @pytest.mark.parametrize("count", [3, 12])
 def test_a_newcomer_does_not_get_the_name_of_a_live_member(count: int, seed: int) -> None:
@@ -106,6 +107,7 @@ def test_the_loser_goes_on_reading() -> None:
     }  # fmt: skip
 
 
+@pytest.mark.long
 def test_a_conflict_ends_when_the_other_has_gone() -> None:
     """Members stop showing a conflict about a minute after the last attempt."""
     mesh, peers = _mesh(5, 2)
@@ -140,6 +142,7 @@ def test_the_loser_gets_the_name_when_the_other_has_gone() -> None:
     mesh.run_until(all_have_its_records, 20.0)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(6))
 def test_two_that_start_at_the_same_moment_end_as_one(seed: int) -> None:
     """If two processes join through different members, one gives up the name within seconds."""
@@ -298,6 +301,7 @@ def test_a_process_that_was_away_when_it_was_replaced(alone: bool, count: int) -
     assert {row.status for row in original.gossip.members.values()} == {Status.ALIVE}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("host", [False, True])
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_a_name_is_free_after_a_crash_that_nobody_has_noticed(host: bool, seed: int) -> None:

@@ -160,6 +160,7 @@ def test_each_limit_is_needed(limit: str, monkeypatch: pytest.MonkeyPatch) -> No
     assert broken_rule(*_EXCUSED[limit]) is not None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("trace", "peers"),
     [
@@ -262,6 +263,7 @@ def test_a_seed_that_refuses_a_peer_is_reported_as_such() -> None:
     assert "seed 10.0.0.2:7940 belongs to another mesh" in reason.text
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("trace", "apart"),
     [

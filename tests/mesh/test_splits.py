@@ -230,6 +230,7 @@ def test_an_order_in_steps_at_several_peers_makes_one_mesh(seed: int, later: int
     assert _are_apart(mesh, one, other)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [0, 3, 4])
 def test_they_are_parted_as_soon_as_they_are_one(seed: int) -> None:
     """Joins by two operators just before the order are not repeated after it."""

@@ -26,6 +26,7 @@ def test_recording_does_not_change_the_run(recorded):
     assert recorded[0].digest == simulate(PARTITION).digest
 
 
+@pytest.mark.long
 def test_changes_and_calls_add_up_to_the_report(recorded):
     report, log = recorded
     outcomes = Counter(event["outcome"] for event in of_kind(log, "change_end"))

@@ -21,6 +21,7 @@ def test_costs_are_found_that_explain_all_phases() -> None:
     assert found == pytest.approx(costs, rel=0.05)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("phase", "factor"), [(1, 3.0), (3, 2.0), (4, 0.4), (5, 0.5)])
 def test_a_noisy_measurement_is_refused(phase: int, factor: float) -> None:
     """One phase that took much more or less CPU time than its work explains spoils the table."""

@@ -102,6 +102,7 @@ def test_bad_files_are_refused_at_the_start(files: Files, words: str) -> None:
         files.open()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("words", FAULTS)
 def test_bad_files_leave_the_last_good_ones(files: Files, words: str, caplog) -> None:
     certificates, good = files.open(), files.on_disk()

@@ -286,6 +286,7 @@ def _without_codes(line: str) -> str:
     return re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", line)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("width", [60, 80, 140])
 @pytest.mark.parametrize("coloured", [True, False])
 def test_charts_keep_within_the_width(width: int, coloured: bool) -> None:

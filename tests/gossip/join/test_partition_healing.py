@@ -33,6 +33,7 @@ def _heal_pings(bench: Bench, seconds: float) -> int:
     return count
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("dead", [1, 20])
 def test_the_dead_are_tried_again_at_a_bounded_rate(dead: int) -> None:
     """A peer pings at most one dead member per period.

@@ -120,6 +120,7 @@ def _reach(bench: Bench, state: ExchangeState) -> SyncExchange:
     return exchange
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", FRAMES, ids=lambda kind: f"kind {kind}")
 @pytest.mark.parametrize("state", ExchangeState, ids=lambda state: state.name.lower())
 def test_a_frame_is_taken_where_the_diagram_shows_it(state: ExchangeState, kind: int) -> None:

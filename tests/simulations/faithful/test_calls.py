@@ -46,6 +46,7 @@ def reach(event: Event, owners: tuple[str, ...], **changes: Any) -> Reach:
     return found
 
 
+@pytest.mark.long
 def test_a_partition_from_the_only_instance_is_an_outage() -> None:
     """It lasts as long as the partition, and answers are doubtful before half of it has passed."""
     found = reach(CUT, ("p0",))
@@ -57,6 +58,7 @@ def test_a_partition_from_the_only_instance_is_an_outage() -> None:
     assert found.unreached == pytest.approx(15 / 20, abs=0.05)
 
 
+@pytest.mark.long
 def test_an_instance_in_the_callers_zone_keeps_it_reachable() -> None:
     """The partition takes nothing from callers that prefer their own zone."""
     found = reach(CUT, ("p0", "p4"), prefer_zone=True)
@@ -101,6 +103,7 @@ def test_a_call_that_waits_at_the_end_has_reached_nothing() -> None:
     assert found.outage == pytest.approx(4, abs=0.3)
 
 
+@pytest.mark.long
 def test_the_samples_add_up_to_all_calls() -> None:
     """Each call belongs to the sample after its beginning."""
     report = run(CUT, ("p0",))

@@ -212,6 +212,7 @@ def test_heal_ends_what_has_no_end() -> None:
     assert report.converged
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("host", [False, True])
 def test_a_crash_is_detected_in_time(host: bool) -> None:
     """The time is at least that of a probe, and at most that of the longest suspicion."""
@@ -333,6 +334,7 @@ def test_those_who_leave_are_no_crashes() -> None:
     assert report.converged
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("graceful", [False, True])
 def test_a_restart_is_another_life(graceful: bool) -> None:
     """Restarted peers are listed again, with their former instances."""

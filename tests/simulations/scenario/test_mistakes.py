@@ -299,6 +299,7 @@ def sentence(path: str, changes: dict[str, str] | None = None) -> str:
     return told
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("text", "expected"), FILES, ids=[case[1][:40] for case in FILES])
 def test_a_mistake_in_a_file_names_its_line_and_key(
     tmp_path: Path, text: str, expected: str

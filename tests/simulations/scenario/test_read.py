@@ -268,6 +268,7 @@ def test_latency_moves_the_distribution(tmp_path: Path, network: str, expected: 
     assert scenario.parameters["latency"] == 10
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", builtin_names())
 def test_each_builtin_loads_and_is_told_of(name: str) -> None:
     """Each has a summary, 64 peers and a minute, and can be pickled for other processes."""
@@ -308,6 +309,7 @@ OTHERS: Final = {
 }  # fmt: skip
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", builtin_names())
 def test_every_parameter_of_a_builtin_can_be_set(name: str) -> None:
     """You can change every parameter that the report lists, and it then shows the new value."""

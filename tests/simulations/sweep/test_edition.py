@@ -7,6 +7,7 @@ import pytest
 from gossamer.simulations.sweep import edition
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "changed",
     [

@@ -89,6 +89,7 @@ def test_a_service_that_fails_altogether_costs_few_tables() -> None:
     assert 10 < len(made) <= 10 / 0.15 + 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("policy", ["weighted", "random", "round-robin", "p2c", "ring", "maglev"])
 def test_a_new_instance_begins_slowly(policy: str) -> None:
     """A new instance gets a tenth of its share at first, half after half the time, and then all."""

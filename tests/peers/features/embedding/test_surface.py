@@ -68,6 +68,7 @@ def test_every_form_has_every_method_of_a_watch(form: type) -> None:
     assert public(form) == public(Watch) - {"take"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("form", FORMS)
 @pytest.mark.parametrize("name", sorted(public(Peer) - OF_FRONTS))
 def test_methods_take_the_same_arguments(name: str, form: type[PeerMethods]) -> None:

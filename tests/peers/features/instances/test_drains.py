@@ -18,6 +18,7 @@ async def ask(peer, method, target, body=None):
         return await lab.connect().ask(method, target, body)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("selector", ["host=10.0.0.3", "zone=c", "member=p3"])
 async def test_a_drain_outlives_its_author_and_covers_later_instances(autojump_clock, selector):
     async with open_town() as town:

@@ -46,6 +46,7 @@ def test_every_field_is_covered():
     assert names - INTERNAL - {"ip", "status", "permanent"} == set(REGISTERED_FIELDS)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", NEW_VALUES)
 async def test_a_change_reaches_watches_histories_and_the_disk(autojump_clock, tmp_path, name):
     value = NEW_VALUES[name]

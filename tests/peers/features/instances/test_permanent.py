@@ -154,6 +154,7 @@ async def test_the_next_peer_contacts_no_local_address_that_a_name_leads_to(
     assert set(servers.asked) <= {("10.7.0.5", 5432)}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("address", "written"),
     [

@@ -72,6 +72,7 @@ async def export_by_watch(peer, prefix):
 EXPORTS = [export_natively, export_by_consul, export_by_sdk, export_by_watch]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long) for n in (1, 2, 3))])
 async def test_only_the_routes_of_drains_change_drains(autojump_clock, seed):
     random, expected, backups = Random(seed), set(), [{}]
@@ -110,6 +111,7 @@ async def test_only_the_routes_of_drains_change_drains(autojump_clock, seed):
             assert list(map(drained, peers)) == [expected] * 2, (step, action, prefix)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("prefix", "left"), [("", {"a"}), ("gossamer/", {"a"}), ("gossamer/drains", set())]
 )

@@ -34,6 +34,7 @@ async def test_two_programs_share_keys_and_follow_them(autojump_clock: MockClock
         assert [each.key for each in one.kv.items("app/")] == ["app/b"]
 
 
+@pytest.mark.long
 async def test_a_peer_that_leaves_hands_its_last_write_over(autojump_clock: MockClock) -> None:
     """Other peers have its last write before it is gone, even one too large for a datagram."""
     async with memory_mesh(3) as mesh:

@@ -409,6 +409,7 @@ async def test_errors_of_the_block_come_out_as_they_are(autojump_clock: MockCloc
                 raise ZeroDivisionError
 
 
+@pytest.mark.long
 async def test_a_seed_that_is_down_delays_nothing_and_is_tried_for_ever(
     autojump_clock: MockClock,
 ) -> None:

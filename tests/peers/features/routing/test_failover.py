@@ -42,6 +42,7 @@ def chosen(peer: Peer, **filters) -> set[str]:
     return {f"{each.region}/{each.id}" for each in found}
 
 
+@pytest.mark.long
 async def test_callers_leave_and_come_back(world: Regions, autojump_clock: MockClock) -> None:
     eu = world["eu"][0]
     balancer = Balancer(eu, "orders")
@@ -79,6 +80,7 @@ async def test_filters_and_canaries_hold_there(world: Regions, autojump_clock: M
     assert called(Balancer(eu, "orders")).keys() == {"us/b"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("policy", ["round-robin", "ring", "maglev"])
 async def test_equal_ids_of_two_regions_are_two_instances(
     world: Regions, policy: str, autojump_clock: MockClock
@@ -137,6 +139,7 @@ async def test_calls_leave_while_all_local_instances_fail(
     assert set(await regions_called(200)) == {"eu"}
 
 
+@pytest.mark.long
 async def test_a_hedge_stays_in_its_region(world: Regions, autojump_clock: MockClock) -> None:
     balancer, asked = Balancer(world["eu"][0], "orders", clock=trio.current_time), []
     called(balancer)

@@ -108,6 +108,7 @@ async def test_a_warning_in_the_last_service_comes_first(monkeypatch, autojump_c
     assert ([each["id"] for each in page["instances"]], page["found"]) == (["i7", "i0"], 24)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("order", ["weight", "-weight", "service", "-service"])
 async def test_pages_over_many_blocks_are_in_order(order: str, monkeypatch, autojump_clock) -> None:
     """Instances with equal keys are in the order of their services and ids."""

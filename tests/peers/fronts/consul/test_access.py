@@ -40,6 +40,7 @@ async def test_the_token_of_consuls_clients_has_the_rights_of_its_file(
         assert (await client.put("kv/app/a", b"x", **ours)).status == 403
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("path", "body", "status"),
     [

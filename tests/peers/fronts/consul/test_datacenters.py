@@ -90,6 +90,7 @@ async def test_a_query_waits_for_a_change_in_the_other_datacenter(
         assert ids(reply.json) == ["o2"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", ["kv/a/b?dc=us", "kv/a/?recurse&dc=us"])
 async def test_exported_keys_can_be_followed(path: str, autojump_clock: MockClock) -> None:
     async with federation() as (_, here, there):

@@ -149,6 +149,7 @@ async def test_a_watch_gets_a_burst_that_is_longer_than_the_list(
     assert await Watch(client).next() == burst[-256:]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("path", "status"),
     [

@@ -18,6 +18,7 @@ async def places(client: Client, service: str) -> set[tuple[str, int]]:
     return {(each["Node"]["Node"], each["Service"]["Port"]) for each in found}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_cut", [False, True])
 @pytest.mark.parametrize(("address", "port"), [("172.17.0.2", 81), ("localhost", 80)])
 async def test_two_nodes_with_one_id_and_address_stay_two(

@@ -32,6 +32,7 @@ async def ask(client: Client, path: str, index: int = 0, wait: str = "2s") -> in
     return int(reply.headers["x-consul-index"])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", KEYS + LISTS)
 async def test_a_client_that_alternates_between_peers_waits_at_each(
     path: str, town: Town, autojump_clock: MockClock
@@ -43,6 +44,7 @@ async def test_a_client_that_alternates_between_peers_waits_at_each(
         assert trio.current_time() - began == pytest.approx(6, abs=0.1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", KEYS + LISTS)
 async def test_a_changed_answer_comes_at_once_with_a_higher_index_at_another_peer(
     path: str, town: Town, autojump_clock: MockClock

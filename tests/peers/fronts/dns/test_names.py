@@ -19,6 +19,7 @@ async def peer(peer: Peer) -> Peer:
     return peer
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "addresses"),
     [
@@ -55,6 +56,7 @@ async def test_a_service_has_many_names(resolver: Resolver, name: str, addresses
     assert await resolver.records(name) == expected
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "name",
     [
@@ -89,6 +91,7 @@ async def test_other_names_do_not_exist(resolver: Resolver, name: str) -> None:
     assert [str(each.name) for each in message.authority] == [f"{domain}."]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "name",
     [

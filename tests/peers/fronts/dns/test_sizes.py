@@ -35,6 +35,7 @@ async def test_an_answer_says_that_it_lacks_something(resolver: Resolver, kind: 
     assert len(whole.answer[0]) == 40
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("payload", "most"), [(0, 512), (1232, 1232), (4096, 4096), (65535, 8192)])
 async def test_a_client_names_the_size_that_it_takes(peer: Peer, payload: int, most: int) -> None:
     """A client may accept up to 8 KiB by UDP; larger datagrams rarely arrive."""
@@ -155,6 +156,7 @@ async def test_small_answers_are_never_limited(
         assert await resolver.records("mail.service.gossamer") == ["10.1.0.1"]
 
 
+@pytest.mark.long
 async def test_hosts_of_ipv6_are_known_by_their_networks(
     resolver: Resolver, autojump_clock: MockClock
 ) -> None:

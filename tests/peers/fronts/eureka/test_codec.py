@@ -56,6 +56,7 @@ def test_whatever_a_client_says_is_kept_as_eureka_writes_it(document: dict[str, 
     assert kept["dataCenterInfo"]["name"] in {"Netflix", "Amazon", "MyOwn"}
 
 
+@pytest.mark.long
 @given(text=st.text(max_size=200))
 def test_what_another_interface_keeps_is_not_read(text: str) -> None:
     """A text that is not Eureka's JSON counts as missing."""

@@ -62,6 +62,7 @@ async def test_others_have_their_turn_while_a_large_answer_is_made(
     assert turns >= 1200 / 60
 
 
+@pytest.mark.long
 async def test_clients_get_what_is_compressed_if_they_read_it(
     both: tuple[Client, Client], peer: Peer, autojump_clock: MockClock
 ) -> None:

@@ -96,6 +96,7 @@ async def test_without_tokens_any_name_may_log_in(
     assert found == {}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("fields", "sentence"),
     [

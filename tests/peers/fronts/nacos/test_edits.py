@@ -35,6 +35,7 @@ def values(peer: Peer) -> list[tuple[str, int, dict[str, Any]]]:
     return [(it.status, it.weight, dict(it.metadata)) for it in peer.lookup("web", all=True)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("dies", [False, True])
 async def test_an_edit_outlives_a_reconnect_to_another_peer(
     town: Town, autojump_clock: MockClock, dies: bool

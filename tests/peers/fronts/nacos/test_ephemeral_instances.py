@@ -1,5 +1,6 @@
 """Instances that live with a connection, as those of gRPC's clients do."""
 
+import pytest
 import trio
 from trio.testing import MockClock
 from virtual.whole_peers import Town, all_see, until
@@ -93,6 +94,7 @@ async def test_the_instances_of_a_dead_peer_stay_for_half_a_minute(
     await until(lambda: all_see([other], "web"), 15)
 
 
+@pytest.mark.long
 async def test_a_late_end_removes_nothing_that_was_registered_elsewhere(
     town: Town, autojump_clock: MockClock
 ) -> None:

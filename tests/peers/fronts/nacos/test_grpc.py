@@ -287,6 +287,7 @@ async def test_a_configuration_is_fetched_after_each_change(
     assert await listen(found["md5"]) == [place]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("type_", "body", "code"),
     [

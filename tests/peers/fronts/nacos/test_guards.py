@@ -133,6 +133,7 @@ async def test_a_connection_ends_its_instance_without_the_right_to_read(
 # Tokens
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lost", ["token", *ALL])
 async def test_a_connection_ends_with_a_right_that_it_uses(
     peer: Peer, tokens: TokenFile, autojump_clock: MockClock, lost: str

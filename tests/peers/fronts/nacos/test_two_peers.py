@@ -29,6 +29,7 @@ async def test_beats_may_reach_another_peer_than_the_registration(
             assert (await each.hosts("web"))["10.0.0.1"]["healthy"]
 
 
+@pytest.mark.long
 async def test_beats_keep_an_instance_alive_whose_peer_has_died(
     town: Town, autojump_clock: MockClock
 ) -> None:

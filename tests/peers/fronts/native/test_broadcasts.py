@@ -162,6 +162,7 @@ async def test_another_peer_warns_and_sends_those_since_the_first_connection(
         assert await (await follow(lab, Last_Event_ID=place)).read(2) == ["missed", "meanwhile"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("repeats", "again", "wanted"),
     [

@@ -128,6 +128,7 @@ async def test_plain_text_is_let_in_and_out_again(wires: list[Wire]) -> None:
     assert (await wires[0].ask("POST", "/v1/keys/remove", {"id": "plain"})).json["plain"] is False
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("route", "body", "status", "names"),
     [
@@ -212,6 +213,7 @@ async def test_keys_are_changed_from_the_peers_own_machine_alone(peers: list[Pee
             ) == (403, True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "headers",
     [

@@ -65,6 +65,7 @@ async def test_names_may_hold_what_a_path_must_escape(
     assert (refused.status, refused.json["field"]) == (400, "service")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("body", "field"),
     [

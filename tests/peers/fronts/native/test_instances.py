@@ -65,6 +65,7 @@ async def test_an_override_does_not_become_the_own_status(
     assert (put["status"], put["own_status"]) == expected
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("change", [{"weight": 7}, {"port": 81}, {}])
 @pytest.mark.parametrize("leaves", [False, True])
 async def test_a_change_at_another_peer_does_not_outlive_the_process(

@@ -88,6 +88,7 @@ async def test_an_unknown_service_is_404_and_one_without_instances_up_is_not(
     assert (await wire.get(ORDERS)).json["instances"] == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("query", "field"),
     [

@@ -67,6 +67,7 @@ async def ask(
     return await wire.ask(method, target, body, **headers)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("method", "target", "scope"),
     [
@@ -158,6 +159,7 @@ async def _passes(*_: object) -> CheckResult:
     return CheckResult("passing", "")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("address", "check", "is_allowed"),
     [
@@ -210,6 +212,7 @@ def test_a_name_stands_for_the_address_that_is_given_with_it() -> None:
         assert stays_at(plan, "10.0.0.9", ip), "it does not count there"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("given", "status"),
     [

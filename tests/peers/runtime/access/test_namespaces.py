@@ -144,6 +144,7 @@ def test_all_places_of_a_request_must_agree(
         assert NAMES.read(request) == found
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("method", "target", "body"),
     [

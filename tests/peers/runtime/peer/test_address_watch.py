@@ -27,6 +27,7 @@ async def _town(town: Town, count: int, **settings: Any) -> list[Peer]:
     return peers
 
 
+@pytest.mark.long
 async def test_a_new_address_is_told_with_the_instances(autojump_clock: MockClock) -> None:
     """All peers list the new address and the moved instance within a second.
 

@@ -37,6 +37,7 @@ async def refusal(world, **settings):
     return refused.value.field, str(refused.value)
 
 
+@pytest.mark.long
 async def test_a_change_crosses_without_waiting_for_a_timer(autojump_clock):
     async with open_regions(eu=2, us=2, delay=0.1) as world:
         await trio.sleep(1.3)
@@ -90,6 +91,7 @@ async def test_an_address_that_does_not_resolve_names_the_bridges_setting(autoju
     assert (field, sentence.split()[0]) == ("bridge_advertise",) * 2
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_company", [False, True])
 @pytest.mark.parametrize(
     ("seed", "words"),

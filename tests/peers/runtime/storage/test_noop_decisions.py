@@ -100,6 +100,7 @@ async def test_it_wins_after_a_restart_in_a_partition_that_was_not_noticed(
         assert await changed_after_restart(town, one, directory) == [False, False]
 
 
+@pytest.mark.long
 @each_kind
 async def test_it_loses_to_a_later_change_after_a_restart(
     autojump_clock: MockClock, tmp_path: Path, kind: Kind

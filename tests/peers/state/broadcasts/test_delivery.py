@@ -52,6 +52,7 @@ def test_all_get_each_once_and_in_order_despite_loss():
     assert [world.got(each) for each in world.peers] == [texts(30)] * 5
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [3, 600], ids=["log", "snapshot"])
 @pytest.mark.parametrize("fault", ["cut", "pause"])
 def test_a_peer_that_was_away_gets_all(count, fault):
@@ -141,6 +142,7 @@ def test_a_peer_that_got_them_tells_those_through_which_the_sender_restarted():
     assert sum(len(each.gossip.parts[each.name].records) for each in (b, c)) == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("skews", [(0, 0), (3600, 0), (-3600, 0), (0, 3600), (0, -3600), (0, 0.4)])
 @pytest.mark.parametrize("through", [0, 1])
 def test_a_process_that_joins_late_gets_just_those_since_its_start(skews, through):

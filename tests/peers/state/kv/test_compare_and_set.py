@@ -91,6 +91,7 @@ async def test_the_largest_value_is_at_the_asked_and_the_next_peer_at_the_answer
         assert [peer.kv.get(key) for peer in mesh.peers] == [written] * 3
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("read_at", "asked"), [(2, 2), (2, 0), (2, 1), (0, 2)])
 async def test_a_plain_write_that_only_the_client_has_seen_counts(read_at, asked, autojump_clock):
     async with memory_mesh(3) as mesh:
@@ -148,6 +149,7 @@ def never_heard(peer, name):
     gossip._components.membership.unverified_members.listed(gossip.members[name])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_just_joined", [False, True])
 async def test_the_smaller_side_of_a_cut_refuses(has_just_joined, autojump_clock):
     async with memory_mesh(3) as mesh:
@@ -164,6 +166,7 @@ async def test_the_smaller_side_of_a_cut_refuses(has_just_joined, autojump_clock
         assert await outcome(mesh.peers[2], key, "1", 0) == "written"
 
 
+@pytest.mark.long
 async def test_a_dropped_member_stops_counting_when_the_dead_are_removed(autojump_clock):
     async with memory_mesh(3) as mesh:
         peer = mesh.peers[0]

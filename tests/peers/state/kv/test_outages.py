@@ -48,6 +48,7 @@ async def write_and_crash(town: Town, place: Path, *, is_copied: bool) -> None:
     await crash(one, two)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "outage",
     [
@@ -165,6 +166,7 @@ async def test_the_doubt_ends_with_the_peer_whose_disk_has_the_keys(
         await until(lambda: all(each.code != "keys-on-disk" for each in empty.kv.reasons), 60)
 
 
+@pytest.mark.long
 async def test_a_peer_says_that_its_keys_wait(autojump_clock: MockClock, tmp_path: Path) -> None:
     async with open_town() as town:
         one = await town.start(1, data_dir=tmp_path)

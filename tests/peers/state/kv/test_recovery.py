@@ -32,6 +32,7 @@ def two_hours_old(*names: str) -> InstantMesh:
     return mesh
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("age", "is_back"), [(DAYS, True), (DAYS + 1, False)])
 def test_after_two_days_a_value_that_nobody_has_is_a_conflict(age: float, is_back: bool) -> None:
     """The key may have been deleted.
@@ -123,6 +124,7 @@ def disk_with(key: str) -> dict[str, bytes]:
     return dict(mesh["z"].gossip.parts["z"].records)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("age", [DAYS - 60, DAYS + 1, inf])
 @pytest.mark.parametrize("were_restarted", [False, True])
 def test_a_copy_revives_no_key_in_a_mesh_that_ran_on(age: float, were_restarted: bool) -> None:

@@ -79,6 +79,7 @@ def watch(peer: InstantPeer, kind) -> list[bool]:
     return seen
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("owner", "abcd")
 def test_it_wins_after_a_partition_that_no_peer_has_noticed(kind, owner: str) -> None:
     mesh = start(owner)
@@ -127,6 +128,7 @@ def test_it_outlives_a_restart_of_its_peer_in_the_partition(kind) -> None:
     assert changed_at(mesh, kind) == ""
 
 
+@pytest.mark.long
 def test_it_loses_to_a_later_change(kind) -> None:
     mesh = start()
     mesh.cut("ab", "cd")

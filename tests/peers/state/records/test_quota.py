@@ -54,6 +54,7 @@ def test_one_instance_too_many_is_refused_by_the_limits_name() -> None:
     assert one.ids() == ["2", "4", "3"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("limit", "sizes"), [("records", [0]), ("bytes", [VALUE_LIMIT, 1000, 0])])
 def test_the_limits_of_one_owner_are_told_alike(limit: str, sizes: list[int]) -> None:
     """The mesh limits the records and the bytes of one peer.

@@ -27,6 +27,7 @@ def test_a_later_position_is_estimated_from_few_members(ahead: int) -> None:
     assert sum(members) == ahead - 32
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("heir", ["disk", "named", "job-0000000a"])
 async def test_the_peer_that_will_last_takes_everything_over(heir, tmp_path, autojump_clock):
     """A data directory comes before a given name, and a short-lived peer will do."""

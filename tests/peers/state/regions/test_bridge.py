@@ -61,6 +61,7 @@ def names(world, peer, region):
 # One answer
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("killed", [None, "us0", "us1", "eu0", "eu1"])
 def test_a_change_arrives_after_the_delay_of_the_link_also_just_after_a_bridge_died(killed):
     world, eu, us = two_regions()
@@ -351,6 +352,7 @@ def test_other_exports_are_reported_and_withdraw_when_all_bridges_have_them():
     assert (problems(world, us[2]), names(world, eu[2], "us")) == (set(), [])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("routed", [True, False])
 def test_an_instance_is_called_only_at_an_address_that_is_meant_for_other_regions(routed):
     world, eu, us = two_regions(routed=routed)
@@ -382,6 +384,7 @@ def test_the_largest_instance_crosses_and_a_key_beyond_a_record_is_named():
     assert world.codes(eu[2], "us") == problems(world, us[2]) == set()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("value", [b"", b"\x81\x01", b"\x81\x02", b"\x83\x01\x61a\x81\x80"])
 def test_records_that_a_bridge_cannot_read_change_nothing(value):
     world, eu, us = two_regions()

@@ -43,6 +43,7 @@ def become(world, peers, wanted, limit=60):
     world.mesh.run_until(lambda: all(shown(world, x) == wanted for x in peers), limit, step=0.1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("which", [0, 1])
 @pytest.mark.parametrize("fault", ["crash", "host", "leave", "restart"])
 def test_the_end_of_one_bridge_changes_no_answer(fault, which):
@@ -183,6 +184,7 @@ def test_a_peer_that_restarts_during_a_cut_has_the_lost_region_from_its_disk():
     assert all(not key.startswith("g") for key in eu[2].gossip.parts["eu2"].records)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_bridges", [True, False])
 def test_a_region_stays_given_up_for_all_until_it_is_back(has_bridges):
     world, eu = two_regions(5, 1)

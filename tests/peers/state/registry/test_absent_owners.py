@@ -19,6 +19,7 @@ def away(mesh: InstantMesh, request: pytest.FixtureRequest) -> InstantMesh:
     return mesh
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("pause", [0.1, 60.0])
 def test_a_status_awaits_an_instance_that_is_away(away: InstantMesh, pause: float) -> None:
     """The status applies when the owner is back, even if its program registers only later."""

@@ -156,6 +156,7 @@ def test_the_same_holds_in_a_mesh_of_two(first: str) -> None:
     assert ids(mesh) == {("one",)}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("skew", OFF)
 def test_what_was_registered_before_joining_has_the_time_of_the_mesh(skew: float) -> None:
     """Programs register as soon as they start, maybe before the peer has joined.

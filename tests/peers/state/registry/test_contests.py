@@ -52,6 +52,7 @@ def test_the_old_service_that_says_goodbye_late_ends_itself_alone(contested: Ins
     assert contested["b"].told[-1] == Withdrawn("orders", "one", by="a")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("at", "bc")
 def test_a_deregistration_elsewhere_ends_the_instance(contested: InstantMesh, at: str) -> None:
     """At other peers, a deregistration ends the service that has the id.
@@ -70,6 +71,7 @@ def test_a_deregistration_elsewhere_ends_the_instance(contested: InstantMesh, at
     )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("at", "abc")
 @pytest.mark.parametrize(("owner", "left"), [("a", ("b", 9090)), ("b", ("a", 8080))])
 def test_the_owner_says_which_service_is_meant(
@@ -127,6 +129,7 @@ def test_a_service_that_has_moved_is_one_service(mesh: InstantMesh) -> None:
     assert shown(mesh) == {None}
 
 
+@pytest.mark.long
 def test_the_loser_of_an_id_is_told_and_comes_forward(contested: InstantMesh) -> None:
     """Both logs name the other service.
 
@@ -170,6 +173,7 @@ def test_a_reserve_without_heartbeats_ends(mesh: InstantMesh) -> None:
     assert not mesh["a"].gossip.parts["a"].records
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ttl", [None, 300])
 def test_the_end_of_the_later_lease_brings_the_reserve_forward(
     mesh: InstantMesh, ttl: float | None

@@ -58,6 +58,7 @@ def test_nobody_misses_an_instance_of_an_owner_that_raises_its_epoch(
     assert all(map(raised.has_new_part, raised.others))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("instances", SIZES)
 def test_what_changes_with_the_epoch_is_seen_with_the_new_part(instances: int) -> None:
     """An instance from the new epoch appears beside the old ones, never in their place."""
@@ -71,6 +72,7 @@ def test_what_changes_with_the_epoch_is_seen_with_the_new_part(instances: int) -
     assert raised.seen() == [after] * 5
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_a_lost_datagram_leaves_no_part_of_a_part(seed: int) -> None:
     """The new part arrives complete or not at all, even if it needs several datagrams."""

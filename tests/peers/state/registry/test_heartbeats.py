@@ -162,6 +162,7 @@ def test_a_dead_owner_is_replaced_at_the_next_heartbeat(mesh: InstantMesh) -> No
     assert {found(mesh, name).owner for name in "bcde"} == {"c"}
 
 
+@pytest.mark.long
 def test_an_owner_that_returns_after_a_take_over_keeps_only_a_reserve(mesh: InstantMesh) -> None:
     """The peer with the heartbeats stays the owner.
 
@@ -193,6 +194,7 @@ def register(mesh: InstantMesh, at: str, **fields: object) -> tuple[Instance, bo
     return found
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ttl", [None, 30])
 @pytest.mark.parametrize("peers", ["a", "abc"])
 def test_a_registration_that_is_repeated_changes_nothing(
@@ -224,6 +226,7 @@ def test_a_default_zone_is_no_change(mesh: InstantMesh) -> None:
     assert again.zone == "z1"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "change", [{"port": 81}, {"tags": []}, {"metadata": {"a": "c"}}, {"weight": 2}, {"ttl": 31},
                {"status": "DOWN"}, {"zone": "z1"}, {"address": "10.1.0.2"}],
@@ -250,6 +253,7 @@ def test_an_instance_of_two_peers_outlives_one_of_them(mesh: InstantMesh) -> Non
     assert {found(mesh, name).owner for name in "bcde"} == {"b"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ttl", [None, 300])
 @pytest.mark.parametrize("at", "ab")
 def test_a_repeated_registration_outlives_an_earlier_removal(
@@ -294,6 +298,7 @@ def test_a_later_removal_ends_what_was_registered_twice(mesh: InstantMesh) -> No
     assert not any(part.records for part in mesh["e"].gossip.parts.values())
 
 
+@pytest.mark.long
 def test_a_reserve_that_comes_to_be_shown_does_not_end_a_renewed_lease(mesh: InstantMesh) -> None:
     """A peer restarts with a reserve that has ended, just before the lease of another one ends.
 

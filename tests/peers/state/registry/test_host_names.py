@@ -44,6 +44,7 @@ def test_a_numeric_address_is_its_own_ip(mesh: InstantMesh) -> None:
     assert Instance.from_json(instance.to_json()).ip == "fd00::7"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ip", ["db.internal", "0.0.0.0", "224.0.0.1", "", "fe80::1%eth0", 5])
 def test_what_is_no_address_of_a_host_is_refused(mesh: InstantMesh, ip: str) -> None:
     """The error names the field."""

@@ -27,6 +27,7 @@ def ports(mesh: InstantMesh, names: str = "abcde") -> set[int | None]:
     return {None if each is None else each.port for each in found}
 
 
+@pytest.mark.long
 def test_two_removals_at_one_peer_both_hold(mesh: InstantMesh) -> None:
     """Two services with the same id can both be ended while the owner of the first is cut off."""
     put(mesh, "a", 80)
@@ -161,6 +162,7 @@ def test_a_removal_after_a_repeated_registration_holds(mesh: InstantMesh) -> Non
     assert ports(mesh) == {None}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ttl", [None, 60])
 @pytest.mark.parametrize("at", "ac")
 def test_an_id_can_be_used_again_after_a_stamp_from_the_future(

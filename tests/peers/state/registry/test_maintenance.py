@@ -36,6 +36,7 @@ def test_everybody_sees_all_instances_of_the_peer_out_of_service(mesh: InstantMe
     assert mesh["b"].registry.get("orders", "one").stamp != stamp
 
 
+@pytest.mark.long
 def test_many_instances_follow_within_moments(mesh: InstantMesh) -> None:
     """Lookups change in slices, so that the peer is not blocked."""
     for number in range(300):

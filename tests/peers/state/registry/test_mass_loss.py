@@ -60,6 +60,7 @@ def test_a_restarted_peer_takes_up_its_leased_instances(mesh: InstantMesh) -> No
     assert all(peer.ids(all=True) == ["mine"] for peer in mesh.peers.values())
 
 
+@pytest.mark.long
 def test_a_partition_preserves_both_sides_and_heals_by_itself(mesh: InstantMesh) -> None:
     """Each side lists the other's instances throughout, unverified and last.
 

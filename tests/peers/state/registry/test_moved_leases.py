@@ -32,6 +32,7 @@ def mesh() -> InstantMesh:
     return InstantMesh(*"abcd")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("beats_at", "abcd")
 def test_an_override_stays_when_the_lease_of_a_reserve_ends(mesh, beats_at) -> None:
     put(mesh, "a", "v1")

@@ -69,6 +69,7 @@ def test_a_key_in_the_wrong_family_is_refused(mesh: InstantMesh, key: str) -> No
     assert mesh["b"].registry.statistics()["instances"] == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("namespace", ["a/b", "..", " a", "x" * 64, 7, "a\nb"])
 def test_a_namespace_that_cannot_exist_is_refused(mesh: InstantMesh, namespace: str) -> None:
     """The refusal names the field."""

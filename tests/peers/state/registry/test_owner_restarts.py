@@ -90,6 +90,7 @@ def test_a_newcomer_counts_the_lease_of_a_dead_owner_as_the_others_do(mesh: Inst
 # After a takeover that ended elsewhere.
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ttl", [4, 60])
 def test_what_ended_at_a_later_owner_does_not_return_with_the_earlier(
     mesh: InstantMesh, ttl: float
@@ -140,6 +141,7 @@ def test_an_owner_whose_service_beats_keeps_the_instance(mesh: InstantMesh) -> N
     assert not any(peer.registry.statistics()["overrides_waiting"] for peer in mesh.peers.values())
 
 
+@pytest.mark.long
 def test_an_instance_of_a_living_process_outlives_a_lease_elsewhere(mesh: InstantMesh) -> None:
     """An instance without a lease stays.
 
@@ -238,6 +240,7 @@ def test_a_status_is_not_lost_with_an_owner_that_restarts_behind_a_partition(
         assert peer.registry.statistics()["overrides_waiting"] == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("skew", [-3600.0, 0.0, 3600.0])
 def test_an_override_goes_on_through_a_restart_of_its_owner(mesh: InstantMesh, skew: float) -> None:
     """An override expires on time, whatever clock its owner has after a restart."""

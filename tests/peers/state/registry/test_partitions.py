@@ -244,6 +244,7 @@ def test_a_restarted_host_is_none_that_was_lost() -> None:
     assert codes(mesh, "a") == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seeds", ["a", ""], ids=["joins", "is found at its address"])
 @pytest.mark.parametrize("names", ["ab", "abcd"])
 def test_a_lost_member_that_restarts_does_not_miss_itself(names: str, seeds: str) -> None:

@@ -51,6 +51,7 @@ def mesh() -> InstantMesh:
     return mesh
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", [leave, InstantMesh.kill])
 def test_one_other_peer_takes_it_over_and_no_answer_lacks_it(mesh: InstantMesh, end) -> None:
     before, seen = mesh["a"].registry.get("orders", "one"), watch(running(mesh)[1:])
@@ -272,6 +273,7 @@ def test_a_lease_or_another_type_is_refused(mesh: InstantMesh, fields: dict) -> 
     assert refusal.value.field == "permanent"
 
 
+@pytest.mark.long
 def test_hundreds_are_shared_among_the_others_and_never_missing() -> None:
     mesh = InstantMesh(*"abcd")
     for number in range(200):

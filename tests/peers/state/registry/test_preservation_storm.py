@@ -26,6 +26,7 @@ def step(preservation: SelfPreservation, kind: float, name: str, now: float) -> 
         preservation.tick(now)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(150))
 def test_judging_the_new_alone_is_judging_all(seed: int) -> None:
     """Judging only the members that just went missing gives the same result as judging all."""

@@ -149,6 +149,7 @@ def test_a_removal_outlasts_the_partition_in_which_it_was_made() -> None:
     assert not mesh["a"].gossip.parts["a"].records
 
 
+@pytest.mark.long
 def test_a_removal_by_the_owner_holds_against_a_record_that_is_left_elsewhere(
     mesh: InstantMesh,
 ) -> None:
@@ -198,6 +199,7 @@ def test_an_override_for_an_owner_that_never_returns_is_dropped_after_two_days()
     assert not mesh["a"].gossip.parts["a"].records
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("action", ["status", "clear", "report"])
 def test_an_action_that_comes_before_the_tick_finds_no_lease_that_is_over(
     mesh: InstantMesh, action: str

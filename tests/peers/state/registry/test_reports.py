@@ -28,6 +28,7 @@ def shown(mesh: InstantMesh) -> set[tuple[str, str, str]]:
     }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("status", ["UP", "DOWN", "STARTING", "OUT_OF_SERVICE"])
 def test_a_report_at_the_owner_changes_the_own_status(mesh: InstantMesh, status: str) -> None:
     """All peers list it with its output. The stamp and time of the registration stay."""
@@ -164,6 +165,7 @@ def test_a_report_from_before_a_registration_does_not_come_back(mesh: InstantMes
     assert not mesh["c"].gossip.parts["c"].records
 
 
+@pytest.mark.long
 def test_a_report_is_kept_over_a_take_over(mesh: InstantMesh) -> None:
     """The new owner keeps the reported status, even if no other peer has the report."""
     mesh["a"].register(ttl=60)
@@ -220,6 +222,7 @@ def test_a_report_is_shown_while_the_owner_is_dead_within_the_grace(mesh: Instan
     assert not mesh["b"].gossip.parts["b"].records
 
 
+@pytest.mark.long
 def test_an_owner_that_gives_up_hands_on_what_nobody_else_heard(mesh: InstantMesh) -> None:
     """A report that only the former owner has reaches the peer that replaced it."""
     mesh["a"].register(ttl=300)
@@ -248,6 +251,7 @@ def test_a_report_goes_with_the_instance(mesh: InstantMesh) -> None:
     assert shown(mesh) == {("UP", "UP", "")}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("status", ["UNKNOWN", "up", "", None, 1])
 def test_a_report_of_another_status_is_refused(mesh: InstantMesh, status: Any) -> None:
     """The error names the field, and nothing changes."""
@@ -268,6 +272,7 @@ def test_a_report_of_what_is_not_there_is_refused(mesh: InstantMesh) -> None:
         assert caught.value.field == field
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("given", "kept"),
     [

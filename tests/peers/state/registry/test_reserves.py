@@ -23,6 +23,7 @@ def mesh() -> InstantMesh:
     return InstantMesh(*"abc")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("first", "last"), [(None, None), (60, 60), (10, 60), (None, 60), (5, None)]
 )

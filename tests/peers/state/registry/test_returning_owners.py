@@ -30,6 +30,7 @@ def test_lookups_wait_for_the_changes_of_an_owner_that_returns(count: int) -> No
     assert all(peer.ids() == ["0"] for peer in mesh.peers.values())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("changes", "waits"), [(0, False), (1, True)])
 def test_the_wait_ends_also_if_the_changes_never_arrive(changes: int, waits: bool) -> None:
     """Only datagrams pass, so no exchange repairs the part. Without changes there is no wait."""

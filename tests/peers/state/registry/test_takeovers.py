@@ -28,6 +28,7 @@ def test_a_heartbeat_takes_over_what_a_dead_owner_has_left(mesh: InstantMesh) ->
     assert all(mesh[name].ids(all=True) == [] for name in "bcde")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("free", [0, 3, 7, 9])
 def test_an_instance_with_a_full_tail_is_taken_over_as_well(mesh: InstantMesh, free: int) -> None:
     """Items of a later version must not prevent the takeover of a service that sends heartbeats."""
@@ -60,6 +61,7 @@ def test_a_heartbeat_for_an_instance_of_a_living_process_changes_nothing(mesh: I
         mesh["b"].registry.heartbeat("payments", "two", mesh.now)
 
 
+@pytest.mark.long
 def test_a_takeover_keeps_what_was_decided_meanwhile(mesh: InstantMesh) -> None:
     """A removal still wins if the peer that took the instance over did not have it."""
     mesh["a"].register(ttl=300)
@@ -107,6 +109,7 @@ def test_a_status_that_only_the_earlier_owner_knows_reaches_the_later(mesh: Inst
     assert mesh["a"].registry.lookup("orders", all=True)[0].owner == "c"
 
 
+@pytest.mark.long
 def test_an_owner_that_is_here_wins_over_one_that_is_kept(mesh: InstantMesh) -> None:
     """A dead peer's later registration does not hide an earlier one whose owner is alive."""
     mesh["a"].register(ttl=300)
@@ -170,6 +173,7 @@ def _beat(mesh: InstantMesh, names: str, seconds: int) -> None:
         mesh.run(0.1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("restarting", ["c", "e"])
 def test_the_end_of_a_spare_copy_does_not_end_the_instance_at_a_restart(
     mesh: InstantMesh, restarting: str
@@ -188,6 +192,7 @@ def test_the_end_of_a_spare_copy_does_not_end_the_instance_at_a_restart(
     _beat(mesh, "b", 12)
 
 
+@pytest.mark.long
 def test_a_lease_that_ended_behind_a_partition_does_not_end_the_instance_at_a_restart(
     mesh: InstantMesh,
 ) -> None:

@@ -209,6 +209,7 @@ async def test_what_is_ordinary_is_told_in_full(autojump_clock: MockClock, log: 
     assert vars(log.records[-1])["left_out"] == 969
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "event",
     [

@@ -135,6 +135,8 @@ class Leases:
         """Renew a registration from now on, in place of the one with its id."""
         subject = lease.instance.service, lease.instance.id
         earlier = self.own.get(subject)
+        if is_change and earlier is not None:
+            lease.due = min(lease.due, earlier.due)  # an edit does not renew the lease
         self.own[subject] = lease
         if earlier is not None and earlier.life != self._link.life and earlier.seen is not None:
             lease.life, lease.seen = earlier.life, earlier.seen  # its override may be missing

@@ -293,6 +293,14 @@ def test_a_change_of_an_own_instance_is_kept(peer, program):
     assert until(lambda: peer.lookup("staging/orders"))[0].weight == 5
 
 
+def test_frequent_changes_do_not_postpone_the_heartbeat(peer, program):
+    instance = program.register("orders", id="1", port=80, ttl=600)
+    leases = program._attachment.leases.own
+    due = leases["orders", "1"].due
+    program.register_or_replace(instance.change(weight=5))
+    assert leases["orders", "1"].due <= due
+
+
 @pytest.mark.parametrize("end", ["close", "drain", "leave"])
 def test_instances_end_with_the_program_but_permanent_ones_stay(peer, program, end):
     program.register("orders", id="1", port=1)

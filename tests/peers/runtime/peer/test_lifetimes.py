@@ -120,6 +120,26 @@ async def test_a_drain_outlives_the_peer_that_acknowledged_it(autojump_clock, li
         await until(lambda: is_gone([owner, other]), 1.1)
 
 
+@pytest.mark.parametrize("drain", [None, 2])
+async def test_a_drain_of_a_rival_leaves_the_own_checks_running(autojump_clock, drain):
+    is_healthy = True
+
+    async def check():
+        return is_healthy
+
+    async with open_town() as town:
+        peer, rival = await town.start_many(2)
+        peer.register("orders", **SERVICE, check=check, every=1)
+        await trio.sleep(2)
+        rival.register("orders", **{**SERVICE, "address": "192.0.2.2"})
+        await trio.sleep(1)
+        peer.deregister("orders", "x", owner=rival.name, drain=drain)
+        await trio.sleep(3)
+        assert peer.find("orders", "x").status == "UP"
+        is_healthy = False
+        await until(lambda: peer.find("orders", "x").status == "DOWN", 10)
+
+
 class Partitioned:
     """Three peers with disks: `x` is registered at `a`, and then `c` is cut off."""
 

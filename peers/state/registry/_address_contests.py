@@ -100,12 +100,10 @@ class AddressContests:
 
     def confirm_standby(self, subject: InstanceKey, record: Record, now: float) -> bool:
         """Handle a registration if it is the older process's reply to a refused heartbeat."""
-        if now > self._own.provenance[subject].refused_at + _REPLY_WITHIN:
-            return False
         entry, mine = self._view.entry(subject), self._own.get(subject)
-        if entry is None or mine is None or not mine.has_same_values(record):
+        if entry is None or mine is None or not self._is_reply(subject, mine, now):
             return False
-        if not self._yields(subject, entry, mine):
+        if not mine.has_same_values(record) or not self._yields(subject, entry, mine):
             return False
         self._set_standing(subject, mine, Standing.STANDBY, now)
         self._own.renew(subject, now)
@@ -133,6 +131,18 @@ class AddressContests:
             return
         if before.standing_at(self._me) if before.place == mine.place else _is_older(mine, before):
             self._own.provenance.set(subject, ambiguous_until=now + before.ttl_ms / 1000)
+
+    def _is_reply(self, subject: InstanceKey, mine: Record, now: float) -> bool:
+        """Whether a registration follows a refused heartbeat closely enough to be its reply.
+
+        A standby has a whole TTL, since it is known to run beside the newer process. Otherwise two
+        clients that register only at their next interval would take the id in turn forever.
+        """
+        delay = now - self._own.provenance[subject].refused_at
+        if delay <= _REPLY_WITHIN:
+            return True
+        is_within_ttl = mine.ttl_ms is not None and delay <= mine.ttl_ms / 1000
+        return is_within_ttl and mine.standing_at(self._me) is Standing.STANDBY
 
     def _standing(self, subject: InstanceKey, entry: Entry, mine: Record) -> Standing:
         same = {

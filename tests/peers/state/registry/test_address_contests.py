@@ -44,6 +44,26 @@ class Service:
             self.register(peer if self.is_sticky else self.next_peer())
 
 
+class SlowService(Service):
+    """After `NotFound`, it registers in place of its next heartbeat."""
+
+    is_refused = False
+
+    def beat(self):
+        peer = self.next_peer()
+        if self.is_refused:
+            self.is_refused = False
+            self.register(peer)
+            return
+        try:
+            peer.registry.heartbeat("orders", "x", self.mesh.now)
+        except IdTaken:
+            self.refusals[409] += 1
+        except NotFound:
+            self.refusals[404] += 1
+            self.is_refused = True
+
+
 def shown(mesh):
     instances = [peer.registry.find("orders", "x") for peer in mesh.peers.values() if peer.alive]
     return {instance and instance.address for instance in instances}
@@ -107,6 +127,19 @@ def test_two_live_services_do_not_keep_registering(mesh, old_route, new_route):
     assert run(mesh, 8 * TTL, old, new) == {NEW}
     assert old.refusals[404] + new.refusals[404] == 1
     assert old.refusals[409]
+
+
+@pytest.mark.long
+def test_two_live_services_that_reply_late_do_not_keep_registering(mesh):
+    old, new = SlowService(mesh, OLD, "a", "a"), SlowService(mesh, NEW, "b", "b")
+    run(mesh, 3 * TTL, old, new)
+    old.refusals.clear()
+    new.refusals.clear()
+    assert run(mesh, 3 * TTL, old, new) == {NEW}
+    assert set(old.refusals) == {409}
+    assert not new.refusals
+    run(mesh, 2 * TTL, old)
+    assert shown(mesh) == {OLD}
 
 
 @pytest.mark.long

@@ -86,6 +86,7 @@ class _Exports:
         self.region = region
         self.watches: list[NameWatch] = []
         self.condition = registry.condition
+        self.reasons_of = registry.reasons_of
         self.set_aside = registry.set_aside
         self.changed = partial(registry.changed, region=region)
         self.each_service = partial(registry.each_service, region=region)

@@ -138,7 +138,7 @@ class ReadRoutes:
         self._catalog = catalog
         self._operator = operator
         # The lookup before each use has checked the caller.
-        self._ejected = unguarded(catalog).ejected
+        self._unguarded = unguarded(catalog)
         self._limits = limits
         self._answers = AnswerCache(set_aside=self._set_aside)
         self._pace = ChangeThrottle(catalog)
@@ -330,14 +330,14 @@ class ReadRoutes:
         return None if answer is None else self._respond_lookup(found.service, answer)
 
     def _respond_lookup(self, service: str, answer: EncodedLookup) -> Response:
-        body = with_ejected(self._ejected(service), answer.body)
+        body = with_ejected(self._unguarded.ejected(service), answer.body)
         return Response(200, body, headers=_index_header(answer.index))
 
     # The order changes without the index, so no cache may keep it.
     def _respond_nearest(self, found: Lookup, answer: EncodedLookup) -> Response:
         headers = (*_index_header(answer.index), (b"Cache-Control", b"no-store"))
         body = nearest_first(self._catalog, found, answer)
-        return Response(200, with_ejected(self._ejected(found.service), body), headers=headers)
+        return Response(200, with_ejected(self._unguarded.ejected(found.service), body), headers=headers)
 
     def _check_known(self, found: Lookup, region: str | None) -> None:
         """Raise 404 for a service without any instance."""

@@ -10,7 +10,7 @@ from virtual.http_wire import serve_lab
 from virtual.whole_peers import open_town
 
 from gossamer.peers.fronts.kv import KeyValueMount
-from gossamer.peers.fronts.native import FollowMount, NativeMount
+from gossamer.peers.fronts.native import FollowMount, NativeMount, RestoreMount
 from gossamer.peers.fronts.prometheus import PrometheusMount
 from gossamer.peers.inputs import routes
 from gossamer.peers.inputs.routes import RequestLine
@@ -43,6 +43,7 @@ async def test_a_peer_describes_each_route_and_its_parameters(autojump_clock: ob
                 NativeMount(peer, settings=Mock(), kv=peer.kv),
                 PrometheusMount(),
                 follow,
+                RestoreMount(Mock()),
                 KeyValueMount(peer.kv),
             ]
         )

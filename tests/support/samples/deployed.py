@@ -60,6 +60,8 @@ def shell_commands(script: str) -> Iterator[list[str]]:
     """Yield the arguments of each `gossamer` command in a shell script."""
     for line in script.replace("\\\n", " ").splitlines():
         words = shlex.split(line, comments=True)
+        if words[:2] == ["helm", "install"]:
+            continue  # "gossamer" is the name of the release
         for word, following in pairwise(enumerate(words)):
             # Elsewhere, "gossamer" is the name of a user, a unit or an image.
             is_command = word[1] == "gossamer" or word[1].endswith("/bin/gossamer")

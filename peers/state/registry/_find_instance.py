@@ -171,9 +171,8 @@ class InstanceFinder:
             return instance
         services = self._view.services
         if (snapshot := services.snapshots.get(one_name(subject[0]))) is not None:
-            instances = (snapshot.with_portless or snapshot).peek()
-            ids = [instance.id for instance in islice(instances, _LISTED_IDS)]
-            raise missing(*subject, ids=ids, has_more=next(instances, None) is not None)
+            ids = list(islice((snapshot.with_portless or snapshot).ids(), _LISTED_IDS + 1))
+            raise missing(*subject, ids=ids[:_LISTED_IDS], has_more=len(ids) > _LISTED_IDS)
         raise missing(subject[0], meant=services.spellings.find(subject[0]))
 
 

@@ -106,6 +106,10 @@ class Snapshot:
         counts = len(self._every), len(self._up), self.statuses, self.unverified, self.failing
         return ServiceSummary(name, *counts)
 
+    def ids(self) -> Iterator[str]:
+        """Yield the ids of all instances, without unpacking any."""
+        return (instance.id for instance in self._every)
+
     def peek(self, wanted: Callable[[Shown], bool] | None = None) -> Iterator[Instance]:
         """Yield all instances, or the wanted ones; the objects of packed ones are not kept."""
         for each in filter(wanted, self._every):

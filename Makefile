@@ -129,11 +129,12 @@ newest:
 pictures: $(VENV)/.installed-test-all
 	@$(BIN)/python -m benchmarks pictures $${ALL:+--all "$$ALL"}
 
-# These need only Debian's packages, so CI runs them.
+# These need only Debian's packages and axe-core, so CI runs them.
 OWN_INTEROP := $(wildcard $(addprefix tests/interop/test_,dashboard*.py web_server*.py replay.py \
 	prometheus.py dns.py gateways.py containers.py))
 
 interop-own: $(VENV)/.installed-test-all
+	@$(MAKE) --no-print-directory -C tests/interop javascript
 	$(BIN)/pytest -n 3 $(BY_FILE) $(OWN_INTEROP)
 
 DOCKER := $(CURDIR)/build/interop/docker/usr

@@ -10,7 +10,7 @@ TOOLS := javac mvn node npm prometheus dig dnsmasq unbound haproxy podman runc b
 PACKAGES := default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsmasq-base unbound \
 	haproxy podman runc netavark iptables catatonit busybox-static chromium redis-server
 
-.PHONY: usual all tools helm
+.PHONY: usual all tools helm javascript
 
 usual: helm $(addprefix $(BUILD)/,.java .clients kubernetes docker consul-client envoy \
 	nacos-python-0.1.17 nacos-python-3.2.0)
@@ -30,7 +30,9 @@ $(BUILD)/.java: $(shell find java -type f) | tools
 	@mvn --batch-mode --quiet -Dstyle.color=never --file java package
 	@touch $@
 
-$(BUILD)/.clients: clients/package.json | tools
+javascript: $(BUILD)/.clients
+
+$(BUILD)/.clients: clients/package.json
 	@echo "Installing clients in JavaScript ..."
 	@mkdir -p $(BUILD)/clients
 	@cp $< $(BUILD)/clients

@@ -337,7 +337,9 @@ class ReadRoutes:
     def _respond_nearest(self, found: Lookup, answer: EncodedLookup) -> Response:
         headers = (*_index_header(answer.index), (b"Cache-Control", b"no-store"))
         body = nearest_first(self._catalog, found, answer)
-        return Response(200, with_ejected(self._unguarded.ejected(found.service), body), headers=headers)
+        return Response(
+            200, with_ejected(self._unguarded.ejected(found.service), body), headers=headers
+        )
 
     def _check_known(self, found: Lookup, region: str | None) -> None:
         """Raise 404 for a service without any instance."""

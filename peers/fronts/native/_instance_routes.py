@@ -4,7 +4,9 @@ Clients send and receive an instance as a JSON document, with its stamp as `ETag
 back a document that they received, with some values changed.
 """
 
+import re
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Annotated, Any, Literal, Required, TypedDict, cast
 
 from gossamer.peers.model import (
@@ -12,6 +14,7 @@ from gossamer.peers.model import (
     OWN_SOURCES,
     Changed,
     CheckRunJson,
+    IdTaken,
     Instance,
     InstanceJson,
     InstanceStatus,
@@ -40,6 +43,7 @@ from gossamer.peers.system.http import (
     required_tag,
 )
 
+_EARLIER_CLIENT = re.compile(rb"gossamer/0\.(?:\d|1[0-3])\.")
 # The fields whose values the client chooses.
 _NAMES = {"id", "stamp", "namespace"}
 _WISHES = tuple(name for name in RegistrationFields.__annotations__ if name not in _NAMES)
@@ -357,9 +361,13 @@ class InstanceRoutes:
 
     def _register(self, request: Request) -> Answer:
         """Register an instance, or replace it."""
-        wanted = read_registration(request, self._present(request), self._catalog)
+        present = self._present(request)
+        wanted = read_registration(request, present, self._catalog)
         secured = read_securing(self._catalog.securing, request)
         instance, created = self._catalog.register_or_replace(wanted)
+        if wanted.is_change and _is_meant_as_heartbeat(request, present, instance):
+            with suppress(IdTaken, NotFound):
+                self._catalog.heartbeat(instance.service, instance.id)
         return secured(show(instance, 201 if created else 200))
 
     def _show(self, request: Request) -> Response:
@@ -454,3 +462,13 @@ def _read_status(request: Request) -> Mapping[str, Any]:
     if "status" not in request.fields:
         raise HttpError(400, "The status is missing; give UP, DOWN or another.", "status")
     return request.fields
+
+
+def _is_meant_as_heartbeat(request: Request, before: Instance | None, after: Instance) -> bool:
+    """Whether a PUT of a looked-up document renews its lease, as all did before 0.14.0.
+
+    One that changes nothing has no other purpose. And attached programs of earlier versions
+    postpone their next heartbeat with each edit.
+    """
+    is_unchanged = before is not None and before.stamp == after.stamp
+    return is_unchanged or bool(_EARLIER_CLIENT.match(request.header(b"user-agent") or b""))

@@ -34,6 +34,7 @@ from gossamer.peers.model import (
     BadInput,
     EventFields,
     EventFilter,
+    Filter,
     FilterFields,
     HistoryEvent,
     Instance,
@@ -343,6 +344,7 @@ class Client(_Methods, Handle):
             time.sleep(next(pauses))
         return lookup
 
+    @spelled_out(Filter.read)
     def choose(
         self,
         service: str,
@@ -468,6 +470,7 @@ class AsyncClient(_Methods, AsyncHandle):
             await sleep(next(pauses))
         return lookup
 
+    @spelled_out(Filter.read)
     async def choose(
         self,
         service: str,

@@ -180,10 +180,14 @@ def test_two_services_with_one_id_are_told_apart(here: str, there: str) -> None:
         known(here, "twice", "one")
         known(there, "twice", "one")
 
-    def lost() -> bool:
-        return gossamer("heartbeat", "twice", "one", http=here).code == 2
+    def beat() -> int:
+        code = gossamer("heartbeat", "twice", "one", http=here).code
+        if code == 1:  # the peer cannot tell which service this is, so it states its address
+            first = ["--port", "8080", "--address", "10.0.0.5", "--id", "one", "--ttl", "60"]
+            assert gossamer("register", "twice", *first, http=here).code == 0
+        return code
 
-    eventually(lost, LIMIT, what="the loser is told")
+    eventually(lambda: beat() == 2, LIMIT, what="the loser is told")
     assert "10.0.0.5:9090" in gossamer("heartbeat", "twice", "one", http=here).err
     assert gossamer("heartbeat", "twice", "one", http=there).code == 0
 
@@ -192,6 +196,8 @@ def test_two_services_with_one_id_are_told_apart(here: str, there: str) -> None:
     assert (stale.code, stale.out) == (1, "")
     ended = gossamer("deregister", "twice", "one", "--owner", shown["owner"], http=here)
     assert (ended.code, ended.out) == (0, f"twice one is deregistered at {shown['owner']}.\n")
+    assert beat() == 1  # the standby takes over by registering again
+    known(here, "twice", "one")
     assert gossamer("deregister", "twice", "one", http=here).code == 0
     known(here, "twice")
     unnamed = gossamer("register", "twice", "--port", "1", "--stamp", "1", http=here)
@@ -533,9 +539,12 @@ def test_a_peer_under_maintenance_is_shown_as_such(here: str, there: str) -> Non
     """Every peer shows who began the maintenance and why, until its end."""
     gossamer("register", "rested", "--port", "80", "--id", "k1", http=here)
     known(there, "rested", "k1")
+    gossamer("register", "neighbour", "--port", "81", "--id", "n1", http=there)
+    known(here, "neighbour", "n1")
     told = gossamer("maintenance", "on", "--reason", "disk swap", http=here)
-    assert (told.code, told.err) == (0, "")
     try:
+        assert told.code == 0
+        assert told.err.startswith("This does not cover other members on its host (peer-1)")
         eventually(
             lambda: gossamer("lookup", "rested", http=there).code == 1, LIMIT, what="it is out"
         )

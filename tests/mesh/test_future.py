@@ -254,7 +254,7 @@ def test_a_lease_that_an_old_peer_takes_over_keeps_the_fields_of_its_record(keye
             mesh.run_for(5.0)
             for peer in mesh:
                 record = mixed.record(peer, owner, f"i\n{SERVICE}\nleased")
-                assert record[-1] == LATER
+                assert record[19] == LATER  # a takeover adds `zone_from` further back
         mixed.settle()
         mixed.check({"leased"})
 

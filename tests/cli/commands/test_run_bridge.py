@@ -15,9 +15,10 @@ pytestmark = pytest.mark.processes
 
 def test_another_region_shows_an_instance_at_its_region_address_also_after_a_kill(tmp_path):
     def shown():
-        found = gossamer("lookup", "orders", "--region", "us", "--json", http=eu.http)
-        listed = json.loads(found.out).get("instances", ())
-        return [(each["address"], each["port"], each["verified"]) for each in listed]
+        result = gossamer("lookup", "orders", "--region", "us", "--json", http=eu.http)
+        # Until the export has crossed the bridge, the service is unknown and stdout is empty.
+        instances = json.loads(result.out).get("instances", ()) if result.out else ()
+        return [(item["address"], item["port"], item["verified"]) for item in instances]
 
     with peers_in(tmp_path) as peers:
         eu, us = start_regions(peers, tmp_path)

@@ -43,7 +43,7 @@ from gossamer.cli.common.failures import (
 )
 from gossamer.cli.common.output import note
 from gossamer.cli.common.standard_streams import finish_streams
-from gossamer.peers.inputs import NORMAL_EXIT_CODES
+from gossamer.peers.model import NORMAL_EXIT_CODES
 
 from ._companion import JsonLines, accompany, write
 from ._specs import CommandSpec

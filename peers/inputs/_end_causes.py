@@ -1,7 +1,4 @@
-"""Why an instance has ended: which exits are normal, and the causes in words."""
-
-# Success, and SIGHUP, SIGINT or SIGTERM as a shell or a JVM reports them. Other codes are failures.
-NORMAL_EXIT_CODES = frozenset({0, 129, 130, 143})
+"""The causes of an instance's end, in words."""
 
 # By the `why` of an event; docs/guides/run/history.md lists them.
 _CAUSES = {

@@ -223,7 +223,7 @@ from ._plan import (
     ServiceFields as ServiceFields,
     without_check as without_check,
 )
-from ._program_exit import is_failure as is_failure
+from ._program_exit import NORMAL_EXIT_CODES as NORMAL_EXIT_CODES, is_failure as is_failure
 from ._reasons import (
     EFFECTS as EFFECTS,
     KEYS_ON_DISK as KEYS_ON_DISK,

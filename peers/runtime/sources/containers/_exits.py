@@ -1,6 +1,6 @@
 """Tells the crash of a container from a stop, by its `die` event or by its details."""
 
-from gossamer.peers.inputs import NORMAL_EXIT_CODES
+from gossamer.peers.model import NORMAL_EXIT_CODES
 
 _NORMAL = frozenset(map(str, NORMAL_EXIT_CODES))
 # Without the event of a stop, SIGKILL may be that of a stop that has timed out.

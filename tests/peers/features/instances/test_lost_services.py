@@ -204,6 +204,8 @@ async def test_a_restart_keeps_all_losses(autojump_clock, tmp_path):
         (SystemExit("no database"), True),
         (ExceptionGroup("", [OSError()]), True),
         (SystemExit(0), False),
+        (SystemExit(), False),
+        (SystemExit(143), False),
         (KeyboardInterrupt(), False),
         (None, False),
     ],

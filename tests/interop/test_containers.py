@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 from real.command_line import gossamer
-from real.needed import needs
+from real.needed import needs, outside_ci
 from real.ports import free_port
 from real.processes import eventually, peers_in
 
@@ -129,6 +129,37 @@ def test_containers_of_podman_come_and_go(podman: Podman, tmp_path: Path) -> Non
         podman.run("kill", "c")
         peer = peers.start("one", *options)
         shows()
+
+
+@outside_ci
+@pytest.mark.parametrize("is_missed", [False, True])
+def test_only_containers_that_crash_are_lost(podman, tmp_path, is_missed):
+    script = "trap 'exit 3' TERM USR1; while :; do /bin/busybox sleep 0.1; done"
+    # Podman 4 does not always reveal a stop, so it cannot tell these two from their opposites.
+    needs_version_5 = ["stopped", "killed"] * (int(podman.run("-v").split()[-1][0]) >= 5)
+    names = ["crashed", "removed", "timed-out", *needs_version_5]
+    for name in names:
+        options = ["--network=host", f"-eSERVICE_80_NAME={name}", *["--rm"] * (name == "removed")]
+        options += ["--stop-signal=WINCH"] * (name == "timed-out")
+        podman.run(
+            "run", "-d", "--name", name, *options, "web:1", "/bin/busybox", "sh", "-c", script
+        )
+    with peers_in(tmp_path) as peers:
+        peer = peers.start("one", "--containers", podman.url)
+        eventually(lambda: peer.info()["instances"] == len(names), _LIMIT)
+        if is_missed:
+            podman.stop()
+        signals = {"crashed": signal.SIGUSR1, "removed": signal.SIGUSR1, "killed": signal.SIGKILL}
+        for name in names:
+            if name in signals:
+                os.kill(int(podman.run("inspect", "-f", "{{.State.Pid}}", name)), signals[name])
+            else:
+                podman.run("stop", "--time", "2", name)
+        if is_missed:
+            podman.serve()
+        eventually(lambda: peer.info()["instances"] == 0, _LIMIT)
+        lost = {loss["service"] for loss in peer.info()["lost_services"]}
+        assert lost == signals.keys() & names
 
 
 @pytest.fixture

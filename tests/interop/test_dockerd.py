@@ -157,3 +157,23 @@ def test_containers_without_published_ports_are_registered_or_reported(dockerd, 
         assert lookup(peer, "by-id") == ([("198.51.100.3", 80)], [])
         counters = gossamer("info", "--json", http=peer.http).json()["counters"]
         assert counters["source_container_left_out"] == 1
+
+
+def test_exits_that_a_peer_has_missed_are_losses_unless_they_were_requested(dockerd, tmp_path):
+    script = "trap 'exit 3' TERM USR1; while :; do /bin/busybox sleep 0.1; done"
+    names = {"web": ["--rm"], "web-stopped": [], "web-removed": ["--rm"]}
+    for name, options in names.items():
+        options += ["--name", name, "--network=host", f"-eSERVICE_80_NAME={name}"]
+        dockerd.run("run", "-d", *options, "web:1", "/bin/busybox", "sh", "-c", script)
+    with peers_in(tmp_path) as peers:
+        options = ("--containers", dockerd.url, "--data-dir", str(tmp_path / "data"))
+        peer = peers.start("one", *options)
+        eventually(lambda: peer.info()["instances"] == len(names), LIMIT)
+        peer.signal(signal.SIGTERM)
+        peer.wait()
+        dockerd.run("kill", "--signal=USR1", "web")
+        dockerd.run("stop", "web-stopped", "web-removed")
+        peer = peers.start("one", *options)
+        eventually(lambda: peer.info()["lost_services"], LIMIT)
+        eventually(lambda: peer.info()["instances"] == 0, LIMIT)
+        assert [row["service"] for row in peer.info()["lost_services"]] == ["web"]

@@ -47,6 +47,8 @@ class Engine:
         self.images: dict[str, dict[str, Any]] = {}
         self.versions = {"ApiVersion": "1.41", "MinAPIVersion": "1.24"}
         self.events = Told()
+        self.history = []
+        """The events that it replays on request."""
         self.api = JsonApi(self._answer)
         self._nursery = nursery
 
@@ -63,10 +65,19 @@ class Engine:
         state = {**described["State"], "Status": "exited", "Running": False, **state}
         self.exited[name] = {**described, "State": state, "NetworkSettings": {"Ports": {}}}
 
+    def pose_as(self, component, version):
+        """Name a product at `/version`: "Engine" is Docker, and "Podman Engine" is Podman."""
+        self.versions["Components"] = [{"Name": component, "Version": version}]
+
+    def record(self, action, name="b1", **attributes):
+        """Add an event to the history, without sending it."""
+        actor = {"ID": f"{name}-id", "Attributes": {"name": name, **attributes}}
+        self.history.append({"Type": "container", "Action": action, "Actor": actor})
+
     def tell(self, action: str, name: str = "b1", **attributes: str) -> None:
         """Send an event."""
-        actor = {"ID": f"{name}-id", "Attributes": attributes}
-        self.events.tell({"Type": "container", "Action": action, "Actor": actor})
+        self.record(action, name, **attributes)
+        self.events.tell(self.history[-1])
 
     def _answer(self, target: str) -> Said | Told:
         if target == "/version":
@@ -75,6 +86,10 @@ class Engine:
         oldest = self.versions["MinAPIVersion"]
         if asked < tuple(map(int, oldest.split("."))):
             return Said({"message": f"client version is too old; {oldest} is the oldest"}, 400)
+        if "/events?since=" in target:
+            replay = Told(*self.history)
+            replay.end()
+            return replay
         if "/events" in target:
             self.events = Told()
             return self.events
@@ -85,7 +100,7 @@ class Engine:
             return Said([{"Id": each["Id"]} for each in listed])
         if "/images/" in target and (image := self.images.get(target.split("/")[3])):
             return Said(image)
-        name = target.split("/")[3].removesuffix("-id")
+        name = target.split("/")[-2].removesuffix("-id")
         found = self.running.get(name) or self.exited.get(name)
         if found is None or "State" not in found:
             return Said({"message": f"no such container {name}"}, 404)

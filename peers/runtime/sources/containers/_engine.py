@@ -8,7 +8,6 @@ Some engines, such as Podman 4.3, send no event when the result of a health chec
 container has such a check, the source lists the healthy ones every few seconds.
 """
 
-import signal
 import socket
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, cast
@@ -28,7 +27,7 @@ from gossamer.peers.runtime.sources import (
 )
 from gossamer.peers.system.log import logger
 
-from ._exits import has_crashed, has_ended, is_crash_event
+from ._exits import PODMAN_API, Event, Exits, has_ended
 from ._options import read_engine
 from ._registrator_variables import (
     Unclaimed,
@@ -48,8 +47,6 @@ _EVENTS = "/events?filters=" + quote('{"type":["container","network"]}')
 # Podman lists paused containers only on request.
 _RUNNING = "/containers/json?filters=" + quote('{"status":["running","paused"]}')
 _HEALTHY = "/containers/json?filters=" + quote('{"health":["healthy"]}')
-# Podman's own API marks the container that only keeps the network of a pod; Docker has no pods.
-_PODMAN = "/v4.0.0/libpod"
 # In seconds. The engine may start to send events only after the first list.
 _LOOK_FIRST = 1.0
 _LOOK_EVERY = 60.0
@@ -82,6 +79,7 @@ class ContainerSource(RemoteSource):
         place, self._options = read_engine(engine)
         self._api = Api(place)
         self._version = ""
+        self._exits = Exits(self._api)
         self._host = socket.gethostname()
         # By the containers' ids: the last list, and the details that need not be read again.
         self._containers: dict[str, Mapping[str, Any]] = {}
@@ -109,14 +107,17 @@ class ContainerSource(RemoteSource):
         self._keeps.clear()
         # The start of another run may have been missed.
         self._stops = {name: stop for name, stop in self._stops.items() if stop.started_at}
-        self._version = await self._agree()
+        version = await self._api.get("/version")
+        self._version = _choose_version(version)
+        self._exits = Exits(self._api, self._version, version)
         async with self._api.stream(self._version + _EVENTS) as events:
             failure: Exception = ApiUnavailable("the event stream was closed")
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._keep_listing, reconciler)
                 try:
-                    while (event := await events.next()) is not None:
-                        self._handle(event, reconciler)
+                    while (document := await events.next()) is not None:
+                        if (event := Event.read(document)) and not event.action.startswith(_IDLE):
+                            await self._handle(event, reconciler)
                 except Exception as error:  # noqa: BLE001 - raised below, outside a group
                     failure = error
                 nursery.cancel_scope.cancel()
@@ -137,15 +138,6 @@ class ContainerSource(RemoteSource):
                 self._unchanged.clear()
                 await self._back_off(error)
 
-    async def _agree(self) -> str:
-        """Return the version of the API to use: the oldest one that both sides support."""
-        said = await self._api.get("/version")
-        try:
-            oldest = tuple(map(int, str(said.get("MinAPIVersion") or "0").split(".")))
-        except (AttributeError, ValueError) as error:
-            raise ApiUnavailable(f"its version has an unexpected format ({error!r})") from None
-        return "/v" + ".".join(map(str, max(oldest, _VERSION)))
-
     async def _look(self, reconciler: RemoteReconciler) -> None:
         """Give the reconciler the services of the running containers."""
         with reconciler.listing():
@@ -163,7 +155,7 @@ class ContainerSource(RemoteSource):
         for owner in {owner for each in containers.values() if (owner := network_of(each))}:
             await self._ask_if_keeper(owner)
         missing = self._find_missing(containers, reconciler)
-        crashed = [name for name in missing if await self._has_crashed(name)]
+        crashed = [name for name in missing if await self._exits.has_crashed(name)]
         for name in set(crashed) - self._stops.keys():
             reconciler.note_failed(missing[name])
         self._containers, self._has_listed = containers, True
@@ -189,13 +181,6 @@ class ContainerSource(RemoteSource):
             if (name := container_in_id(subject[1], self._host)) and name not in names:
                 missing.setdefault(name, []).append(subject)
         return missing
-
-    async def _has_crashed(self, name: str) -> bool:
-        try:
-            container = await self._api.get(f"{self._version}/containers/{quote(name)}/json")
-        except ApiRefusal:  # it was removed
-            return False
-        return has_crashed(container)
 
     def _holds(self, name: str, stop: _Stop) -> bool:
         """Whether a stop still applies, according to the list that was just read."""
@@ -292,9 +277,10 @@ class ContainerSource(RemoteSource):
         return (image.get("Config") or {}).get("ExposedPorts")
 
     async def _ask_if_keeper(self, name: str) -> None:
+        """Only Podman's own API marks the container that keeps the network of a pod."""
         if name not in self._keeps:
             try:
-                said = await self._api.get(f"{_PODMAN}/containers/{quote(name)}/json")
+                said = await self._api.get(f"{PODMAN_API}/containers/{quote(name)}/json")
             except ApiRefusal:
                 said = {}
             self._keeps[name] = isinstance(said, dict) and said.get("IsInfra") is True
@@ -326,27 +312,21 @@ class ContainerSource(RemoteSource):
         self._unchanged.difference_update(turned)
         return bool(turned)
 
-    def _handle(self, event: Any, reconciler: RemoteReconciler) -> None:
+    async def _handle(self, event: Event, reconciler: RemoteReconciler) -> None:
         """Apply a stop, and have the container of an event read again."""
-        try:
-            action, attributes = str(event["Action"]), event["Actor"].get("Attributes")
-            is_network = event.get("Type") == "network"
-            name = str(attributes["container"] if is_network else event["Actor"]["ID"])
-        except (AttributeError, KeyError, TypeError):
-            return
-        if action.startswith(_IDLE):
-            return
+        name = event.container
         self._unchanged.discard(name)
-        has_exited = action in ("die", "died")
-        container = self._containers.get(name, {})
-        if has_exited and name not in self._stops and is_crash_event(attributes):
-            reconciler.note_failed(offer.subject for offer in self._offers.get(name, ()))
-        if has_exited or (action == "kill" and _is_stop_signal(attributes, container)):
-            self._stop(name, reconciler, has_exited=has_exited)
-        elif action in ("start", "restart") and self._stops.pop(name, None) is not None:
+        if event.is_exit:
+            offers = self._offers.get(name)
+            if offers and name not in self._stops and await self._exits.is_crash(event):
+                reconciler.note_failed(offer.subject for offer in offers)
+            self._stop(name, reconciler, has_exited=True)
+            return
+        if self._exits.is_stop_request(event, self._containers.get(name, {})):
+            self._stop(name, reconciler, has_exited=False)
+        elif event.action in ("start", "restart") and self._stops.pop(name, None) is not None:
             self._containers.pop(name, None)  # these are the details of the run that has stopped
-        if not has_exited:
-            self._changed.set()
+        self._changed.set()
 
     def _stop(self, name: str, reconciler: RemoteReconciler, *, has_exited: bool) -> None:
         started_at = _started_at(self._containers.get(name, {}))
@@ -361,12 +341,13 @@ def _started_at(container: Mapping[str, Any]) -> object:
     return container.get("State", {}).get("StartedAt")
 
 
-def _is_stop_signal(attributes: object, container: Mapping[str, Any]) -> bool:
-    """Whether a `kill` event stops a container; signals such as SIGHUP only reload it."""
-    configured = str(container.get("Config", {}).get("StopSignal") or "TERM").upper()
-    number = getattr(signal, f"SIG{configured.removeprefix('SIG')}", configured)
-    stop_signals = {str(signal.SIGTERM), str(signal.SIGKILL), str(number)}
-    return isinstance(attributes, dict) and str(attributes.get("signal")) in stop_signals
+def _choose_version(document: Any) -> str:
+    """Return the version of the API to use: the oldest one that both sides support."""
+    try:
+        oldest = tuple(map(int, str(document.get("MinAPIVersion") or "0").split(".")))
+    except (AttributeError, ValueError) as error:
+        raise ApiUnavailable(f"its version has an unexpected format ({error!r})") from None
+    return "/v" + ".".join(map(str, max(oldest, _VERSION)))
 
 
 def _unclaimed(found: Unclaimed) -> SourceInstance:

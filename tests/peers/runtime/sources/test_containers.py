@@ -663,3 +663,46 @@ async def test_a_crash_without_an_event_is_a_loss(
             peer = await town.start(1, **settings)
         await until(lambda: not peer.knows("orders"), 30)
         assert [loss.why for loss in peer.info().lost_services] == ["failed"] * is_lost
+
+
+DOCKER, PODMAN_4, PODMAN_5 = ("Engine", "20.10"), ("Podman Engine", "4.3"), ("Podman Engine", "5.8")
+SIGTERM, SIGHUP = ("kill", {"signal": "15"}), ("kill", {"signal": "1"})
+REMOVED = None
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize("is_missed", [False, True])
+@pytest.mark.parametrize(
+    ("product", "events", "code", "state", "is_lost"),
+    [
+        (DOCKER, [SIGTERM], 3, {}, False),
+        (DOCKER, [SIGHUP], 3, REMOVED, True),
+        (DOCKER, [SIGTERM, ("start", {}), ("restart", {})], 137, {}, True),
+        (PODMAN_4, [("stop", {})], 3, REMOVED, False),
+        (PODMAN_4, [("restart", {})], 3, {}, False),
+        (PODMAN_4, [], 137, {}, False),  # it may be a stop that has timed out
+        (PODMAN_4, [], 137, {"OOMKilled": True}, True),
+        (PODMAN_5, [], 3, {"StoppedByUser": True}, False),
+        (PODMAN_5, [], 137, {}, True),
+    ],
+)
+async def test_a_loss_follows_from_what_each_engine_reveals(
+    engine, autojump_clock, product, events, code, state, is_lost, is_missed
+):
+    engine.pose_as(*product)
+    engine.running["b1"] = container()
+    await engine.start()
+    async with open_town() as town:
+        peer = await town.start(1, containers=f"unix://{engine.path}")
+        await until(lambda: peer.knows("orders"), 2)
+        await trio.sleep(2)
+        codes = {"exitCode": str(code)} | ({} if product == DOCKER else {"containerExitCode": code})
+        for action, attributes in [*events, ("die", codes)]:
+            if action == "die":
+                engine.exit("b1", ExitCode=code, **state or {})
+                if state is REMOVED:
+                    engine.exited.clear()
+            (engine.record if is_missed else engine.tell)(action, **attributes)
+            await trio.sleep(0.5)
+        await until(lambda: not peer.knows("orders"), 65)
+        assert [loss.why for loss in peer.info().lost_services] == ["failed"] * is_lost

@@ -5,6 +5,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from math import inf
+from time import time
 from typing import NamedTuple, Protocol
 
 import trio
@@ -82,6 +84,8 @@ class KeptDefinitions(Protocol):
 _AT_ONCE = 256
 # In characters: the part of an output that the log shows.
 _LOGGED = 200
+# In seconds: how far a stored timestamp may be ahead of the clock.
+_CLOCK_ERROR = 1.0
 
 _Subject = tuple[str, str]
 
@@ -128,6 +132,7 @@ class CheckScheduler:
         allow_scripts: bool = False,
         kept: KeptDefinitions | None = None,
         downtime: float = 0.0,
+        wall: Callable[[], float] = time,
         supervisor: Supervisor | None = None,
         simulated_host: InMemoryHost | None = None,
     ) -> None:
@@ -136,9 +141,10 @@ class CheckScheduler:
         `allow_scripts` applies to definitions; a `CommandCheck` of the program always runs.
 
         `kept` stores definitions for the next life; None for a peer without a data directory.
-        `downtime` is the seconds since the last life ended: the stored results are that old.
+        `downtime` is the seconds since the last life ended: stored results are at least that old.
         """
-        self._last_life_ended = trio.current_time() - downtime
+        self._wall = wall
+        self._last_life_ended = wall() - downtime
         self._owner = owner
         self._rng = rng
         self._allow_scripts = allow_scripts
@@ -220,21 +226,34 @@ class CheckScheduler:
                 instance = self._owner.find(service, name)
             except NotFound:
                 continue
-            definitions, plans = read_stored(document, [check.name for check in instance.checks])
-            age = 0.0
-            if (instance.service, instance.id) not in self._wards:
-                age = trio.current_time() - self._last_life_ended
-                instance = self._expire_results(instance, plans, age)
-            self.start_checks(instance, plans, age=age)
-            self._wards[instance.service, instance.id].resumed[:] = definitions
+            subject = instance.service, instance.id
+            definitions, plans, stored = read_stored(document, [c.name for c in instance.checks])
+            checked_at: dict[str, float] = {}
+            if subject not in self._wards:
+                checked_at = {p.name: stored.get(p.name, self._last_life_ended) for p in plans}
+            ages = {name: self._age(timestamp) for name, timestamp in checked_at.items()}
+            self.start_checks(self._expire_results(instance, plans, ages), plans, ages=ages)
+            ward = self._wards[subject]
+            ward.resumed[:] = definitions
             if len(definitions) == len(plans):  # never overwrite an unreadable definition
-                self._wards[instance.service, instance.id].define(definitions, plans)
+                ward.define(definitions, plans)
+                ward.checked_at.update(checked_at)
+                self._store(subject, ward)
+
+    def _age(self, timestamp: float) -> float:
+        """Return the age of a stored result; infinity if the clock was set back since."""
+        age = self._wall() - timestamp
+        return max(age, 0.0) if age > -_CLOCK_ERROR else inf
+
+    def _store(self, subject: _Subject, ward: "_InstanceChecks") -> None:
+        if self._kept is not None and ward.definitions:
+            self._kept.keep(*subject, ward.document())  # it writes only a change
 
     def _expire_results(
-        self, instance: Instance, plans: Sequence[CheckPlan], age: float
+        self, instance: Instance, plans: Sequence[CheckPlan], ages: Mapping[str, float]
     ) -> Instance:
         """Make the stored results unknown that are older than their interval or TTL."""
-        expired = {plan.name for plan in plans if age > plan.every}
+        expired = {plan.name for plan in plans if ages.get(plan.name, 0.0) > plan.every}
         if not any(check.name in expired for check in instance.checks):
             return instance
         checks = [
@@ -248,12 +267,12 @@ class CheckScheduler:
         return replace(instance, checks=tuple(checks))
 
     def start_checks(
-        self, instance: Instance, plans: Sequence[CheckPlan], *, age: float = 0.0
+        self, instance: Instance, plans: Sequence[CheckPlan], *, ages: Mapping[str, float] = {}
     ) -> None:
         """Run these checks of an instance from now on, in place of the earlier ones.
 
         A check that stays the same continues. One that has changed keeps its status until its own
-        results decide. `age` is that of the instance's results, in seconds.
+        results decide. `ages` are those of the instance's results, in seconds.
         """
         subject = instance.service, instance.id
         ward = self._wards.get(subject)
@@ -264,7 +283,7 @@ class CheckScheduler:
             chart = CheckStates(_OwnInstance(self._owner, instance), instance.checks)
             runners: dict[str, _Running] = {}
             trial = CheckTrial(self._owner, subject, runners)
-            ward = _InstanceChecks(chart, runners, [], trial, {})
+            ward = _InstanceChecks(chart, runners, [], trial, {}, {})
             self._wards[subject] = ward
         ward.resumed.clear()
         before = dict(ward.running)
@@ -287,7 +306,7 @@ class CheckScheduler:
                 rng=self._rng,
                 note=partial(self._on_result, subject, plan),
                 trial=ward.trial,
-                age=age,
+                age=ages.get(plan.name, 0.0),
             )
             ward.running[plan.name] = running = _Running(course, trio.CancelScope())
             self._nursery.start_soon(self._follow, subject, running)
@@ -335,8 +354,12 @@ class CheckScheduler:
             self.end(service, id)
 
     def end_all(self) -> None:
-        """End all checks."""
-        for subject in list(self._wards):
+        """End all checks, and store the time of their last results."""
+        for subject, ward in list(self._wards.items()):
+            for name, running in ward.running.items():
+                if (age := running.course.last.ago) is not None:
+                    ward.checked_at[name] = self._wall() - age
+            self._store(subject, ward)
             self.end(*subject)
 
     def metrics(self) -> Iterator[Metric]:
@@ -373,10 +396,10 @@ class CheckScheduler:
 
     def _on_result(self, subject: _Subject, plan: CheckPlan, result: CheckResult) -> None:
         self._count(result)
-        if self._kept is not None and was_redirected(plan):
-            ward = self._wards.get(subject)
-            if ward is not None and ward.definitions:
-                self._kept.keep(*subject, ward.document())  # it writes only a change
+        if (ward := self._wards.get(subject)) is not None:
+            is_first_result = ward.checked_at.pop(plan.name, None) is not None
+            if is_first_result or was_redirected(plan):
+                self._store(subject, ward)
 
     def _count(self, result: CheckResult) -> None:
         self._counts[_COUNTED[result.status]] += 1
@@ -479,6 +502,8 @@ class _InstanceChecks(NamedTuple):
     resumed: list[CheckDefinition]
     trial: CheckTrial
     definitions: dict[str, CheckDefinition]
+    checked_at: dict[str, float]
+    """The timestamps to store: of results from an earlier life, and of all at the end."""
 
     def define(self, definitions: Sequence[CheckDefinition], plans: Sequence[CheckPlan]) -> None:
         """Set the definitions of the running checks that are stored."""
@@ -488,4 +513,5 @@ class _InstanceChecks(NamedTuple):
     def document(self) -> bytes | None:
         """Return the definitions as they are stored; None if there are none."""
         plans = [self.running[name].course.plan for name in self.definitions]
-        return write_stored(list(self.definitions.values()), plans) if plans else None
+        definitions = list(self.definitions.values())
+        return write_stored(definitions, plans, self.checked_at) if plans else None

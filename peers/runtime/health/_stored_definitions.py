@@ -11,12 +11,15 @@ All earlier releases run that fallback, even those that know the newer fields. S
 fail a healthy service, the definition is stored as it is: the latest release counts most.
 
 A definition that this release cannot run becomes a failing check.
+
+The null field `checked=TIMESTAMP` has the time of a check's last result. A peer writes it when it
+stops or restarts, and removes it with the next result, so a running check causes no writes.
 """
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 from gossamer.peers.model import SECONDS_MOST, BadInput, CheckDefinition, CheckPlan
 
@@ -25,6 +28,7 @@ from ._definition import read_check
 from ._kinds import ProcessCheck
 
 _EXACT = "exact="
+_CHECKED = "checked="
 _TIMES = {"interval", "timeout", "deregister_after"}
 # Frozen: the fields that the oldest release accepts.
 _ORIGINAL_FIELDS = {
@@ -34,26 +38,43 @@ _ORIGINAL_FIELDS = {
 }
 
 
-def write_stored(definitions: Sequence[CheckDefinition], plans: Sequence[CheckPlan]) -> bytes:
-    """Return the document for the checks of one instance."""
-    return json.dumps([_stored(*pair) for pair in zip(definitions, plans, strict=True)]).encode()
+def write_stored(
+    definitions: Sequence[CheckDefinition],
+    plans: Sequence[CheckPlan],
+    checked_at: Mapping[str, float] = {},
+) -> bytes:
+    """Return the document for the checks of one instance; `checked_at` is by their names."""
+    entries = [_stored(*pair) for pair in zip(definitions, plans, strict=True)]
+    for entry, plan in zip(entries, plans, strict=True):
+        if plan.name in checked_at:
+            entry[f"{_CHECKED}{checked_at[plan.name]:.3f}"] = None
+    return json.dumps(entries).encode()
 
 
-def read_stored(
-    document: bytes, names: Sequence[str]
-) -> tuple[list[CheckDefinition], list[CheckPlan]]:
-    """Return the usable definitions, and their checks.
+class StoredChecks(NamedTuple):
+    """The usable checks of one instance."""
+
+    definitions: list[CheckDefinition]
+    plans: list[CheckPlan]
+    checked_at: dict[str, float]
+    """The timestamps of the last results, where they were stored."""
+
+
+def read_stored(document: bytes, names: Sequence[str]) -> StoredChecks:
+    """Return the checks in a document.
 
     If one is unusable, each of the instance's check `names` without a definition fails.
     """
     definitions: list[CheckDefinition] = []
     plans: dict[str, CheckPlan] = {}
+    checked_at: dict[str, float] = {}
     failure: Exception | None = None
     try:
         entries = [dict(entry) for entry in json.loads(document)]
     except (ValueError, TypeError) as error:
         entries, failure = [], error
     for entry in entries:
+        timestamp = _pop_timestamp(entry)
         try:
             definition, plan = _read_entry(entry)
         except BadInput as error:
@@ -61,11 +82,22 @@ def read_stored(
         else:
             definitions.append(definition)
             plans[plan.name] = plan
+            if timestamp is not None:
+                checked_at[plan.name] = timestamp
     if failure is not None:
         broken = BrokenCheck(f"this peer cannot run the stored check ({failure}): register again")
         for name in names:
             plans.setdefault(name, CheckPlan(check=broken, name=name, every=1.0, fall=1))
-    return definitions, list(plans.values())
+    return StoredChecks(definitions, list(plans.values()), checked_at)
+
+
+def _pop_timestamp(entry: dict[str, Any]) -> float | None:
+    for field in list(entry):
+        if field.startswith(_CHECKED):
+            del entry[field]
+            with suppress(ValueError):
+                return float(field.removeprefix(_CHECKED))
+    return None
 
 
 def _read_entry(entry: Any) -> tuple[CheckDefinition, CheckPlan]:

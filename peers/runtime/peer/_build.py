@@ -221,6 +221,7 @@ async def build_peer(
                 allow_scripts=config.allow_scripts,
                 kept=None if disk is None else disk.journal.definitions,
                 downtime=0.0 if disk is None else disk.saved.age,
+                wall=wall,
                 supervisor=supervisor,
                 simulated_host=getattr(network, "programs", None),
             )

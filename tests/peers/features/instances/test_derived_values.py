@@ -72,6 +72,29 @@ async def test_a_failure_ends_with_its_check(autojump_clock):
         assert over_http(peer, checks=[passing]).status == "UP"
 
 
+@pytest.mark.parametrize("is_killed", [False, True])
+async def test_restarts_do_not_prolong_a_stored_result(autojump_clock, tmp_path, is_killed):
+    async def restart(peer):
+        peer.abort() if is_killed else peer.request_leave()
+        await peer.left()
+        return await town.start(1, data_dir=tmp_path)
+
+    async with open_town() as town:
+        peer = await town.start(1, data_dir=tmp_path)
+        over_http(peer, checks=[{"ttl": 60}])
+        for _ in range(2):  # a new report counts in full
+            peer.report_check("db", "1", "ttl", "passing")
+            for _ in range(2):
+                await trio.sleep(25)
+                peer = await restart(peer)
+                assert peer.lookup("db")
+            # A kill hides the 25 s before it, but only once.
+            for _ in range(4 if is_killed else 1):
+                await trio.sleep(11)
+                peer = await restart(peer)
+            assert not peer.lookup("db")
+
+
 @pytest.mark.parametrize(("downtime", "status"), [(4, "UP"), (11, "STARTING")])
 async def test_a_stored_result_expires_while_the_peer_is_down(
     autojump_clock, tmp_path, downtime, status

@@ -47,7 +47,7 @@ def test_no_fallback_is_stored_that_could_fail_a_healthy_service(exact):
 
 
 def test_an_unreadable_check_fails_and_the_others_run():
-    _, plans = read_stored(b'[{"name": "new", "quic": 1}, {"tcp": 80}]', ["new", "tcp"])
+    plans = read_stored(b'[{"name": "new", "quic": 1}, {"tcp": 80}]', ["new", "tcp"]).plans
     broken = {plan.name: isinstance(plan.check, BrokenCheck) for plan in plans}
     assert broken == {"new": True, "tcp": False}
 

@@ -8,10 +8,10 @@ outage would have passed the limit.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from math import ceil, log10
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from gossamer.gossip import GossipConfig
 from gossamer.peers.model import read_duration
@@ -61,6 +61,15 @@ class Trial:
         return replace(from_document(self.document, "trial"), costs=Costs.builtin())
 
 
+class _Caller(NamedTuple):
+    """A `[[caller]]`, as in the file and as read."""
+
+    table: Mapping[str, Any]
+    plan: ServiceCaller
+    places: Mapping[int, int]
+    """Where its programs run, by their peers."""
+
+
 @dataclass(slots=True)
 class _Service:
     owners: set[int] = field(default_factory=set)
@@ -69,8 +78,8 @@ class _Service:
     remote_leases: dict[int, float] = field(default_factory=dict)
     """By peer: the longest lease that it renews for an instance on another host."""
     fails_over: bool = False
-    callers: list[tuple[Mapping[str, Any], ServiceCaller, list[int]]] = field(default_factory=list)
-    """Each `[[caller]]`, as in the file and as read, with its peers."""
+    callers: list[int] = field(default_factory=list)
+    """The index of each `[[caller]]` that makes calls."""
 
 
 class TrialPlanner:
@@ -104,10 +113,12 @@ class TrialPlanner:
                     service.remote_leases[owner] = longest
             service.fails_over |= bool(item.failover)
         tables = document.pop("caller", ())
+        self._callers: list[_Caller] = []
         for number, caller in enumerate(mesh.callers):
+            places = {peer: layout.place(caller, peer) for peer in layout.calling_peers(number)}
+            self._callers.append(_Caller(tables[number], caller, places))
             if caller.lookups:
-                peers = layout.calling_peers(number)
-                services[caller.service].callers.append((tables[number], caller, peers))
+                services[caller.service].callers.append(number)
         self._services = {name: service for name, service in services.items() if service.callers}
         self._all_services = services
         self.called = list(self._services)
@@ -165,16 +176,14 @@ class TrialPlanner:
 
     def _trial(self, faults: Faults, services: Sequence[str], *, extended: bool) -> Trial:
         layout, victims = self.layout, {place for fault in faults for place in fault.victims}
-        rate = round(max(1.0, _CALLS_PER_LIMIT / self._max_outage), 1)
-        tables, callers = [], {}
+        probes, callers = {}, {}
         for name in services:
             service = self._services[name]
             zones: dict[tuple[int, int], str] = {}
-            for table, caller, peers in service.callers:
-                places = {peer: layout.place(caller, peer) for peer in peers}
+            for number in service.callers:
+                places = self._callers[number].places
                 if healthy := {peer: at for peer, at in places.items() if at not in victims}:
-                    probes = self._probes(healthy, service, victims)
-                    tables.append({**table, "peers": probes, "lookups": rate})
+                    probes[number] = self._probes(healthy, service, victims)
                     zones |= {program: layout.zone(program[1]) for program in healthy.items()}
             if zones:
                 callers[name] = Counter(zone for _, zone in sorted(zones.items()))
@@ -183,10 +192,27 @@ class TrialPlanner:
         document = {
             "duration": ceil(_FAULT_AT + seconds),
             "event": [{"at": _FAULT_AT, **fault.event} for fault in faults],
-            "caller": tables,
+            "caller": list(self._caller_tables(probes)),
             **self._document,
         }
         return Trial(faults, document, callers, extended)
+
+    def _caller_tables(self, probes: Mapping[int, list[str]]) -> Iterator[dict[str, Any]]:
+        """Yield the callers of a trial; `probes` has the peers of those that call, by index.
+
+        A host without a peer exists only through its programs, so an idle caller stays there.
+        Then every trial has the hosts and zones of the file, and a fault can name them.
+        """
+        layout, kept_sites = self.layout, set()
+        rate = round(max(1.0, _CALLS_PER_LIMIT / self._max_outage), 1)
+        for number, (table, caller, places) in enumerate(self._callers):
+            peerless = {at: peer for peer, at in places.items() if at in layout.peerless_hosts}
+            if number in probes:
+                yield {**table, "peers": probes[number], "lookups": rate}
+            elif peerless and caller.sites not in kept_sites:
+                peers = [layout.names[peer] for peer in peerless.values()]
+                yield {**table, "peers": peers, "lookups": 0}
+            kept_sites.add(caller.sites)
 
     def _probes(self, places: Mapping[int, int], service: _Service, victims: set[int]) -> list[str]:
         """Return the peer of one caller in each zone; `places` has their places by their peers.

@@ -1,6 +1,7 @@
 """`gossamer simulate find-outages`."""
 
 import json
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -8,6 +9,7 @@ from real.command_line import gossamer
 from real.needed import outside_ci
 
 from gossamer.simulations.outages import OutageSearch
+from gossamer.simulations.scenario import Layout, load_scenario
 from gossamer.simulations.sweep import Failed, Finished
 from gossamer.simulations.sweep._run import attempt, outcome
 
@@ -126,11 +128,41 @@ def test_external_instances_die_with_their_host_and_zone():
         "db is down for all callers if 10.0.0.9 dies",
         "cart is down for all callers if zone a dies",
     ]
-    assert report.findings["out/finding-1.toml"].also == ("zone c dies",)
+    # Zone c has a single host, whose faults stand for it.
+    assert not any("zone c" in verdict.trial.text for verdict in report.verdicts)
     assert not report.undecided
     assert "single hosts of the external instances of cart and web" in str(report.not_tried)
     repeated = gossamer("simulate", "out/finding-1.toml", "--no-advise")
     assert (repeated.code, "10.0.0.9 died" in repeated.out) == (1, True)
+
+
+SITES = ['host = "10.0.0.9"', 'host = "10.0.0.9", zone = "b"', 'zone = "c"', 'zone = "a"']
+REMOTE_CALLERS = """
+peers = 2
+workload = {{ instances = 0 }}
+zone = [{{ name = "a" }}, {{ name = "b" }}]
+service = [{{ name = "db" }}, {{ name = "web", peers = "a" }}]
+caller = [{{ service = "db", {} }}, {{ service = "web", {} }}, {{ service = "web" }}]
+"""
+
+
+@pytest.mark.long
+def test_every_trial_has_the_hosts_that_only_callers_name():
+    for first, second in product([*SITES, 'host = "10.0.0.9", lookups = 0'], SITES):
+        report = search(REMOTE_CALLERS.format(first, second), failing)
+        hosts = Layout(load_scenario("mine.toml")).peerless_hosts
+        for verdict in report.verdicts:
+            assert Layout(verdict.trial.scenario()).peerless_hosts == hosts, verdict.trial.text
+
+
+@pytest.mark.long
+def test_the_loss_of_a_calling_host_harms_no_other_caller():
+    report = search(REMOTE_CALLERS.format(SITES[1], SITES[2]))
+    statuses = {row["fault"]: row["status"] for row in report.as_json()["tried"]}
+    assert statuses["10.0.0.9 dies"] == statuses["zone c dies"] == "harmless"
+    assert (summaries(report), report.undecided) == (["web is down for all callers if p0 dies"], [])
+    repeated = gossamer("simulate", "out/finding-1.toml", "--json", "--no-advise")
+    assert json.loads(repeated.out)["expectations"][0]["status"] == "missed"
 
 
 def test_a_failed_run_is_no_pass():

@@ -134,6 +134,8 @@ metadata:
   name: gossamer-services
 spec:
   maxUnavailable: 1
+  # Otherwise pods that never become ready would block the drain of their nodes.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
       app: gossamer-services

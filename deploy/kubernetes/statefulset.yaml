@@ -116,6 +116,8 @@ metadata:
   name: gossamer
 spec:
   maxUnavailable: 1
+  # Otherwise pods that never become ready would block the drain of their nodes.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
       app: gossamer

@@ -71,6 +71,8 @@ metadata:
   name: {{ . }}
 spec:
   maxUnavailable: 1
+  # Otherwise pods that never become ready would block the drain of their nodes.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
       app: {{ . }}

@@ -204,14 +204,37 @@ class ContainerSource(RemoteSource):
                 )
             )
             left_out |= unregistered_names(container, only, self._options)
-        offers = [offer for each in self._offers.values() for offer in each]
+        offers, duplicates = self._unique_offers()
         reconciler.want([*offers, *map(_unclaimed, unclaimed)])
-        reconciler.leave_out(left_out)
+        reconciler.leave_out(left_out | duplicates)
         warnings = set(self._find_warnings(reconciler.default_address))
         for warning in sorted(warnings - self._warnings):
             extra = {"peer": self._peer, "about": warning, "topic": "containers"}
             logger.warning("%s", warning, extra=extra)
         self._warnings = warnings
+
+    def _unique_offers(self) -> tuple[list[SourceInstance], dict[str, str]]:
+        """Return one offer for each id, and the causes for the others.
+
+        Of containers with the same `SERVICE_ID`, the oldest one that is not stopping has it.
+        """
+
+        def rank(name: str) -> tuple[bool, str, str]:
+            return name in self._stops, str(self._containers[name].get("Created")), name
+
+        offers = []
+        holders: dict[Subject, str] = {}
+        duplicates = {}
+        for name in sorted(self._offers, key=rank):
+            container = f"container {name_of(self._containers[name])}"
+            for offer in self._offers[name]:
+                if (holder := holders.get(offer.subject)) is None:
+                    holders[offer.subject] = container
+                    offers.append(offer)
+                else:
+                    service = offer.registration.service
+                    duplicates[f"{service} of {container}"] = f"{holder} has the same id"
+        return offers, duplicates
 
     def _find_warnings(self, home: str) -> Iterator[str]:
         is_bridged = any(has_address(container, home) for container in self._containers.values())

@@ -706,3 +706,21 @@ async def test_a_loss_follows_from_what_each_engine_reveals(
             await trio.sleep(0.5)
         await until(lambda: not peer.knows("orders"), 65)
         assert [loss.why for loss in peer.info().lost_services] == ["failed"] * is_lost
+
+
+@pytest.mark.sockets
+async def test_of_two_containers_with_one_id_the_second_is_reported(engine, autojump_clock, caplog):
+    for name, port in (("b1", "8081"), ("b2", "8082")):
+        ports = {"80/tcp": [{"HostIp": "", "HostPort": port}]}
+        engine.running[name] = container(name, labels={"SERVICE_ID": "one"}, ports=ports)
+    await engine.start()
+    async with open_town() as town:
+        peer = await town.start(1, containers=f"unix://{engine.path}")
+        await trio.sleep(5)
+        first = peer.lookup("orders")
+        await trio.sleep(70)
+        assert (peer.lookup("orders").index, [row.port for row in first]) == (first.index, [8081])
+        assert "orders of container b2 is left out: container b1 has the same id" in caplog.text
+        del engine.running["b1"]
+        engine.tell("die", exitCode="1")
+        await until(lambda: [row.port for row in peer.lookup("orders")] == [8082], 2)

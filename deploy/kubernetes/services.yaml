@@ -22,6 +22,10 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [list]
+  # Only to tell a pod that has completed from one that has failed.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

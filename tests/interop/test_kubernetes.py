@@ -104,6 +104,24 @@ def test_pods_come_and_go_with_the_port_that_is_meant(cluster: ControlPlane, sta
         shows(peer, "orders")
 
 
+@pytest.mark.parametrize(("phase", "number"), [("Succeeded", 21), ("Failed", 22)])
+def test_only_a_pod_that_fails_is_lost(cluster, start, phase, number):
+    name = phase.lower()
+    cluster.run_pod(name, number, name, web=80)
+    expose(cluster, name, selector={"app": name}, ports=[{"port": 80}])
+    path = f"/api/v1/namespaces/default/pods/{name}/status"
+    with start() as peer:
+        shows(peer, name, (name, 80))
+        # In each case, the slices alone suggest the opposite cause.
+        if phase == "Succeeded":
+            unready = {"conditions": [{"type": "Ready", "status": "False"}]}
+            cluster.ask("PATCH", path, {"status": unready})
+            shows(peer, name)
+        cluster.ask("PATCH", path, {"status": {"phase": phase}})
+        eventually(lambda: name not in {service.name for service in peer.services()}, LIMIT)
+        assert [loss.service for loss in peer.info().lost_services] == [name] * (phase == "Failed")
+
+
 def test_endpoints_made_by_hand_need_the_label_too(
     cluster: ControlPlane, start: Start, caplog: pytest.LogCaptureFixture
 ) -> None:

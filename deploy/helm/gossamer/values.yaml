@@ -68,6 +68,9 @@ services:
   namespaces: []
   # Whether they may read the whole cluster, or only the release's namespace.
   clusterWide: true
+  # Whether they may read pods, which reveals their variables.  They use only the phase, to tell a
+  # failed pod from a completed one; without it, a pod that vanishes while unready counts as lost.
+  readPods: true
   # Seconds for which the instances outlive the last replica; at most 900.
   restartGrace: 600
   resources:

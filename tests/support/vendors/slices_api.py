@@ -66,6 +66,8 @@ class SlicesApi:
         self.oldest = 100
         """The first version from which a watch can begin."""
         self.services: list[dict[str, Any]] = []
+        self.pods = {}
+        """By name; the account may not read the others."""
         self.watches: list[Told] = []
         self.refuse: dict[str, Said] = {}
         """Responses to targets that match a pattern."""
@@ -135,6 +137,9 @@ class SlicesApi:
     def _answer(self, target: str) -> Said | Told:
         url = urlsplit(target)
         query = {name: each[0] for name, each in parse_qs(url.query).items()}
+        if "/pods/" in url.path:
+            pod = self.pods.get(url.path.rpartition("/")[2])
+            return Said(pod) if pod else Said(failure(403, "pods is forbidden"), 403)
         assert query["labelSelector"] == "gossamer/service"
         for pattern, refusal in self.refuse.items():
             if re.fullmatch(pattern, target):

@@ -35,6 +35,12 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [list]
+  {{- if $values.readPods }}
+  # Only to tell a pod that has completed from one that has failed.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [get]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $kind }}Binding

@@ -6,7 +6,7 @@ port, the same for all pods.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -51,7 +51,7 @@ class Naming(NamedTuple):
 
 
 DEFAULT_NAMING = Naming()
-_NOT_READY = "the pod is not ready"
+NOT_READY = "the pod is not ready"
 
 
 class SliceEndpoint(NamedTuple):
@@ -64,6 +64,8 @@ class SliceEndpoint(NamedTuple):
     zone: str | None
     status: KnownStatus
     why: str
+    uid: str | None = None
+    """Of the pod; the next pod of a StatefulSet has the same name."""
 
 
 @dataclass(frozen=True, eq=False, slots=True)
@@ -84,6 +86,11 @@ class Slice:
     """The `appProtocol` of each port."""
     naming: Naming = DEFAULT_NAMING
     _offers: dict[str, tuple[SourceInstance, ...]] = field(default_factory=dict)
+
+    @property
+    def is_allowed(self) -> bool:
+        """Whether the Services of its namespace are registered."""
+        return self.naming.namespace_for(self.namespace) is not None
 
     def offers(self, port: str) -> tuple[SourceInstance, ...]:
         """Return the instances with the port of this name.
@@ -145,13 +152,15 @@ def read_slice(piece: Mapping[str, Any], naming: Naming = DEFAULT_NAMING) -> Sli
 def _read_endpoint(endpoint: Mapping[str, Any]) -> SliceEndpoint:
     address = endpoint["addresses"][0]  # the others belong to the same pod
     status, why = _status(endpoint.get("conditions") or {})
+    target = endpoint.get("targetRef") or {}
     return SliceEndpoint(
-        (endpoint.get("targetRef") or {}).get("name") or address,
+        target.get("name") or address,
         address,
         endpoint.get("nodeName"),
         endpoint.get("zone"),
         status,
         why,
+        target.get("uid") if target.get("kind") == "Pod" else None,
     )
 
 
@@ -168,7 +177,7 @@ def _status(conditions: Mapping[str, Any]) -> tuple[KnownStatus, str]:
         if is_serving is True:
             return "OUT_OF_SERVICE", "the pod is terminating, and still serves"
         return "DOWN", "the pod is terminating"
-    return "DOWN", _NOT_READY
+    return "DOWN", NOT_READY
 
 
 # The first of these is the port of a Service whose label names none.
@@ -199,12 +208,12 @@ def assemble_all(slices: Iterable[Slice]) -> list[Service]:
 
 def assemble(slices: Sequence[Slice]) -> Service:
     """Return the Service for all its slices."""
+    name = f"Service {slices[0].namespace}/{slices[0].service}"
+    if not slices[0].is_allowed:
+        return Service(left_out={name: "the setting kubernetes_namespaces lacks its namespace"})
     slices = [each for each in slices if each.endpoints]
     if not slices:
-        return Service()
-    name = f"Service {slices[0].namespace}/{slices[0].service}"
-    if slices[0].naming.namespace_for(slices[0].namespace) is None:
-        return Service(left_out={name: "the setting kubernetes_namespaces lacks its namespace"})
+        return Service(left_out={name: "it has no pods"})
     ports = sorted({port for each in slices for port in each.ports})
     if not ports:
         return Service(left_out={name: "it has no ports, or none that its pods have"})
@@ -262,19 +271,6 @@ def find_unlabelled(listed: Any, known: Collection[tuple[str, str]]) -> dict[str
         else:
             found[name] = f"it selects no pods; give its Endpoints the label {LABEL} too"
     return found
-
-
-def failed_pods(before: Iterable[Slice], after: Iterable[Slice]) -> Iterator[SourceInstance]:
-    """Yield the pods that have left their Service without terminating first, as in an eviction."""
-    services: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
-    for piece in after:
-        services[piece.namespace, piece.service].update(pod.name for pod in piece.endpoints)
-    for piece in before:
-        if (present := services.get((piece.namespace, piece.service))) is None:
-            continue  # the Service or its label was deleted
-        for number, pod in enumerate(piece.endpoints):
-            if pod.why == _NOT_READY and pod.name not in present:
-                yield from (piece.offers(port)[number] for port in piece.ports)
 
 
 def merge(offers: Iterable[SourceInstance]) -> Iterable[SourceInstance]:

@@ -25,13 +25,13 @@ from gossamer.peers.runtime.sources import (
 from gossamer.peers.system.log import logger
 
 from ._cluster import Cluster
+from ._pod_ends import PodEnds
 from ._services import (
     DEFAULT_NAMING,
     LABEL,
     Naming,
     Slice,
     assemble_all,
-    failed_pods,
     find_unlabelled,
     merge,
     name_clashes,
@@ -82,7 +82,7 @@ class KubernetesSource(RemoteSource):
         self._lacking: dict[str, str] = {}
         self._unlabelled: dict[str, str] = {}
         self._guesses: set[str] = set()
-        self._offered: tuple[Slice, ...] = ()
+        self._pod_ends = PodEnds(self._api)
         self._looks_at = 0.0
         self._may_list_services = True
 
@@ -107,6 +107,7 @@ class KubernetesSource(RemoteSource):
             if self._is_stale:
                 with reconciler.listing():
                     await self._list()
+                    await self._pod_ends.inspect(self._slices.values())
                     reconciler.group = self._group()
                     self._offer_all(reconciler)
             else:
@@ -172,6 +173,7 @@ class KubernetesSource(RemoteSource):
                         await changes.accepted()
                         self._answered()
                         while await self._await_change(changes):
+                            await self._pod_ends.inspect(self._slices.values())
                             self._offer_all(reconciler)
                 finally:
                     self._offer_all(reconciler)  # the changes just before an error
@@ -227,11 +229,9 @@ class KubernetesSource(RemoteSource):
         # In a fixed order, so that all peers choose the same of two slices with one pod.
         services = assemble_all(self._slices[name] for name in sorted(self._slices))
         offers = merge(offer for each in services for offer in each.offers)
+        reconciler.note_failed(self._pod_ends.take_failed(self._slices.values()))
         # Versions are revisions of the cluster's database, so they compare as numbers.
         is_number = self._version.isdecimal() and len(self._version) <= _MAX_DIGITS
-        failed = failed_pods(self._offered, self._slices.values())
-        reconciler.note_failed(offer.subject for offer in failed)
-        self._offered = tuple(self._slices.values())
         reconciler.want(offers, version=int(self._version) if is_number else 0)
         self._lacking = {name: why for each in services for name, why in each.left_out.items()}
         reconciler.leave_out(self._unlabelled | self._lacking)

@@ -517,3 +517,31 @@ async def test_only_a_failed_pod_is_a_loss(api, nursery, autojump_clock, end):
             api.put(piece("a"))
         await until(lambda: not peer.knows("orders"), 5)
         assert [loss.why for loss in peer.info().lost_services] == ["failed"] * (end == "evicted")
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize(
+    ("was_ready", "uid", "phase", "is_lost"),
+    [
+        (False, "first", "Succeeded", False),
+        (False, "first", "Running", False),  # its labels have changed
+        (True, "first", "Failed", True),
+        (False, "successor", "Running", True),
+        (False, None, None, True),
+        (True, None, None, False),
+    ],
+)
+async def test_the_phase_of_a_vanished_pod_decides(
+    api, nursery, autojump_clock, was_ready, uid, phase, is_lost
+):
+    pod = endpoint(1, ready=was_ready)
+    pod["targetRef"]["uid"] = "first"
+    api.put(piece("a", pod))
+    if uid:
+        api.pods["orders-1"] = {"metadata": {"uid": uid}, "status": {"phase": phase}}
+    async with open_town() as town:
+        peer, _ = await watch(town, api, nursery)
+        await until(lambda: peer.knows("orders") and api.watched(), 5)
+        api.put(piece("a"))
+        await until(lambda: not peer.knows("orders"), 5)
+        assert [loss.why for loss in peer.info().lost_services] == ["failed"] * is_lost

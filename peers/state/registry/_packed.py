@@ -5,6 +5,7 @@ most of a peer's memory, and most of the time of a join.
 
 - Only a plain instance is packed: another peer owns it alone and is here, and nothing else decides
   on it. So its record alone says what lookups show.
+- Without a lease, it stays packed when it ends with its owner; the view only hides it.
 - A record is checked when it arrives, as any other.
 - An instance has an entry or is packed, never both. Code that changes an entry calls `unpack`
   first, and the view packs the instance again when it is plain.

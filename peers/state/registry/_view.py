@@ -36,7 +36,7 @@ from ._hide_until_synced import ReturningOwners
 from ._instance_chooser import InstanceChooser
 from ._lookup_index import LookupIndex
 from ._overrides import Maintenances, show
-from ._packed import PackedRecords, Shown
+from ._packed import PackedInstance, PackedRecords, Shown
 from ._part_reader import PartReader
 from ._quarantine import QuarantinedRecords
 from ._record_reader import (
@@ -367,6 +367,13 @@ class RegistryView:
     def _update_packed(self, subject: InstanceKey) -> bool:
         """Update an instance in lookups if it is packed, and stays so; return whether it is."""
         try:
+            packed = self._packed.get(subject)
+            if packed is not None and self._has_ended_with_owner(subject, packed):
+                self._show(subject, None)
+                return True
+            if packed is not None and self.services.shown(subject) is None:
+                self._packed.unpack(subject)  # it returns, and `is_fresh` is outdated
+                return False
             packed = self._packed.update(subject)
             if packed is not None:
                 self._show(subject, packed)
@@ -375,6 +382,14 @@ class RegistryView:
             self._packed.unpack(subject)
             return False
         return packed is not None
+
+    def _has_ended_with_owner(self, subject: InstanceKey, packed: PackedInstance) -> bool:
+        """Whether lookups hide a packed instance for certain; `shown_until` has the whole rule."""
+        owner = self._owners[packed.owner]
+        if owner.status is OwnerStatus.HERE or packed.is_leased or owner.grace:
+            return False
+        is_preserved = self._chooser.preserves(owner, packed.service)
+        return not (is_preserved or self._needs_entry(subject, owner.name))
 
     def _show_entry(self, subject: InstanceKey, entry: Entry, now: float) -> None:
         self._chooser.note_change(subject, entry)

@@ -113,6 +113,20 @@ def test_instances_are_packed_again_when_their_owner_is_back() -> None:
     assert mesh["b"].registry.snapshots["orders"].is_packed
 
 
+def test_instances_of_a_killed_owner_are_hidden_without_unpacking() -> None:
+    mesh, changes = InstantMesh("a", "b", "c"), list[Any]()
+    _register(mesh["a"], "orders", 3)
+    _register(mesh["a"], "leased", 1, ttl=600)
+    _register(mesh["c"], "orders", 20)  # so that it is no mass loss
+    mesh["b"].registry.follow(changes.extend)
+    mesh.kill("a")
+    mesh.run(20)
+    services = mesh["b"].registry.services()
+    assert [(each.name, each.instances) for each in services] == [("leased", 1), ("orders", 20)]
+    assert sorted(change.why for change in changes) == ["peer-died"] * 3 + ["unverified"]
+    assert _packed(mesh["b"]) == 23
+
+
 def test_packed_instances_are_verified_as_their_owner_is(pair: InstantMesh) -> None:
     registry, changes = pair["b"].registry, list[Any]()
     view, expected = registry._view, pair["a"].registry.lookup("orders")[:]

@@ -5,8 +5,10 @@ import os
 import shutil
 import subprocess
 import sys
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import median
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILT = ROOT / "build" / "bench"
@@ -83,3 +85,19 @@ def compare(script: str, against: Path | None, *, places: int) -> None:
     for label in tables[0]:
         values = "".join(f"{table[label]:10,.{places}f}" for table in tables)
         sys.stdout.write(f"{label:{width}}{values}\n")
+
+
+def alternate(
+    sides: list[Side], measure: Callable[[Side], Mapping[str, float]], pairs: int
+) -> None:
+    """Measure the checkouts in turn; print each figure's medians, and the median of its ratios."""
+    trials = [[measure(side) for side in sides] for _ in range(pairs)]
+    heads = [side.label for side in sides] + ["ratio"] * (len(sides) - 1)
+    width = max(map(len, trials[0][0]))
+    sys.stdout.write(" " * width + "".join(f"{head:>10}" for head in heads) + "\n")
+    for label in trials[0][0]:
+        rows = [[figures[label] for figures in trial] for trial in trials]
+        values = [median(column) for column in zip(*rows, strict=True)]
+        if len(sides) > 1 and (ratios := [now / before for before, now in rows if before]):
+            values.append(median(ratios))
+        sys.stdout.write(f"{label:{width}}" + "".join(f"{x:10,.2f}" for x in values) + "\n")

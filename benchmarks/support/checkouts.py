@@ -12,7 +12,7 @@ from statistics import median
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILT = ROOT / "build" / "bench"
-RELEASED = "6fc8d742"
+RELEASED = "7790b951"
 
 
 @dataclass

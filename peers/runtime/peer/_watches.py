@@ -125,9 +125,11 @@ class Following(Generic[Found]):
 
     def take(self) -> Found | None:
         """Return the next state if there is an unread change; any thread may call this."""
+        if not self._mailbox.names:
+            return None
         try:
             name, _ = self._mailbox.names.popitem(last=False)
-        except KeyError:
+        except KeyError:  # another thread was faster
             return None
         return self._find(name)
 

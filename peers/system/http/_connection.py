@@ -37,7 +37,7 @@ from ._fast_path import PlainRequest, read_plain
 from ._limits import HttpLimits, OpenConnections
 from ._messages import Answer, Handler, HttpError, Pending, Request, Response, Streamed
 from ._mounts import Site
-from ._prepared import Prepared, PreparedRequests
+from ._prepared import PreparedRequests
 from ._request_checks import RequestAdmission, unpack
 from ._response_writer import RefusalWords, ResponseWriter
 from ._sockets import receive, send_at_once
@@ -128,11 +128,7 @@ class Connection:
         try:
             while (head := await self._receive_head()) is not None:
                 self._counts["requests"] += 1
-                if isinstance(head, Prepared):
-                    may_go_on = await self._exchange_prepared(head)
-                else:
-                    may_go_on = await self._exchange(head)
-                if not may_go_on:
+                if not await self._exchange(head):
                     return
                 self._begin_next()
                 self._expect("idle", self._limits.idle_time, slack=1.0)
@@ -141,20 +137,24 @@ class Connection:
         except HttpError as error:
             await self._refuse(error)
 
-    async def _exchange_prepared(self, prepared: Prepared) -> bool:
-        """As `_exchange`, for a request that this server has seen before."""
-        self._answering.prepare_for_request(prepared.head)
-        began = trio.current_time()
-        try:
-            response = self._admission.repeat(prepared)
-        except Exception:  # noqa: BLE001 - an error in one route must not end the peer
-            response = self._failed("GET")
-        if response is None:
-            self._refusals.note(prepared.head.received)
-            return await self._exchange(prepared.head)
-        self._answering.since = began
-        await self._respond(response)
-        return True
+    async def _serve_prepared(self) -> bytes:
+        """Respond to prepared requests until other bytes arrive, and return those."""
+        while True:
+            data = await receive(self._stream, _RECEIVE_BYTES)
+            if (prepared := self._admission.find_prepared(data)) is None:
+                return data
+            await self._others.turns.admit_request()
+            self._answering.prepare_for_request(prepared.head)
+            self._answering.since = trio.current_time()
+            try:
+                response = self._admission.repeat(prepared)
+            except Exception:  # noqa: BLE001 - an error in one route must not end the peer
+                response = self._failed("GET")
+            if response is None:
+                return data
+            self._counts["requests"] += 1
+            await self._respond(response)
+            self._expect("idle", self._limits.idle_time, slack=1.0)
 
     async def _exchange(self, head: h11.Request | PlainRequest) -> bool:
         """Answer one request; return whether another may follow."""
@@ -228,7 +228,7 @@ class Connection:
 
     # Receiving
 
-    async def _receive_head(self) -> h11.Request | PlainRequest | Prepared | None:
+    async def _receive_head(self) -> h11.Request | PlainRequest | None:
         has_begun = False
         while True:
             if self._buffered:
@@ -244,13 +244,10 @@ class Connection:
                     return None
                 if self._phase == "idle":
                     self._expect("head", self._limits.head_time)
-            data = await receive(self._stream, _RECEIVE_BYTES)
-            if not self._buffered:
-                if not data:
+                data = await receive(self._stream, _RECEIVE_BYTES)
+            else:
+                if not (data := await self._serve_prepared()):
                     return None
-                if (prepared := self._admission.find_prepared(data)) is not None:
-                    await self._others.turns.admit_request()
-                    return prepared
                 data = data.lstrip(_LINE_BREAKS)
                 if not data:
                     continue

@@ -98,6 +98,7 @@ _TIMES = Statistic(
 _TIME_BOUNDS = (
     0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0,
 )  # fmt: skip
+_STATUS_CLASSES = tuple(f"answers_{digit}xx" for digit in range(10))
 
 
 class ServerCounters(Counter[str]):
@@ -112,7 +113,7 @@ class ServerCounters(Counter[str]):
 
     def answered(self, mount: str, route: RouteName, status: int) -> None:
         """Count an answer."""
-        self[f"answers_{status // 100}xx"] += 1
+        self[_STATUS_CLASSES[status // 100]] += 1
         self.answers[mount, route, status] += 1
 
     def streamed(self, mount: str, route: RouteName) -> None:

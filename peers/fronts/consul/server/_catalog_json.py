@@ -234,9 +234,9 @@ class ListCache:
             self._due.set()
 
     def _seen(self, question: ListQuery) -> object:
-        if question.service is not None:
+        if (service := question.service) is not None:
             version = self._nodes.shared_version
-            return self._spellings.indexes(question.service), version, self._count_lost(question)
+            return self._spellings.indexes(service), version, self._count_lost(question)
         own = self._nodes.reports if question.kind == "agent/checks" else self._count_lost(question)
         return self._registry.index(None), self._nodes.version, own
 

@@ -8,7 +8,6 @@ and exported as all instances are, and the peer runs such a check like any other
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import islice
 
 from gossamer.peers.fronts.consul.codec import NODES_NAMESPACE, pack_foreign, record_id
 from gossamer.peers.model import BadInput, Instance, Registration, clean_address, split_name
@@ -84,8 +83,12 @@ class NodeIndex:
 
         Return the instances that came or went, and whether more services may be left.
         """
-        services = list(islice(iter(self._watch.take, None), most))
-        return [each for name in services for each in self._read(name)], len(services) == most
+        changed: list[tuple[NodeKey, Instance]] = []
+        services = 0
+        while services != most and (service := self._watch.take()) is not None:
+            changed += self._read(service)
+            services += 1
+        return changed, services == most
 
     def _read(self, service: str) -> Iterator[tuple[NodeKey, Instance]]:
         before, now = self._of_service.pop(service, {}), {}

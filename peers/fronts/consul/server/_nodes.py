@@ -111,6 +111,8 @@ class Nodes:
             else:
                 names.add(event.member)
         changed, has_more = self.index.refresh(most)
+        if not (changed or names or is_all):
+            return has_more
         for key, is_check in {(key, each.service == CHECKS) for key, each in changed}:
             self._version += 1
             names.update(self._small_names.get(key[1], ()))

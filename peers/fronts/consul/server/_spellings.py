@@ -4,6 +4,7 @@ The namespace keeps its case: it is what a token may read.
 """
 
 from collections.abc import Callable
+from functools import lru_cache
 
 import trio
 
@@ -28,8 +29,10 @@ class Spellings:
         """Return the full names that a service may have in the registry; at least one."""
         self._catch_up()
         small = _lower(service)
-        found = sorted(self._capitals.get(small, ()))
-        return [*found, small] if not found or self._registry.knows(small) else found
+        if small not in self._capitals:
+            return [small]
+        capitals = sorted(self._capitals[small])
+        return [*capitals, small] if self._registry.knows(small) else capitals
 
     def indexes(self, service: str) -> dict[str, int]:
         """Return the index of each spelling."""
@@ -82,6 +85,7 @@ class Spellings:
         self._on_change()
 
 
+@lru_cache(maxsize=1024)
 def _lower(service: str) -> str:
     namespace, slash, name = one_name(service).rpartition("/")
     return namespace + slash + one_name(name.lower())

@@ -6,10 +6,14 @@ Each service has an instance in every zone, except one on a single host and one 
 import os
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
 
+from benchmarks.support.checkouts import Side, compared
+from benchmarks.support.options import argument_parser
+from benchmarks.support.processes import PROGRAM
 from gossamer.simulations.scenario import toml_lines
 
 
@@ -30,19 +34,33 @@ def mesh() -> str:
     return "\n".join(toml_lines(document))
 
 
-def main() -> None:
-    """Print the findings and the time; arguments are passed on to the command."""
-    command = [Path(sys.executable).with_name("gossamer"), "simulate", "find-outages", "mesh.toml"]
+def search(side: Side, arguments: Sequence[str]) -> float:
+    """Print the findings and the time of one search; return its CPU time."""
+    command = [side.python, "-c", PROGRAM, "simulate", "find-outages", "mesh.toml", *arguments]
     with TemporaryDirectory() as directory:
         Path(directory, "mesh.toml").write_text(mesh())
         before = os.times()
-        subprocess.run([*command, *sys.argv[1:]], cwd=directory, check=False)
+        subprocess.run(command, cwd=directory, env=side.environment, check=False)
         after = os.times()
         # The exit code is 1 both for a finding and for a crash.
         if not any(Path(directory).rglob("outages.json")):
             sys.exit("The search wrote no report, so nothing was timed.")
     cpu = after.children_user + after.children_system
-    sys.stdout.write(f"{after.elapsed - before.elapsed:.0f} s, with {cpu:.0f} s of CPU time\n")
+    cpu -= before.children_user + before.children_system
+    seconds = after.elapsed - before.elapsed
+    sys.stdout.write(f"{side.label}: {seconds:.0f} s, with {cpu:.0f} s of CPU time\n")
+    sys.stdout.flush()
+    return cpu
+
+
+def main() -> None:
+    """Search with each checkout; unknown arguments are passed on to the command."""
+    parser = argument_parser(__doc__)
+    parser.add_argument("--against", type=Path, help="another checkout to compare with")
+    args, passed_on = parser.parse_known_args()
+    *before, now = [search(side, passed_on) for side in compared(args.against)]
+    if before:
+        sys.stdout.write(f"ratio of the CPU times: {now / before[0]:.2f}\n")
 
 
 if __name__ == "__main__":

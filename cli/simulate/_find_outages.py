@@ -16,7 +16,7 @@ from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.cli.common.options import Seconds, json_option
 from gossamer.cli.common.output import note, number, print_json
 
-from ._sweep_command import backend_options, choose_backend, sweep_errors
+from ._sweep_command import backend_options, choose_cluster, sweep_errors
 
 if TYPE_CHECKING:
     from gossamer.simulations.outages import Finding, OutageReport
@@ -96,8 +96,8 @@ def find_outages(
     from gossamer.simulations.outages import OutageSearch
 
     with sweep_errors(), ProgressLine() as line:
-        backend = choose_backend(workers, scheduler)
-        search = OutageSearch(file, max_outage, out, backend, line.show, max_failed)
+        cluster = choose_cluster(workers, scheduler)
+        search = OutageSearch(file, max_outage, out, cluster, line.show, max_failed, workers)
         try:
             report = search.run(budget if depth > 1 else None)
         except KeyboardInterrupt:

@@ -68,19 +68,19 @@ _scheduler_option = click.option(
 
 
 def backend_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the options for the arguments of `choose_backend`."""
+    """Add the options for the arguments of `choose_cluster`."""
     return _workers_option(_scheduler_option(command))
 
 
-def choose_backend(workers: int | None, scheduler: str | None) -> Backend:
-    """Return local processes, or a Dask cluster."""
-    from gossamer.simulations.sweep import cluster, processes
+def choose_cluster(workers: int | None, scheduler: str | None) -> Backend | None:
+    """Return a Dask cluster, or None for local processes."""
+    from gossamer.simulations.sweep import cluster
 
     if workers is not None and scheduler is not None:
         raise UserError(
             "--workers is for local processes, and --scheduler for a cluster; give only one."
         )
-    return processes(workers) if scheduler is None else cluster(scheduler)
+    return None if scheduler is None else cluster(scheduler)
 
 
 @contextmanager
@@ -153,9 +153,9 @@ def sweep(
 
     Exits with 1 if a run could not finish, or 3 if the scheduler is unreachable.
     """
-    from gossamer.simulations.sweep import default_directory, make_plan
+    from gossamer.simulations.sweep import default_directory, make_plan, processes
 
-    backend = choose_backend(workers, scheduler)
+    backend = choose_cluster(workers, scheduler) or processes(workers)
     with sweep_errors():
         plan = make_plan(
             scenario, vary, seeds=seeds, changes=changes, model=model, costs=costs, mesh=mesh

@@ -72,7 +72,6 @@ class RegionWorld(World):
         hosts: dict[str, str] = {}
         self.links = LongLinks(scenario, hosts, latency)
         super().__init__(scenario, self.links)
-        self._scenario = scenario
         self._names = names = [region.name for region in scenario.regions]
         self._region_of = [names[mesh] for mesh in self.reach.meshes[: self.capacity]]
         for place, mesh in enumerate(self.reach.meshes):
@@ -136,7 +135,7 @@ class RegionWorld(World):
             self.mesh.clock.call_at(self.now, self._write_rules, number)
 
     def _start_bridge(self, number: int, peer: SimulatedPeer) -> None:
-        region = self._scenario.regions[self.reach.meshes[number]]
+        region = self.scenario.regions[self.reach.meshes[number]]
         if number not in self._outer:
             config = bridge_config(peer.config, region.name)
             self._outer[number] = self.mesh.add_unlisted(config, self._ports[number])
@@ -238,7 +237,7 @@ class RegionWorld(World):
         if self.measures is None:
             return
         self._note_instances(provider.service, self.now)
-        home = self._scenario.regions[self.reach.meshes[provider.owner]]
+        home = self.scenario.regions[self.reach.meshes[provider.owner]]
         # The end of a process is known only when it is detected, which `crashes` measures.
         if not (
             home.exports(provider.service) and self.active[provider.owner] and self._is_whole()
@@ -258,7 +257,7 @@ class RegionWorld(World):
             self._check_crossings(None)
 
     def region_totals(self) -> RegionTotals:
-        zero, scenario = self._zero, self._scenario
+        zero, scenario = self._zero, self.scenario
         failovers = [
             each for key, calls in self._services.items() for each in calls.failovers(*key, zero)
         ]
@@ -308,7 +307,7 @@ class RegionWorld(World):
                     pair.apart.note(other not in contact[name], self.now)
                     if view is not None and other in view:
                         pair.lost.note(not view[other], self.now)
-        pause = max(_SAMPLE_EVERY, self._scenario.duration / _SAMPLES_MOST)
+        pause = max(_SAMPLE_EVERY, self.scenario.duration / _SAMPLES_MOST)
         self.mesh.clock.call_at(self.now + pause, self._sample, None)
 
     def _in_contact(self) -> dict[str, set[str]]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import gc
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from hashlib import blake2b
@@ -14,7 +14,7 @@ from time import perf_counter, process_time
 
 from gossamer import __version__
 from gossamer.gossip import GossipConfig
-from gossamer.simulations import Mesh, Rule
+from gossamer.simulations import Mesh
 from gossamer.simulations._event_log import EventLog
 from gossamer.simulations._shared import Progress, Watcher
 from gossamer.simulations.report import (
@@ -49,27 +49,71 @@ _YOUNG_OBJECTS = 200_000
 _RUNS = count()
 
 
+class WarmUp:
+    """A mesh at the moment before its scenario begins.
+
+    A run consumes it, so each of several runs needs a fork of the process.
+    """
+
+    def __init__(self, scenario: Scenario) -> None:
+        """Raises `ScenarioError` for settings that conflict, or a mesh that does not converge."""
+        began, cpu = perf_counter(), process_time()
+        if next(_RUNS):
+            # The mesh of the last run is garbage among old objects, which are collected too rarely.
+            gc.collect()
+        latency, rules = network_rules(scenario.network, _zones(scenario))
+        if scenario.regions:
+            from ._regions import RegionWorld
+
+            world: World = RegionWorld(scenario, latency)
+        else:
+            world = World(scenario, latency)
+        self.world, self.workload = world, Workload(world, scenario)
+        if scenario.start == "settled":
+            with _few_collections():
+                world.add_converged_peers(scenario.peers)
+                self.workload.prepare()
+                world.await_converged()
+                world.disks.write(view=True)
+        # Only now, so that even a network in which no mesh could form can be measured.
+        for rule in rules:
+            world.mesh.fabric.add(rule)
+        self.wall_seconds, self.cpu_seconds = perf_counter() - began, process_time() - cpu
+
+
+def warm_up_key(scenario: Scenario) -> Hashable:
+    """Return a value that is equal for scenarios that can share a `WarmUp`.
+
+    They may differ in duration, events and callers, unless these add peers or hosts.
+    """
+    layout = Layout(scenario)
+    mesh = replace(scenario, duration=0, events=(), callers=(), parameters={})
+    return repr(mesh), tuple(layout.zones), tuple(layout.peerless_hosts.values())
+
+
 def run_faithful(
-    scenario: Scenario, reason: str, progress: Watcher | None = None, events: EventLog | None = None
+    scenario: Scenario,
+    reason: str,
+    progress: Watcher | None = None,
+    events: EventLog | None = None,
+    warm_up: WarmUp | None = None,
 ) -> SimulationReport:
     """Run the protocol's own code on a virtual clock and network.
 
+    `warm_up` is an unused one of a scenario with the same `warm_up_key`; the report is the same.
     Raises `ScenarioError` for settings that conflict, and for an event that cannot happen.
     """
-    began, cpu = perf_counter(), process_time()
-    if next(_RUNS):
-        # The mesh of the last run is garbage among old objects, which are collected too rarely.
-        gc.collect()
-    latency, rules = network_rules(scenario.network, _zones(scenario))
-    if scenario.regions:
-        from ._regions import RegionWorld
-
-        world: World = RegionWorld(scenario, latency)
-    else:
-        world = World(scenario, latency)
-    workload = Workload(world, scenario)
+    warm_up = warm_up or WarmUp(scenario)
+    began, cpu = perf_counter() - warm_up.wall_seconds, process_time() - warm_up.cpu_seconds
+    world, workload = warm_up.world, warm_up.workload
+    world.continue_as(scenario)
+    workload.add_callers()
     with _few_collections():
-        measures = _warm_up(world, workload, scenario, rules)
+        if scenario.start != "settled":
+            world.open()
+            for _ in range(scenario.peers):
+                world.join(through_first=True)
+        measures = world.measure(workload.callers)
         recorder = None if events is None else Recorder(events, world, scenario)
         if scenario.start != "settled":
             measures.all_join()
@@ -119,22 +163,6 @@ def _few_collections() -> Iterator[None]:
         # All objects become old ones. The young ones would be searched at once.
         gc.freeze()
         gc.unfreeze()
-
-
-def _warm_up(world: World, workload: Workload, scenario: Scenario, rules: list[Rule]) -> Measures:
-    if scenario.start == "settled":
-        world.add_converged_peers(scenario.peers)
-        workload.prepare()
-        world.await_converged()
-        world.disks.write(view=True)
-    # Only now, so that even a network in which no mesh could form can be measured.
-    for rule in rules:
-        world.mesh.fabric.add(rule)
-    if scenario.start != "settled":
-        world.open()
-        for _ in range(scenario.peers):
-            world.join(through_first=True)
-    return world.measure(workload.callers)
 
 
 class _ProgressReporter:

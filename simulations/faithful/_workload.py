@@ -63,7 +63,6 @@ class Workload:
 
     def __init__(self, world: World, scenario: Scenario) -> None:
         self._world = world
-        self._scenario = scenario
         self._plan = plan = scenario.workload
         self._seed = seed = scenario.seed
         self._rng = {stream: Random(f"{seed} {stream}") for stream in _STREAMS}
@@ -81,16 +80,9 @@ class Workload:
         # A service may have several items, one for each zone.
         self._named = dict.fromkeys(service.name for service in scenario.services)
         self._programs = Callers(world, seed)
-        self._callers = []
+        self._callers: list[_CallerGroup] = []
         self.callers: dict[str, set[int]] = {}
         """The peers that look up each named service."""
-        for place, caller in enumerate(scenario.callers):
-            peers = world.layout.calling_peers(place)
-            programs = [self._programs.attached(caller, peer) for peer in peers]
-            rng = Random(f"{seed} caller {place}")
-            self._callers.append(_CallerGroup(programs, caller.lookups * len(peers), rng))
-            asked = self.callers.setdefault(caller.service, set())
-            asked.update(peers, world.layout.in_order(caller.fallback))
         self.calls = Calls(world, scenario, [*self._named, *self._names])
         self.writers = KeyWriters(world, scenario)
         self._actions: dict[str, Callable[[Random], None]] = {
@@ -113,12 +105,23 @@ class Workload:
         peers, count = len(self._world.peers), self._plan.instances
         for place in range(count):
             self._register(place * peers // count, NamedService(name=self._service(rng)))
-        for service in self._scenario.services:
+        for service in self._world.scenario.services:
             known = service.fallback
             fallback = None if known is None else self._world.layout.in_order(known)
             for owner in self._world.layout.owners(service):
                 self._register(owner, service, fallback)
         self.writers.prepare()
+
+    def add_callers(self) -> None:
+        """Create the callers of the world's scenario; the warm-up does not depend on them."""
+        layout = self._world.layout
+        for number, caller in enumerate(self._world.scenario.callers):
+            peers = layout.calling_peers(number)
+            programs = [self._programs.attached(caller, peer) for peer in peers]
+            rng = Random(f"{self._seed} caller {number}")
+            self._callers.append(_CallerGroup(programs, caller.lookups * len(peers), rng))
+            asked = self.callers.setdefault(caller.service, set())
+            asked.update(peers, layout.in_order(caller.fallback))
 
     def schedule_until(self, ends_at: float) -> None:
         """Start the arrivals, which continue until `ends_at`; changes stop shortly before.
@@ -127,7 +130,7 @@ class Workload:
         """
         self._ends_at = ends_at
         quiet = _QUIET
-        if self._scenario.network.loss:
+        if self._world.scenario.network.loss:
             quiet = max(quiet, _QUIET_PROBES * self._world.peers[0].config.probe_interval)
         self.quiet_from = ends_at - min(quiet, (ends_at - self._world.now) * _QUIET_SHARE)
         self._programs.connect()

@@ -47,6 +47,7 @@ class World:
     """
 
     def __init__(self, scenario: Scenario, latency: Rule | None) -> None:
+        self.scenario = scenario
         self.layout = layout = Layout(scenario)
         self._zones = layout.zones
         self.capacity = capacity = len(self._zones)
@@ -245,6 +246,10 @@ class World:
                 f"the mesh did not converge within {_SETTLE_LIMIT:g} s: "
                 "its network loses or delays too many packets, or it has too many instances"
             ) from error
+
+    def continue_as(self, scenario: Scenario) -> None:
+        """Replace the scenario before it begins, by one with the same `warm_up_key`."""
+        self.scenario, self.layout = scenario, Layout(scenario)
 
     def _is_settled(self) -> bool:
         return self.mesh.converged()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
+from contextlib import closing
 from itertools import combinations, islice
 from math import comb, inf
 from pathlib import Path
@@ -13,6 +14,7 @@ from typing import Final
 from gossamer.simulations.sweep import (
     RUN_LIMIT,
     Backend,
+    ForkServer,
     RunStore,
     SweepError,
     Watcher,
@@ -44,8 +46,12 @@ class OutageSearch:
         backend: Backend | None = None,
         watcher: Watcher | None = None,
         max_failed: float | None = None,
+        workers: int | None = None,
     ) -> None:
-        """Raises `ScenarioError`, and `SweepError` for a mesh that cannot be searched."""
+        """Without `backend`, `workers` trials run at a time on this machine, after one warm-up.
+
+        Raises `ScenarioError`, and `SweepError` for a mesh that cannot be searched.
+        """
         self._planner = planner = TrialPlanner(file, max_outage)
         if not (planner.called or planner.has_writes):
             raise SweepError(
@@ -61,7 +67,8 @@ class OutageSearch:
         self._file = file
         self._max_outage = max_outage
         self._max_failed = max_failed
-        self._backend = backend
+        self._forks = ForkServer(workers)
+        self._backend = backend or self._forks
         self._watcher = watcher
         self.directory = directory or default_directory(plan_of(file, ()), "outages")
         self._verdicts: list[Verdict] = []
@@ -74,7 +81,7 @@ class OutageSearch:
 
         Results in the directory are reused. Raises `SweepError`, and the errors of the backend.
         """
-        with RunStore.open(self.directory, plan_of(self._file, ())) as store:
+        with RunStore.open(self.directory, plan_of(self._file, ())) as store, closing(self._forks):
             singles = [self._planner.plan((fault,)) for fault in self._faults]
             self._decide(store, [self._planner.plan(()), *singles])
             if pair_budget is None:

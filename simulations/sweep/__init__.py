@@ -1,6 +1,7 @@
 """Sweeps: runs of a scenario with many values and seeds, on all cores or on a Dask cluster."""
 
 from ._cluster import SchedulerUnreachable as SchedulerUnreachable
+from ._forks import ForkServer as ForkServer
 from ._plan import (
     RUN_LIMIT as RUN_LIMIT,
     Run as Run,

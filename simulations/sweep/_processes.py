@@ -16,7 +16,7 @@ import os
 import signal
 import threading
 from collections import deque
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager
 from importlib.util import find_spec
 from multiprocessing import get_context, parent_process, resource_tracker
@@ -87,13 +87,9 @@ class _RunProcess:
     """A process for runs, seen from its parent."""
 
     def __init__(self) -> None:
-        context = get_context("spawn")
-        self.pipe, theirs = context.Pipe()
+        self.process, self.pipe = spawn(_work)
         self.runs = 0
         self.started = False
-        self.process: SpawnProcess = context.Process(target=_work, args=(theirs,), daemon=True)
-        with _interrupts_blocked(), theirs:
-            self.process.start()
 
     def give(self, run: Run) -> None:
         try:
@@ -116,15 +112,30 @@ class _RunProcess:
                 f"processes for the runs cannot be started here (exit code {code}):"
                 " see their messages above"
             )
-        if code is not None and code < 0:
-            hint = " (is there enough memory?)" if -code == signal.SIGKILL else ""
-            return f"its process was killed by {signal.Signals(-code).name}{hint}"
-        return f"its process exited with code {code}"
+        return explain_exit(code)
 
     def _clear(self) -> None:
         self.process.join()
         self.process.close()
         self.pipe.close()
+
+
+def spawn(target: Callable[[Connection], None]) -> tuple[SpawnProcess, Connection]:
+    """Call `target` with a pipe in a new process that ignores Ctrl-C; return the other end."""
+    context = get_context("spawn")
+    ours, theirs = context.Pipe()
+    process = context.Process(target=target, args=(theirs,), daemon=True)
+    with _interrupts_blocked(), theirs:
+        process.start()
+    return process, ours
+
+
+def explain_exit(code: int | None) -> str:
+    """Return why a run has no result, given the exit code of its process."""
+    if code is not None and code < 0:
+        hint = " (is there enough memory?)" if -code == signal.SIGKILL else ""
+        return f"its process was killed by {signal.Signals(-code).name}{hint}"
+    return f"its process exited with code {code}"
 
 
 # Ctrl-C reaches every process of the terminal. The parent ends the others, and they must not print

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 from gossamer.simulations import simulate
@@ -55,12 +57,17 @@ def compact(report: SimulationReport) -> Result:
 
 
 def attempt(scenario: Scenario, model: Model) -> Result | str:
-    """Run a scenario in this process; return its result, or the reason for a failure.
+    """Run a scenario in this process; return its result, or the reason for a failure."""
+    return result_of(partial(simulate, scenario, model=model))
+
+
+def result_of(run: Callable[[], SimulationReport]) -> Result | str:
+    """Return the result of a simulation, or the reason for its failure.
 
     The reason is a string, since some exceptions cannot be sent to another process.
     """
     try:
-        return compact(simulate(scenario, model=model))
+        return compact(run())
     except ScenarioError as error:
         return str(error)
     except Exception as error:  # noqa: BLE001 - a failed run must not end the others

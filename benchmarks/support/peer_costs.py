@@ -10,6 +10,7 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 import trio
+from real.ports import free_port
 from real.processes import eventually
 
 from benchmarks.peer import checks
@@ -59,16 +60,19 @@ def measure_http(side: Side, given: Given) -> Figures:
         "read": [Asked("GET", key) for key in keys],
     }
     durable = {"durable": [Asked("PUT", f"{key}?durable=true", VALUE) for key in keys]}
+    consul_lookup = {"consul lookup": [Asked("GET", "/v1/health/service/asked?passing&cached")]}
+    consul = f"127.0.0.1:{free_port()}"
     with divided_cores() as (core, _), TemporaryDirectory(dir=BUILT) as data:
-        with running(side) as peer:
+        with running(side, "--consul", consul) as peer:
             keep_to(peer.process.pid, {core})
             for number in range(10):
                 peer.register("asked", f"i{number:03}")
             in_memory = _costs(f"http://{peer.http}", peer.process.pid, loads, given)
+            over_consul = _costs(f"http://{consul}", peer.process.pid, consul_lookup, given)
         with running(side, "--data-dir", data) as peer:
             keep_to(peer.process.pid, {core})
             on_disk = _costs(f"http://{peer.http}", peer.process.pid, durable, given)
-    return {**in_memory, **on_disk}
+    return {**in_memory, **over_consul, **on_disk}
 
 
 def measure_etcd(program: str, given: Given) -> Figures:

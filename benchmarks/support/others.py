@@ -2,6 +2,7 @@
 
 `etcd` comes from the machine, or else from conda-forge through `micromamba`.
 `go` builds memberlist and Serf; it comes from the same places.
+kinship comes from PyPI.
 """
 
 import os
@@ -13,11 +14,23 @@ from pathlib import Path
 from benchmarks.support.checkouts import BUILT
 
 _SERF = "github.com/hashicorp/serf/cmd/serf@v0.10.2"
+KINSHIP_VERSION = "0.4.0"
 
 
 def etcd() -> str | None:
     """Return the path of etcd, if it can be had."""
     return _find("etcd")
+
+
+def kinship() -> Path | None:
+    """Return a directory from which kinship can be imported, if it can be installed."""
+    target = BUILT / f"kinship-{KINSHIP_VERSION}"
+    if not target.exists():
+        sys.stderr.write("Installing kinship from PyPI ...\n")
+        command = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+        command += ["--target", str(target), f"kinship=={KINSHIP_VERSION}"]
+        subprocess.run(command, check=False)
+    return target if target.exists() else None
 
 
 def memberlist() -> str | None:

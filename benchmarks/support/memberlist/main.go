@@ -3,6 +3,8 @@
 //
 // Its output is a JSON list: for each change and each other member, the milliseconds until the
 // member received it. Gossip can miss a member; that counts as the timeout.
+//
+// With the argument `member`, it runs one member instead: see embedded.go.
 package main
 
 import (
@@ -79,6 +81,10 @@ func main() {
 	peers := flag.Int("peers", 64, "members of the mesh")
 	changes := flag.Int("changes", 40, "messages, one after another")
 	flag.Parse()
+	if flag.Arg(0) == "member" {
+		runMember(flag.Arg(1), flag.Arg(2), flag.Args()[3:])
+		return
+	}
 	time.AfterFunc(2*time.Minute, func() { log.Fatal("memberlist: some members lost contact") })
 
 	receipts := make([]chan time.Time, *changes)

@@ -1,0 +1,187 @@
+"""A mesh of `rivals.py`: member processes of any library, and what each of them has seen.
+
+A member gets the arguments `NAME SETTINGS [SEED]`, and publishes each line of its input as its
+version. It prints lines of three words, of which the last is a Unix timestamp:
+
+    address HOST:PORT AT     it listens there
+    published VERSION AT     it began to publish a version
+    NAME STATE AT            its application saw a member's version, `suspect` or `removed`
+
+The members take the timestamps, so the delay until this process reads a line is in no figure.
+"""
+
+import json
+import os
+import random
+import signal
+import subprocess
+import time
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
+from itertools import count
+from typing import NamedTuple
+
+from benchmarks.support.checkouts import BUILT
+from benchmarks.support.processes import cpu
+
+LOG = BUILT / "rivals.log"
+SUSPECT, REMOVED = "suspect", "removed"
+_JOIN_TIMEOUT = 60.0
+
+Delays = list[float | None]
+"""The seconds until each other member saw one change or fault, or None if it did not in time."""
+
+
+class Contender(NamedTuple):
+    """A library with its settings."""
+
+    label: str
+    command: Sequence[str]
+    environment: Mapping[str, str]
+    settings: Mapping[str, float]
+
+
+class Member:
+    """One process, and its reports by their first word."""
+
+    def __init__(self, contender: Contender, name: str, seeds: Sequence[str]) -> None:
+        self.name = name
+        self.reports: defaultdict[str, list[tuple[str, float]]] = defaultdict(list)
+        with LOG.open("ab") as log:
+            self.process = subprocess.Popen(
+                [*contender.command, name, json.dumps(contender.settings), *seeds],
+                env=contender.environment,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                bufsize=0,
+            )
+        os.set_blocking(self.process.stdout.fileno(), False)
+
+    def read(self) -> None:
+        """Take the new reports; they are whole lines, since short writes to a pipe are atomic."""
+        if self.process.poll() is not None:
+            raise RuntimeError(f"{self.name} exited; see {LOG}")
+        for line in (self.process.stdout.readall() or b"").decode().splitlines():
+            subject, state, at = line.split()
+            self.reports[subject].append((state, float(at)))
+
+    def lists(self, other: "Member") -> bool:
+        """Return whether it now sees a member as healthy."""
+        states = self.reports[other.name]
+        return other is self or (bool(states) and states[-1][0].isdigit())
+
+    def delay(self, subject: str, since: float, matches: Callable[[str], bool]) -> float | None:
+        """Return the seconds until its first matching report, if there is one."""
+        delays = (at - since for state, at in self.reports[subject] if matches(state))
+        return next((delay for delay in delays if delay >= 0), None)
+
+    def kill(self) -> None:
+        """End the process, even if it is stopped."""
+        with self.process:
+            self.process.kill()
+
+
+class Mesh:
+    """The members of one contender; the first is the seed, and never fails."""
+
+    def __init__(self, stack: ExitStack, contender: Contender) -> None:
+        self.members: list[Member] = []
+        self.start_costs: list[float] = []
+        self._stack, self._contender = stack, contender
+        self._started: list[Member] = []
+        self._failed_at: dict[str, float] = {}
+        self._versions = count(1)
+
+    def _wait(self, condition: Callable[[], object], timeout: float) -> bool:
+        deadline = time.monotonic() + timeout
+        while True:
+            for member in self.members:
+                member.read()
+            if condition():
+                return True
+            if time.monotonic() > deadline:
+                return False
+            time.sleep(0.02)
+
+    def _publish(self, member: Member) -> int:
+        version = next(self._versions)
+        member.process.stdin.write(b"%d\n" % version)
+        return version
+
+    def add_member(self) -> None:
+        """Start a member, and note its CPU time until it has seen the seed."""
+        seeds = [seed.reports["address"][0][0] for seed in self.members[:1]]
+        member = Member(self._contender, f"m{len(self._started)}", seeds)
+        self._stack.callback(member.kill)
+        self._started.append(member)
+        self.members.append(member)
+        seed = self.members[0]
+        if not self._wait(lambda: member.reports["address"] and member.lists(seed), _JOIN_TIMEOUT):
+            raise RuntimeError(f"{member.name} did not join; see {LOG}")
+        if seeds:
+            self.start_costs.append(cpu(member.process.pid))
+
+    def converge(self) -> None:
+        """Wait until all members list each other."""
+
+        def missed() -> list[Member]:
+            members = self.members
+            return [one for one in members if not all(other.lists(one) for other in members)]
+
+        deadline = time.monotonic() + _JOIN_TIMEOUT
+        while not self._wait(lambda: not missed(), 1.0):
+            if time.monotonic() > deadline:
+                raise RuntimeError("the members did not find each other")
+            # Gossip can miss a member, and a new version is quicker than the next full sync.
+            for member in missed():
+                self._publish(member)
+
+    def change(self, changes: int, interval: float, timeout: float) -> list[Delays]:
+        """Let the members publish in turn. A later version also delivers those that it replaces."""
+        published = []
+        for turn in range(changes):
+            owner = self.members[turn % len(self.members)]
+            published.append((owner, self._publish(owner)))
+            # The jitter keeps the changes out of phase with the gossip rounds.
+            time.sleep(interval * random.uniform(0.8, 1.2))
+
+        def delays(owner: Member, version: int) -> Delays:
+            def has_version(state: str) -> bool:
+                return state.isdigit() and int(state) >= version
+
+            began = dict(owner.reports["published"]).get(str(version), time.time())
+            return self._delays(owner, began, has_version, timeout)
+
+        self._wait(lambda: all(None not in delays(*change) for change in published), timeout)
+        return [delays(*change) for change in published]
+
+    def fail(self, fault: signal.Signals, timeout: float) -> tuple[Delays, Delays]:
+        """Signal a member; return the delays until the others avoid it, and remove it."""
+        victim = self.members.pop(1)
+        began = self._failed_at[victim.name] = time.time()
+        victim.process.send_signal(fault)
+
+        def delays(*states: str) -> Delays:
+            return self._delays(victim, began, lambda state: state in states, timeout)
+
+        self._wait(lambda: None not in delays(REMOVED), timeout)
+        victim.kill()
+        return delays(SUSPECT, REMOVED), delays(REMOVED)
+
+    def _delays(
+        self, owner: Member, since: float, matches: Callable[[str], bool], timeout: float
+    ) -> Delays:
+        others = (member for member in self.members if member is not owner)
+        delays = (member.delay(owner.name, since, matches) for member in others)
+        return [None if delay is None or delay > timeout else delay for delay in delays]
+
+    def false_removals(self) -> int:
+        """Return how often a member removed another one that had not failed."""
+        return sum(
+            state == REMOVED and at < self._failed_at.get(subject, float("inf"))
+            for member in self._started
+            for subject, reports in member.reports.items()
+            for state, at in reports
+        )

@@ -160,14 +160,14 @@ def _action(client: PeerClient, item: Json) -> str:
 def _import_all(client: PeerClient, items: list[Json], securing: dict[str, object]) -> int:
     """Write all keys that the peer accepts, and return their number."""
     written = 0
-    names = Counter(normalize("NFC", str(each["key"])) for each in items)
+    names = Counter(normalize("NFC", str(item["key"])) for item in items)
     refused: list[UserError] = []
     last: Json | None = None
     try:
         for name in (name for name, count in names.items() if count > 1):
             # Written one by one, a spelling would replace the other; the loop below sets the types.
-            same = [each for each in items if normalize("NFC", str(each["key"])) == name]
-            texts = {each["key"]: each["data"][:4096].decode(errors="ignore") for each in same}
+            same = [item for item in items if normalize("NFC", str(item["key"])) == name]
+            texts = {item["key"]: item["data"][:4096].decode(errors="ignore") for item in same}
             if len(texts) > 1:
                 with suppress(UserError):  # the loop below names the key
                     client.ask(routes.kv_put_all(), {"values": texts})
@@ -215,14 +215,14 @@ def _read_export(file: BinaryIO) -> list[Json]:
         document = parse_json(file.read())
     except BadText as error:
         raise UserError(f"{file.name} {error}; nothing was written.") from None
-    found = document.get("items") if isinstance(document, dict) else document
-    if not isinstance(found, list) or not all(isinstance(each, dict) for each in found):
+    entries = document.get("items") if isinstance(document, dict) else document
+    if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
         raise UserError(
             "The file is not an output of 'gossamer kv export' or 'consul kv export'; nothing was"
             " written."
         )
     # Consul's HTTP API writes the names with capitals.
-    items = [{name.lower(): value for name, value in each.items()} for each in found]
+    items = [{name.lower(): value for name, value in entry.items()} for entry in entries]
     for place, item in enumerate(items, start=1):
         key = item.get("key")
         try:
@@ -231,7 +231,7 @@ def _read_export(file: BinaryIO) -> list[Json]:
             if "flags" in item:  # from Consul
                 value = item.get("value")
                 item |= {"value": "" if value is None else value, "encoding": "base64"}
-            elif found is document and "encoding" not in item:
+            elif entries is document and "encoding" not in item:
                 raise ValueError('it needs an "encoding", which is utf-8 or base64')
             item["data"] = decode_value(item)
             if "flags" in item:
@@ -244,7 +244,7 @@ def _read_export(file: BinaryIO) -> list[Json]:
                 f"Key {place}, {key}, cannot be read: {error}; nothing was written."
             ) from None
     # Consul exports folders as keys without a value.
-    return [each for each in items if each["data"] or "flags" not in each or each["key"][-1] != "/"]
+    return [item for item in items if item["data"] or "flags" not in item or item["key"][-1] != "/"]
 
 
 def decode_value(item: Json) -> bytes:

@@ -49,8 +49,8 @@ def _round_trip(row: Row) -> str:
 
 
 def _maintenance(row: Row) -> str:
-    found = row.get("maintenance")
-    own = f"by {found['by']}{why(found['reason'])}" if isinstance(found, dict) else ""
+    drain = row.get("maintenance")
+    own = f"by {drain['by']}{why(drain['reason'])}" if isinstance(drain, dict) else ""
     return "; ".join(filter(None, (own, describe_drains(row))))
 
 

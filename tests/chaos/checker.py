@@ -49,7 +49,7 @@ _EXPIRY_DELAY = 2.0 + SKEW
 _DETECTION = 15.0
 
 DRAINING = "OUT_OF_SERVICE"
-"""The own status of an instance during a drain; no client reports it."""
+"""The status that an instance has during a drain; no client reports it."""
 
 AGREE = "Peers that reach one another agree within seconds."
 NOT_LOST = "An acknowledged registration is not lost while its owner lives."
@@ -358,7 +358,8 @@ class _Case:
         known = [x for x in writes if x.is_acknowledged and x.is_safe and x.end < known_until]
         if self._round.clock_step and known_until < inf and len(writes) > len(known):
             return True  # the writer's time may differ from this peer's for some seconds
-        outages = [each.end for each in self._rounds[1:] if each.outage]  # which may take hours
+        # An outage may take hours.
+        outages = [round_.end for round_ in self._rounds[1:] if round_.outage]
         return any(
             write.start + self._subject.ttl - SKEW < answer.end
             or any(write.start < end for end in outages)
@@ -414,7 +415,8 @@ class _Case:
         return any(later - earlier > self._gap for earlier, later in pairwise(times))
 
     def _may_have_ended(self, since: float) -> bool:
-        return any(each.end >= since for each in self._removals) or self._may_have_vanished(since)
+        removed = any(removal.end >= since for removal in self._removals)
+        return removed or self._may_have_vanished(since)
 
     def _may_have_vanished(self, since: float) -> bool:
         """Whether an instance may have ended without a deregistration."""
@@ -452,8 +454,8 @@ class _Case:
             written = [x.end for x in self._writes_of("write") if x.value == shown["value"]]
             return KEY_EXPIRES if max(written, default=inf) < deadline else None
         # Each side of a partition times a lease by itself, and a crash restarts it when detected.
-        rounds = [each for each in self._rounds if each.end > deadline - self._subject.ttl]
-        if any(each.cut or each.outage for each in rounds):
+        rounds = [round_ for round_ in self._rounds if round_.end > deadline - self._subject.ttl]
+        if any(round_.cut or round_.outage for round_ in rounds):
             return None
         crashes = [life.ended for life in self._lives.values() if life.killed]
         if any(deadline - _DETECTION < time <= answer.end for time in crashes):

@@ -84,7 +84,7 @@ class Clients:
         self.ended = threading.Event()
         self.errors: list[Exception] = []
         self._clients: list[_Client] = [Service(self, *service) for service in SERVICES]
-        self._clients += [Writer(self, *each) for each in _KEYS]
+        self._clients += [Writer(self, subject, rate) for subject, rate in _KEYS]
         self.swapper = _Swapper(self, Subject("swapped", "key"))
         self._clients.append(self.swapper)
 

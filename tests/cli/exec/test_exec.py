@@ -158,7 +158,7 @@ def test_the_exit_code_is_that_of_a_shell(
     assert process.wait(LIMIT) == code
     assert seed.ask("GET", "/v1/services/orders?all=true")[0] == 404
     if code < 126 or home == RUNNING:  # else its peer may have left before it joined
-        lost = {each["service"]: each["why"] for each in seed.info()["lost_services"]}
+        lost = {loss["service"]: loss["why"] for loss in seed.info()["lost_services"]}
         assert lost == ({} if code in (0, 143) else {"orders": "failed"})
 
 

@@ -1,7 +1,7 @@
 """An instance that answers with its name: `xds_instance.py NAME ADDRESS http|grpc`.
 
 It prints its address and port, and serves until it is killed. Each answer takes a while, so that
-calls are always under way. With the name `broken`, it fails every call.
+calls are always in progress. With the name `broken`, it fails every call.
 """
 
 import sys

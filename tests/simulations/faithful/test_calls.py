@@ -61,9 +61,9 @@ def test_a_partition_from_the_only_instance_is_an_outage() -> None:
 @pytest.mark.long
 def test_an_instance_in_the_callers_zone_keeps_it_reachable() -> None:
     """The partition takes nothing from callers that prefer their own zone."""
-    found = reach(CUT, ("p0", "p4"), prefer_zone=True)
+    calls = reach(CUT, ("p0", "p4"), prefer_zone=True)
 
-    assert (found.first, found.outage, found.told_after) == (1, 0, None)
+    assert (calls.first, calls.outage, calls.told_after) == (1, 0, None)
     assert reach(CUT, ("p0", "p4"), retries=0, duration=5.0).unreached
 
 
@@ -82,11 +82,11 @@ def test_calls_to_a_dead_host_reach_another_instance_on_a_retry() -> None:
 @pytest.mark.long
 def test_the_system_asks_for_a_connection_until_the_time_out() -> None:
     """The attempts that still wait when the cut ends reach their instance, which is a retry."""
-    found = reach(CUT, ("p0",), timeout=60.0, retries=0, keep_alive=0.0, duration=25.0)
+    calls = reach(CUT, ("p0",), timeout=60.0, retries=0, keep_alive=0.0, duration=25.0)
 
-    assert found.unreached == 0
-    assert found.retried == pytest.approx(15 / 25, abs=0.05)
-    assert found.outage == pytest.approx(15, abs=0.3)
+    assert calls.unreached == 0
+    assert calls.retried == pytest.approx(15 / 25, abs=0.05)
+    assert calls.outage == pytest.approx(15, abs=0.3)
 
 
 def test_calls_need_streams() -> None:

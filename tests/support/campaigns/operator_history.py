@@ -108,7 +108,7 @@ class Site:
 
     @property
     def peers(self):
-        return [host.peer for host in self.hosts] + [each.peer for each in self.programs.values()]
+        return [process.peer for process in (*self.hosts, *self.programs.values())]
 
     def path(self, host, name):
         """Return the path of a host's `data` or `services` directory."""
@@ -197,9 +197,9 @@ class Site:
 
     async def take_step(self):
         """Run a random step that applies now."""
-        steps = [each for each in self.steps if each.in_partition or self.cut_off is None]
+        steps = [step for step in self.steps if step.in_partition or self.cut_off is None]
         while True:
-            [chosen] = self.rng.choices(steps, [self.steps[each] for each in steps])
+            [chosen] = self.rng.choices(steps, [self.steps[step] for step in steps])
             if (line := await chosen(self)) is not None:
                 self.trace.append(line)
                 await trio.sleep(_STEP)
@@ -491,7 +491,7 @@ def listing(peer):
 @invariant
 async def the_lost_services_are_those_that_ended_unasked(site):
     reports = [
-        {each.service: each.why for each in peer.info().lost_services} for peer in site.peers
+        {loss.service: loss.why for loss in peer.info().lost_services} for peer in site.peers
     ]
     assert [set(report) for report in reports] == [site.lost] * len(reports), (reports, site.lost)
     assert reports == reports[:1] * len(reports), "the peers name different causes"
@@ -510,7 +510,9 @@ async def the_mesh_lists_what_a_fresh_one_lists(site):
         instances = (
             i for s in site.peers[0].services() for i in site.peers[0].lookup(s.name, all=True)
         )
-        return any("flapping" in check.output for each in instances for check in each.checks)
+        return any(
+            "flapping" in check.output for instance in instances for check in instance.checks
+        )
 
     await until(lambda: not is_held_back(), 200)
     await trio.sleep(1)

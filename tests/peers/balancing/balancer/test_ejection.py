@@ -40,8 +40,8 @@ class Service:
         self._ends, self._order = [], count()
 
     def show(self, local, remote=()):
-        local = [replace(each, region="eu") for each in local]
-        remote = [replace(each, region="us") for each in remote]
+        local = [replace(listed, region="eu") for listed in local]
+        remote = [replace(listed, region="us") for listed in remote]
         self._local, self._all = lookup(*local), Lookup("orders", [*local, *remote])
 
     def lookup(self, service, region=None):
@@ -129,14 +129,14 @@ def test_calls_reach_the_only_working_instance_in_any_rank_or_region(seed):
     spares += [instance(13, verified=False), instance(14)]
     works, fault = rng.choice(spares).port, rng.choice(["error", "hang"])
     service = Service(seed, local + spares[:3], spares[3:], policy=rng.choice(_POLICIES))
-    broken = {each.port for each in local + spares} - {works}
+    broken = {listed.port for listed in local + spares} - {works}
 
     service.run(15, service.broken(broken, fault))
     calls, failed = service.run(60, service.broken(broken, fault))
     assert failed < 0.05, (works, fault, calls)
 
     service.run(31, service.broken(()))
-    assert set(service.run(20, service.broken(()))[0]) <= {each.port for each in local}
+    assert set(service.run(20, service.broken(()))[0]) <= {listed.port for listed in local}
 
 
 @pytest.mark.long

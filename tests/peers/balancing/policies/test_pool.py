@@ -58,9 +58,9 @@ def test_five_failures_in_a_row_eject_until_the_time_is_over() -> None:
 
 def test_a_count_of_failures_ejects_at_most_half_while_nothing_succeeds() -> None:
     """If all calls fail, the cause is elsewhere, and some instances must remain."""
-    balanced, found = pool(failures=5), lookup(*map(instance, (1, 2, 3, 4)))
+    balanced, instances = pool(failures=5), lookup(*map(instance, (1, 2, 3, 4)))
     for _ in range(200):
-        balanced.give(balanced.begin_call(found, 0.0), 0.0, 0.01, False)
+        balanced.give(balanced.begin_call(instances, 0.0), 0.0, 0.01, False)
     assert balanced.statistics(0.0)["ejected"] == 2
     alone = pool(failures=5)
     for _ in range(20):

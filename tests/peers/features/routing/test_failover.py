@@ -134,7 +134,7 @@ async def test_calls_leave_while_all_local_instances_fail(
         return regions
 
     assert 5 <= (await regions_called(503)).count("eu") <= 7
-    assert [(each["region"], each["id"]) for each in eu.ejected("orders")] == [("eu", "a")]
+    assert [(entry["region"], entry["id"]) for entry in eu.ejected("orders")] == [("eu", "a")]
     await regions_called(200)
     assert set(await regions_called(200)) == {"eu"}
 

@@ -156,7 +156,7 @@ async def test_newer_values_and_deletions_win_a_merge(autojump_clock, site, tmp_
     await site.until(lambda peer: peer.kv.keys() == expected)
     for peer in site.peers.values():
         assert (peer.kv.get("p1/0").text, peer.kv.get("large").value) == ("newer", large)
-        assert {each.id: each.port for each in peer.lookup("db")} == {"db-1": 1, "db-3": 5432}
+        assert {db.id: db.port for db in peer.lookup("db")} == {"db-1": 1, "db-3": 5432}
         assert not peer.info().drains
     await trio.sleep(1)
     repeated = merge(site.peers[2], file)

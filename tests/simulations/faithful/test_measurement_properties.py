@@ -122,7 +122,7 @@ def test_almost_total_loss_reads_like_a_partition(seed):
     ("key", "values"),
     [
         ("loss", (0, 0.4, 0.999)),
-        ("lag_ms", (1, 400, 30_000)),
+        ("lag_ms", (1, 600, 30_000)),  # a round trip must exceed the timeout to fail a call
         ("bandwidth_mbit", (100, 0.02, 0.0002)),
     ],
 )

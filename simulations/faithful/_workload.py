@@ -32,11 +32,10 @@ _STREAMS: tuple[Stream, ...] = ("registrations", "changes", "deregistrations", "
 # Ports of instances; there are no connections to them.
 _FIRST_PORT = 10_000
 _PORTS = 50_000
-# Changes stop this many seconds before the end, or for this share of a short scenario.
-_QUIET = 1.0
-_QUIET_SHARE = 0.05
-# With packet loss, the probe intervals in which a peer that has missed a change gets it.
+# Changes stop this many probe intervals before the end, or for this share of a short scenario.
+# A burst can miss a peer even without packet loss, and anti-entropy needs that long to repair it.
 _QUIET_PROBES = 3
+_QUIET_SHARE = 0.05
 # The seconds after which a service tries again to register at a peer that does not answer.
 _RETRY = 1.0
 # The workload's callers are clients with `zone=`.
@@ -129,9 +128,7 @@ class Workload:
         Otherwise a change in the last milliseconds could prevent convergence at the end.
         """
         self._ends_at = ends_at
-        quiet = _QUIET
-        if self._world.scenario.network.loss:
-            quiet = max(quiet, _QUIET_PROBES * self._world.peers[0].config.probe_interval)
+        quiet = _QUIET_PROBES * self._world.peers[0].config.probe_interval
         self.quiet_from = ends_at - min(quiet, (ends_at - self._world.now) * _QUIET_SHARE)
         self._programs.connect()
         for stream in _STREAMS:

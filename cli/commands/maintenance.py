@@ -262,14 +262,13 @@ def _peers_in_maintenance(client: PeerClient) -> Iterator[Json]:
 
 
 def _drained_instances(client: PeerClient) -> Iterator[Json]:
-    from gossamer.peers.model import Instance, is_in_maintenance
+    from gossamer.peers.model import Instance, own_override
 
     for instance in search(client, {"status": "OUT_OF_SERVICE"})["instances"]:
-        override = instance["override"]
-        # The other kinds also show as overrides.
-        if override and not is_in_maintenance(Instance.from_json(instance)):
-            name = f"{instance['service']}/{instance['id']}"
-            details = {field: override[field] for field in ("reason", "by", "expires_at")}
+        override = own_override(Instance.from_json(instance))
+        if override and override.status == "OUT_OF_SERVICE":
+            name, document = f"{instance['service']}/{instance['id']}", override.to_json()
+            details = {field: document[field] for field in ("reason", "by", "expires_at")}
             yield {"kind": "instance", "name": name, "instances": 1, "since": None, **details}
 
 

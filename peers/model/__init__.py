@@ -65,6 +65,7 @@ from ._drains import (
     is_drain as is_drain,
     is_in_maintenance as is_in_maintenance,
     names_drains as names_drains,
+    own_override as own_override,
     selectors_at as selectors_at,
     selectors_of as selectors_of,
 )

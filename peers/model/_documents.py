@@ -62,13 +62,19 @@ class DoubtJson(TypedDict):
     reasons: list[ReasonJson]
 
 
-class OverrideJson(TypedDict):
-    """A status that an operator set for an instance."""
+class OwnOverrideJson(TypedDict):
+    """A status that an operator set for one instance."""
 
     status: KnownStatus
     reason: str | None
     by: str
     expires_at: Moment | None
+
+
+class OverrideJson(OwnOverrideJson):
+    """A status that an operator set for an instance, or for its host, zone or peer."""
+
+    hides: NotRequired[Annotated[OwnOverrideJson, "The instance's own override, under a drain."]]
 
 
 class CheckJson(TypedDict):

@@ -16,7 +16,7 @@ from gossamer.gossip import late_dataclass
 from ._address import numeric
 from ._documents import DrainJson, from_document, to_document
 from ._errors import BadInput
-from ._instance import Instance, read_moment, show_moment
+from ._instance import Instance, Override, read_moment, show_moment
 from ._key_value import KeyValue
 from ._validation import check_reason, check_text, clean_address, one_name
 
@@ -91,6 +91,12 @@ def is_in_maintenance(instance: Instance) -> bool:
     reason = f"{instance.override.reason}: " if instance.override else ""
     subjects = (*selectors_of(instance), instance.owner)
     return reason.startswith(tuple(f"maintenance of {subject}: " for subject in subjects))
+
+
+def own_override(instance: Instance) -> Override | None:
+    """Return the override that was set for the instance itself, even if a drain hides it."""
+    override = instance.override
+    return override.hides if override and is_in_maintenance(instance) else override
 
 
 def _normal_host(host: str) -> str:

@@ -5,7 +5,7 @@ from dataclasses import field
 from datetime import UTC, datetime
 from functools import lru_cache
 from types import MappingProxyType
-from typing import Any, NamedTuple, Self, Unpack
+from typing import Any, NamedTuple, Self, Unpack, cast
 
 from gossamer.gossip import Reason, format_address, late_dataclass
 from gossamer.peers.inputs import REGISTERED_FIELDS
@@ -38,26 +38,32 @@ class Override:
     """Unix timestamp, by the mesh's clock; None if it stays until it is cleared."""
     tail: bytes = field(default=b"", repr=False)
     """Fields of later versions, which this version passes on unread."""
+    hides: "Override | None" = field(default=None, repr=False)
+    """Of a drain or a peer's maintenance: the instance's own override, which returns at its end."""
 
     @classmethod
     def from_json(cls, shown: OverrideJson) -> Self:
         """Read the document that `to_json` returns."""
-        expires_at = shown["expires_at"]
+        expires_at, hidden = shown["expires_at"], shown.get("hides")
         return cls(
             shown["status"],
             shown["reason"],
             shown["by"],
             None if expires_at is None else read_moment(expires_at),
+            hides=None if hidden is None else cls.from_json(cast(OverrideJson, hidden)),
         )
 
     def to_json(self) -> OverrideJson:
         """Return the JSON value of `override`."""
-        return {
+        document: OverrideJson = {
             "status": self.status,
             "reason": self.reason,
             "by": self.by,
             "expires_at": None if self.expires_at is None else show_moment(self.expires_at),
         }
+        if self.hides is not None:
+            document["hides"] = self.hides.to_json()
+        return document
 
 
 @late_dataclass(frozen=True, slots=True)

@@ -194,7 +194,9 @@ def _sentence(change: InstanceChange, shown: Instance) -> str:
 
 def _decision(override: Override) -> str:
     reason = "" if override.reason is None else f" ({override.reason})"
-    return f"{override.by}{reason}"
+    own = override.hides
+    hidden = "" if own is None else f", and to {own.status} by {_decision(own)}"
+    return f"{override.by}{reason}{hidden}"
 
 
 def _differences(

@@ -16,6 +16,7 @@ from gossamer.peers.model import (
     MemberInfo,
     Override,
     Selector,
+    own_override,
     selectors_at,
     selectors_of,
 )
@@ -125,6 +126,7 @@ class Drains:
                     reason=": ".join(filter(None, (f"maintenance of {selector}", drain.reason))),
                     by=drain.by,
                     expires_at=drain.expires_at,
+                    hides=own_override(instance),
                 )
                 stamp = f"{instance.stamp}-{stamp_at(round(drain.since * 1000)):x}"
                 return replace(instance, status=override.status, override=override, stamp=stamp)

@@ -206,7 +206,10 @@ class Maintenances:
             is_in_service = is_here and other not in self._of
             if is_in_service and each.place == record.place and not each.guest:
                 return decision
-        return found[1]
+        maintenance = found[1]
+        if maintenance.override is None or decision.override is None:
+            return maintenance
+        return Decision(maintenance.stamp, replace(maintenance.override, hides=decision.override))
 
     def counts(self) -> dict[str, int]:
         return {"peers_in_maintenance": len(self._of)}

@@ -129,6 +129,14 @@ def test_a_drain_says_what_it_covers_and_what_was_meant():
         peer.set_status("web", "w", "OUT_OF_SERVICE", reason="maintenance of the disk")
         assert "maintenance of the disk" in run("maintenance list").out
 
+        for selector in ("--member web-3 --force", ""):
+            run(f"maintenance on {selector}")
+            drains = run("maintenance list --json").json()["drains"]
+            own = [(row["name"], row["reason"]) for row in drains if row["kind"] == "instance"]
+            assert own == [("web/w", "maintenance of the disk")]
+        run("maintenance off")
+        run("maintenance off --member web-3")
+
         run("undrain web w")
         begun = run("maintenance on")
         assert (begun.code, "  web: 1, nothing is left UP\n" in begun.out) == (0, True)

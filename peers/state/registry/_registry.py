@@ -334,7 +334,10 @@ class Registry:
         self._advance_leases(now)
         self._refresh_instance(service, id, now)
         shown, alone = self.finding.to_end((service, id), owner)
-        check_stamp(shown, stamp)
+        # Under a drain, lookups show the owner's instance with another stamp.
+        listed = None if stamp is None else self.find(service, id)
+        if listed is None or (listed.owner, listed.stamp) != (shown.owner, stamp):
+            check_stamp(shown, stamp)
         spellings = self._view.variants.spellings((service, id))
         manner = Manner(failed, 0 if drain is None else max(round(drain * 1000), 1))
         with raising_unavailable():

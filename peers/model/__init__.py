@@ -63,7 +63,6 @@ from ._drains import (
     Selector as Selector,
     hides_drains as hides_drains,
     is_drain as is_drain,
-    is_in_maintenance as is_in_maintenance,
     names_drains as names_drains,
     own_override as own_override,
     selectors_at as selectors_at,

@@ -86,17 +86,16 @@ def selectors_of(instance: Instance) -> list[Selector]:
     return selectors_at(instance.address, instance.ip, instance.zone, member)
 
 
-def is_in_maintenance(instance: Instance) -> bool:
-    """Return whether an instance's override is that of a drain or of its peer, and not its own."""
-    reason = f"{instance.override.reason}: " if instance.override else ""
-    subjects = (*selectors_of(instance), instance.owner)
-    return reason.startswith(tuple(f"maintenance of {subject}: " for subject in subjects))
-
-
 def own_override(instance: Instance) -> Override | None:
-    """Return the override that was set for the instance itself, even if a drain hides it."""
-    override = instance.override
-    return override.hides if override and is_in_maintenance(instance) else override
+    """Return the override that was set for the instance itself, even if a drain hides it.
+
+    That of a drain or of a peer's maintenance must never be copied: the copy would outlast it.
+    """
+    if (override := instance.override) is None:
+        return None
+    subjects = (*selectors_of(instance), instance.owner)
+    prefixes = tuple(f"maintenance of {subject}: " for subject in subjects)
+    return override.hides if f"{override.reason}: ".startswith(prefixes) else override
 
 
 def _normal_host(host: str) -> str:

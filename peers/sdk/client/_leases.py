@@ -33,6 +33,7 @@ from gossamer.peers.model import (
     NotFound,
     Override,
     Unavailable,
+    own_override,
     split_name,
 )
 from gossamer.peers.sdk.checks import ProgramCheck
@@ -223,7 +224,7 @@ class Leases:
             return
         found, own = topic.instance, lease.instance
         is_own = found is not None and (found.address, found.port) == (own.address, own.port)
-        # Maintenance shows as an override, which must not be restored as an operator's.
+        # In maintenance, peers before 0.14.0 do not show the instance's own override.
         if self._link.is_guest or not self._replica.host_in_maintenance:
             lease.seen = found if is_own else None
         if found is None:
@@ -309,8 +310,8 @@ class Leases:
                 is_supplier = lease.zone_from == self._link.peer
                 fields["zone"] = None if is_supplier else lease.instance.zone
             try:
-                if lease.seen is not None and lease.seen.override is not None:
-                    self._restore(lease.seen, lease.seen.override, service, fields)
+                if lease.seen is not None and (override := own_override(lease.seen)):
+                    self._restore(lease.seen, override, service, fields)
                 lease.instance = self._ask(registration(service, fields))[0]
             except GossamerError as error:
                 self._note_failure(lease, error)
@@ -329,7 +330,7 @@ class Leases:
         if override.status != "UP":
             fields = {**fields, "status": "OUT_OF_SERVICE"}  # or it would get calls for a moment
         found = self._ask(registration(service, fields))[0]
-        if found.override is not None or found.registered_at == seen.registered_at:
+        if own_override(found) or found.registered_at == seen.registered_at:
             return  # the mesh still had the instance, and knows better
         left = None if override.expires_at is None else override.expires_at - found.updated_at
         if left is None or left >= 1:

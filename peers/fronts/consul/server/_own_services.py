@@ -22,12 +22,13 @@ from gossamer.peers.model import (
     NotFound,
     Registration,
     one_name,
+    own_override,
     split_name,
 )
 from gossamer.peers.model.api import BoundedMap, Catalog
 from gossamer.peers.system.http import HttpError
 
-from ._documents import check_id, is_down_with_node, service_id
+from ._documents import BY_NODE_CHECK, check_id, service_id
 from ._local_id_index import OWN_MOST, IdIndex
 from ._mapping import SentCheck, SentService, is_from_client, unpack
 from ._nodes import Nodes, OwnRegistry
@@ -227,9 +228,8 @@ def _with_id(sent: SentService, id: str) -> SentService:
 
 def carry_override(catalog: Catalog, before: Instance, after: Instance) -> None:
     """Keep a service in maintenance that has got another id or name in the registry."""
-    override = before.override
-    # The maintenance of a whole peer shows as an override too, also in the new instance.
-    if override is None or after.override is not None or is_down_with_node(before):
+    override = own_override(before)
+    if override is None or override.by == BY_NODE_CHECK or own_override(after):
         return
     left = None
     if override.expires_at is not None:

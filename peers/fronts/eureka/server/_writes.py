@@ -24,6 +24,7 @@ from gossamer.peers.model import (
     KnownStatus,
     NotFound,
     Unavailable,
+    own_override,
 )
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import HttpError, Request, Response, current_caller, shorten
@@ -79,7 +80,7 @@ class WriteHandlers:
         if wanted.is_change:
             with suppress(NotFound):
                 self._renew_lease(instance)  # an edit does not
-        if sent.override not in {None, "UP"} and instance.override is None:
+        if sent.override not in {None, "UP"} and own_override(instance) is None:
             self._catalog.set_status(instance.service, name, sent.override)
         return Response(204)
 

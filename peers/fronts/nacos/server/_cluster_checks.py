@@ -17,7 +17,14 @@ from gossamer.peers.fronts.nacos.codec import (
     endpoint_of,
     is_persistent,
 )
-from gossamer.peers.model import BadInput, Instance, NotFound, Registration, format_address
+from gossamer.peers.model import (
+    BadInput,
+    Instance,
+    NotFound,
+    Registration,
+    format_address,
+    own_override,
+)
 from gossamer.peers.model.api import Catalog, KeyValueAccess
 from gossamer.peers.system.http import current_caller
 
@@ -98,7 +105,7 @@ class ClusterChecks:
         # another peer has it, and nothing would ever make the instance healthy.
         self._catalog.deregister(found.service, found.id)
         store_instance(self._catalog, replace(wanted, status="UP"))
-        if (was := found.override) is not None:
+        if (was := own_override(found)) is not None:
             now = self._own.condition().time
             left = None if was.expires_at is None else max(was.expires_at - now, 1.0)
             self._catalog.set_status(

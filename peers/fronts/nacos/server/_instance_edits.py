@@ -27,7 +27,7 @@ from gossamer.peers.model import (
     NotFound,
     Registration,
     TooLarge,
-    is_in_maintenance,
+    own_override,
 )
 from gossamer.peers.model.api import Catalog, KeyValueAccess
 from gossamer.peers.system.http import current_caller
@@ -76,9 +76,8 @@ class InstanceEdits:
 
     def keep_override(self, ended: Instance) -> None:
         """Keep the override of an instance that has ended with its connection."""
-        was, subject = ended.override, str(endpoint_of(ended))
-        # That of a peer's maintenance does not follow a client to another peer.
-        if was is None or was.reason == _REASON or is_in_maintenance(ended):
+        was, subject = own_override(ended), str(endpoint_of(ended))
+        if was is None or was.reason == _REASON:
             return
         edit = self._keys.get(ended.service, subject) or _NO_EDIT
         kept = {"status": was.status, "reason": was.reason, "by": was.by, "until": was.expires_at}
@@ -154,7 +153,7 @@ class InstanceEdits:
                     self._note(edit, own)
                 elif "override" in edit and place in owned():
                     self._note(edit, _own_pairs(self._overridden(each, edit), edit))
-                elif edit["enabled"] is False and each.override is None:
+                elif edit["enabled"] is False and own_override(each) is None:
                     # Only the owner writes, and only if no override was on its way.
                     self._cleared.add(place)
                     if version == edit["version"] and place in cleared and place in owned():
@@ -179,7 +178,7 @@ class InstanceEdits:
         """Return an instance with the override that it had before its connection ended."""
         was, now = edit.get("override"), self._own.condition().time
         with suppress(GossamerError, LookupError, TypeError):  # the key may be damaged
-            if was and found.override is None and (was["until"] or inf) > now:
+            if was and own_override(found) is None and (was["until"] or inf) > now:
                 left = was["until"] and was["until"] - now
                 said = {"reason": was["reason"], "by": was["by"], "expires": left}
                 return self._own.set_status(found.service, found.id, was["status"], **said)
@@ -202,7 +201,8 @@ def _edited(wanted: Registration, own: Pairs, edit: Document) -> Registration:
 
 def _drained(catalog: Catalog, found: Instance, edit: Document) -> Instance:
     """Return an instance with an override, if its edit disables it."""
-    if edit["enabled"] is not False or (found.override and found.override.reason == _REASON):
+    override = own_override(found)
+    if edit["enabled"] is not False or (override and override.reason == _REASON):
         return found
     return catalog.set_status(found.service, found.id, "OUT_OF_SERVICE", reason=_REASON)
 

@@ -9,6 +9,7 @@ from vendors.consul import Client, open_client
 from virtual.whole_peers import Town, ids, until
 
 from gossamer.peers import Peer
+from gossamer.peers.model import Drain
 
 BEAT = {"CheckID": "beat", "TTL": "1m", "Status": "passing"}
 
@@ -197,6 +198,22 @@ async def test_a_service_in_maintenance_stays_out_at_another_address(
     await client.done("agent/service/maintenance/web?enable=true&reason=disk")
     await client.register(Name="web", Address="10.1.1.2", Port=80)
     assert [each["Notes"] for each in await client.read("health/state/critical")] == ["disk"]
+
+
+@pytest.mark.parametrize("drained", ["10.1.1.1", "10.1.1.2"])
+@pytest.mark.parametrize("reasons", [[], ["disk"]])
+async def test_only_its_own_maintenance_follows_a_service_from_or_to_a_drained_host(
+    peer: Peer, client: Client, autojump_clock: MockClock, drained: str, reasons: list[str]
+) -> None:
+    await client.register(Name="web", Address="10.1.1.1", Port=80)
+    for reason in reasons:
+        await client.done(f"agent/service/maintenance/web?enable=true&reason={reason}")
+    peer.kv.put(f"gossamer/drains/host/{drained}", Drain.encode(None))
+    await trio.sleep(1)
+    await client.register(Name="web", Address="10.1.1.2", Port=80)
+    peer.kv.delete(f"gossamer/drains/host/{drained}")
+    await trio.sleep(1)
+    assert [check["Notes"] for check in await client.read("health/state/critical")] == reasons
 
 
 async def test_an_id_may_have_a_slash(client: Client, autojump_clock: MockClock) -> None:

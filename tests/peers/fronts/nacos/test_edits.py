@@ -14,6 +14,7 @@ from virtual.whole_peers import Town, until
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.fronts.nacos.server._service_keys import PREFIX
+from gossamer.peers.model import Drain
 from gossamer.peers.runtime.access import Authenticator
 from gossamer.peers.system.http import HttpError, RemoteEnd, Request, begin_request
 
@@ -79,6 +80,15 @@ async def test_an_override_of_another_interface_outlives_a_reconnect(
         client = await reconnect(client)
         found = peer.find("web", "web-10.0.0.1-80").override
         assert (found.reason, found.expires_at is None) == ("disk", expires is None)
+
+        peer.set_status("web", "web-10.0.0.1-80", "OUT_OF_SERVICE", reason="fan")
+        peer.kv.put("gossamer/drains/host/10.0.0.1", Drain.encode(None))
+        await trio.sleep(1)
+        client = await reconnect(client)
+        peer.kv.delete("gossamer/drains/host/10.0.0.1")
+        await trio.sleep(1)
+        assert peer.find("web", "web-10.0.0.1-80").override.reason == "fan"
+
         peer.clear_status("web", "web-10.0.0.1-80")
         await reconnect(client)
         assert values(peer) == [("UP", 1, {})]

@@ -28,7 +28,7 @@ from gossamer import (
 from gossamer.balance import Balancer
 from gossamer.client import AccessDenied, AsyncAttachedPeer, Unreachable, attach
 from gossamer.peers.fronts.native import _attach_session, _attach_stream, _instance_routes
-from gossamer.peers.model import Sample
+from gossamer.peers.model import Drain, Sample
 from gossamer.peers.sdk.client import _peer_connection, _replica
 
 pytestmark = pytest.mark.sockets
@@ -418,6 +418,20 @@ def test_an_override_outlives_a_restart_of_the_peer(peer, program, restart, expi
     assert (found.status, found.own_status, found.override.reason) == (before.status, "UP", "swap")
     assert found.override.expires_at == pytest.approx(before.override.expires_at, abs=5)
     assert set(sizes) == {0}
+
+
+@pytest.mark.parametrize("reason", [None, "swap"])
+def test_only_its_own_override_returns_after_a_restart_during_a_drain(
+    peer, program, restart, reason
+):
+    program.register("orders", id="1", port=1)
+    lease = own_topic(program)
+    if reason:
+        peer.set_status("orders", "1", "OUT_OF_SERVICE", reason=reason)
+    peer.kv.put("gossamer/drains/member/a", Drain.encode("kernel"))
+    until(lambda: lease.seen.override and "kernel" in lease.seen.override.reason)
+    override = restart().find("orders", "1").override  # the drain has ended with the only peer
+    assert (override and override.reason) == reason
 
 
 def test_a_cleared_override_does_not_return_at_a_restart(peer, program, restart):

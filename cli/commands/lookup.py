@@ -306,6 +306,8 @@ def remark(row: Row) -> str:
         said.append("suspect: its peer is hard to reach")
     if row.get("failing"):
         said.append(f"failing: {row.get('failing_reason')}")
+    elif row.get("failing_requests"):
+        said.append(row["failing_reason"])
     if row.get("ejected"):
         said.append(f"ejected by this peer's clients: {row['ejected']}")
     own, failing = row.get("own_status"), [*_failing(row)]

@@ -10,7 +10,9 @@ region, zone and distance only decide among equals.
 
 Callers that do not learn from their calls, such as those of DNS, follow the half-weight rule: if
 the unmarked instances hold under half of the weight, failing ones fill the gap. Otherwise the few
-that are left could break under the load. `serving_tiers` and `serving_ranks` apply this rule.
+that are left could break under the load. If most of the unmarked weight fails most of its requests
+too, the requests are at fault and marks only shift load, so all instances that were marked for
+failed requests serve. `serving_tiers` and `serving_ranks` apply these rules.
 
 It is below the model, so that commands can rank JSON documents and still start quickly.
 """
@@ -40,6 +42,8 @@ class Weighted(Marked, Protocol):
 
     @property
     def weight(self) -> int: ...
+    @property
+    def failing_requests(self) -> str | None: ...
 
 
 class JsonInstance:
@@ -49,6 +53,7 @@ class JsonInstance:
         self.verified = bool(document.get("verified"))
         self.suspect = bool(document.get("suspect"))
         self.failing = bool(document.get("failing"))
+        self.failing_requests: str | None = document.get("failing_requests")
         self.weight: int = document.get("weight", 1)
 
 
@@ -76,20 +81,25 @@ def serving_tiers(instances: Sequence[Weighted]) -> list[int]:
     tiers = [tier_of(instance) for instance in instances]
     if FAILING not in tiers or (best := min(map(rank_of, instances))) >= FAILING:
         return tiers
+    preferred = [instance for instance in instances if rank_of(instance) == best]
     # Instances of weight 0 share the calls equally when they are the best.
-    unmarked = sum(instance.weight or 1 for instance in instances if rank_of(instance) == best)
+    unmarked = sum(instance.weight or 1 for instance in preferred)
+    no_better = sum(instance.weight or 1 for instance in preferred if instance.failing_requests)
     fillers = [
-        (position, instance.weight)
+        (position, instance)
         for position, instance in enumerate(instances)
         if tiers[position] == FAILING and _tier_of_owner(instance) + (not instance.weight) <= best
     ]
-    gap = (sum(weight or 1 for _, weight in fillers) - unmarked) / 2
+    # One that fails requests may yet serve others; one without a worker certainly cannot.
+    fillers.sort(key=lambda filler: not filler[1].failing_requests)
+    gap = (sum(instance.weight or 1 for _, instance in fillers) - unmarked) / 2
     # Instances of weight 0 get no calls beside a filler, so they cannot hold a part of the half.
     needs_all = gap > 0 and best % 2 == 1
-    for position, weight in fillers:
-        if gap > 0 or needs_all:
+    blames_requests = 2 * no_better > unmarked
+    for position, instance in fillers:
+        if gap > 0 or needs_all or (blames_requests and instance.failing_requests):
             tiers[position] = best - best % 2
-            gap -= weight
+            gap -= instance.weight
     return tiers
 
 

@@ -39,6 +39,7 @@ from ._documents import (
     DoubtJson as DoubtJson,
     DrainJson as DrainJson,
     EjectedJson as EjectedJson,
+    FailingRequests as FailingRequests,
     InfoJson as InfoJson,
     InstanceJson as InstanceJson,
     KeyJson as KeyJson,

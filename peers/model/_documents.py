@@ -86,6 +86,9 @@ class CheckJson(TypedDict):
     output: str
 
 
+FailingRequests = Literal["most", "all"]
+
+
 class InstanceJson(TypedDict):
     """One provider of a service."""
 
@@ -110,9 +113,11 @@ class InstanceJson(TypedDict):
     failing: NotRequired[bool]
     """Only for an instance whose owner reports that it serves no request."""
     failing_reason: NotRequired[str]
-    """Only with `failing`: its cause."""
+    """Only with `failing` or `failing_requests`: its cause."""
     failing_tentative: NotRequired[bool]
     """Only with `failing`: whether a single caller's requests caused it."""
+    failing_requests: NotRequired[FailingRequests]
+    """Only while its requests fail: `all` if it is `failing` for that, or else `most`."""
     registered_at: Moment
     updated_at: Moment
     stamp: str

@@ -11,7 +11,15 @@ from gossamer.gossip import Reason, format_address, late_dataclass
 from gossamer.peers.inputs import REGISTERED_FIELDS
 
 from ._address import numeric
-from ._documents import CheckJson, DoubtJson, InstanceJson, OverrideJson, ReasonJson, SummaryJson
+from ._documents import (
+    CheckJson,
+    DoubtJson,
+    FailingRequests,
+    InstanceJson,
+    OverrideJson,
+    ReasonJson,
+    SummaryJson,
+)
 from ._errors import BadInput, shorten
 from ._registration import (
     NO_PORT,
@@ -123,11 +131,13 @@ class Instance(Copyable):
     failing: bool = False
     """Whether its owner reports that it serves no request; callers then prefer other instances."""
     failing_reason: str = ""
-    """Why it is `failing`, such as `no worker has loaded the application`."""
+    """Why it is `failing` or fails requests, such as `no worker has loaded the application`."""
     failing_tentative: bool = False
     """Whether it is `failing` for a single caller's requests, which causes no regional failover."""
     zone_from: str | None = None
     """The peer whose zone it has inherited, and follows; None if its zone was given."""
+    failing_requests: FailingRequests | None = None
+    """`all` if failed requests have made it `failing`; `most` if it keeps its rank despite them."""
 
     def __post_init__(self) -> None:
         """Set `ip` if the address is numeric."""
@@ -214,6 +224,7 @@ class Instance(Copyable):
             failing=shown.get("failing", False),
             failing_reason=shown.get("failing_reason", ""),
             failing_tentative=shown.get("failing_tentative", False),
+            failing_requests=shown.get("failing_requests"),
             registered_at=read_moment(shown["registered_at"]),
             updated_at=read_moment(shown["updated_at"]),
             override=None if override is None else Override.from_json(override),
@@ -262,6 +273,9 @@ class Instance(Copyable):
             shown["failing"] = True
             shown["failing_reason"] = self.failing_reason
             shown["failing_tentative"] = self.failing_tentative
+        if self.failing_requests:
+            shown["failing_requests"] = self.failing_requests
+            shown["failing_reason"] = self.failing_reason
         if self.permanent:
             shown["permanent"] = True
         if self.region is not None:

@@ -10,6 +10,9 @@
 - A server whose workers are all stuck for 2 s may never see ten requests, and needs none.
 - A server that has lost its workers is marked until one has loaded.
 - A mark is *tentative* if all failed requests came from one caller.
+- A marked server cannot see whether it or its requests are at fault, but the unmarked ones can.
+  After ten failures in a row, they report that *most* requests fail, for 30 s or until ten in a row
+  succeed. They keep their rank, and `inputs/ranking.py` returns traffic to the marked ones.
 """
 
 from collections import deque
@@ -20,6 +23,7 @@ from typing import NamedTuple
 
 from gossamer.peers.inputs import read_duration
 
+from ._documents import FailingRequests
 from ._errors import BadInput
 from ._validation import check_reason, check_seconds, clean_output
 
@@ -50,21 +54,39 @@ class Mark(NamedTuple):
     reason: str
     tentative: bool = False
     """Whether a single caller's requests caused it."""
+    requests: FailingRequests | None = None
+    """How many requests fail, if they are the cause."""
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether it lowers the rank of the instance."""
+        return self.requests != "most"
 
 
 NO_WORKER = Mark("no worker has loaded the application")
+MOST_FAIL = Mark("most of its requests fail", requests="most")
 _FAILED = "its requests fail, and none succeeds"
 _STUCK = "its requests are stuck, and none succeeds"
 
 
-def read_mark(reason: object, expires: object, tentative: object) -> tuple[Mark, float]:
+def read_mark(
+    reason: object, expires: object, tentative: object, requests: object
+) -> tuple[Mark, float]:
     """Return the mark that a user has set, and its seconds; raises `BadInput`."""
     if type(tentative) is not bool:
         raise BadInput("tentative", "tentative must be true or false")
     duration = FIRST_LEASE if expires is None else read_duration(expires)
     seconds = check_seconds("expires", duration, 0.001, _MAX_EXPIRES) / 1000
     text = clean_output(check_reason(reason) or "its application says so")
-    return Mark(text, tentative), seconds
+    return Mark(text, tentative, read_failing_requests(requests)), seconds
+
+
+def read_failing_requests(value: object) -> FailingRequests | None:
+    """Return a valid `Mark.requests`; raises `BadInput`."""
+    match value:
+        case "most" | "all" | None:
+            return value
+    raise BadInput("requests", 'requests must be "most" or "all"')
 
 
 class Counts(NamedTuple):
@@ -110,6 +132,7 @@ class FailingRule:
         self._callers: set[str] = set()
         self._reason = _STUCK
         self._blocked_since = inf
+        self._most_fail_until = -inf
 
     def update(self, now: float, counts: Counts, *, has_worker: bool = True) -> Mark | None:
         """Take the counts since the last call, and return the mark that the server has now."""
@@ -125,8 +148,9 @@ class FailingRule:
         if now >= self._expires_at:
             self._mark = self._next_mark(now)
         if self._mark is not None and self._mark.tentative and len(self._callers) > 1:
-            self._mark = Mark(self._mark.reason)
-        return self._mark
+            self._mark = self._mark._replace(tentative=False)
+        # A server that has had no success since its last mark is no witness for the others.
+        return MOST_FAIL if now < self._most_fail_until and not self._lease else self._mark
 
     def _note_success(self, now: float, counts: Counts) -> None:
         failures = counts.failed + counts.stuck
@@ -136,7 +160,7 @@ class FailingRule:
         if not failures:
             self._successes_in_a_row += counts.succeeded
         if self._successes_in_a_row >= _SUCCESSES_TO_RESET:
-            self._harmless_streak = 0.0
+            self._harmless_streak, self._most_fail_until = 0.0, -inf
         self._silent_since, self._expires_at, self._lease = now, -inf, 0.0
         self._failed_at.clear()
         self._callers.clear()
@@ -148,6 +172,8 @@ class FailingRule:
         if self._silent_since is None:
             self._silent_since = now
         self._streak += failures
+        if self._streak >= _FAILURES:
+            self._most_fail_until = now + _FAILURE_WINDOW
         self._failed_at.extend(repeat(now, min(failures, _FAILURES)))
         if len(self._callers) < 2:
             self._callers |= counts.callers
@@ -167,4 +193,4 @@ class FailingRule:
         self._lease = min(2 * self._lease, MAX_LEASE) or FIRST_LEASE
         self._expires_at = now + self._lease
         self._failed_at.clear()
-        return self._mark or Mark(self._reason, tentative=len(self._callers) < 2)
+        return self._mark or Mark(self._reason, tentative=len(self._callers) < 2, requests="all")

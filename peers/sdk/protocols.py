@@ -16,6 +16,7 @@ from gossamer.peers.model import (
     CheckRun,
     CheckStatus,
     EventFields,
+    FailingRequests,
     FilterFields,
     HistoryEvent,
     Instance,
@@ -245,6 +246,7 @@ class Handle(Protocol):
         *,
         expires: float | None = None,
         tentative: bool = False,
+        requests: FailingRequests | None = None,
         namespace: str | None = None,
     ) -> Instance: ...
     def clear_failing(self, service: str, id: str, *, namespace: str | None = None) -> Instance: ...
@@ -363,6 +365,7 @@ class AsyncHandle(Protocol):
         *,
         expires: float | None = None,
         tentative: bool = False,
+        requests: FailingRequests | None = None,
         namespace: str | None = None,
     ) -> Instance: ...
     async def clear_failing(

@@ -116,6 +116,7 @@ class DnsOffer(NamedTuple):
     verified: bool
     suspect: bool
     failing: bool
+    failing_requests: str | None
     texts: tuple[bytes, ...]
     """Its metadata, without pairs that are too long for DNS."""
 
@@ -126,7 +127,7 @@ class DnsOffer(NamedTuple):
         name = b"" if address else encode_name(dns.name.from_text(instance.address))
         pairs = (f"{key}={value}".encode() for key, value in instance.metadata.items())
         texts = tuple(each for each in pairs if len(each) <= _TEXT_BYTES)
-        marks = instance.verified, instance.suspect, instance.failing
+        marks = instance.verified, instance.suspect, instance.failing, instance.failing_requests
         return cls(address, name, port, weight_of(instance), *marks, texts)
 
 

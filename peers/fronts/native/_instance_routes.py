@@ -14,6 +14,7 @@ from gossamer.peers.model import (
     OWN_SOURCES,
     Changed,
     CheckRunJson,
+    FailingRequests,
     IdTaken,
     Instance,
     InstanceJson,
@@ -64,6 +65,7 @@ class RegistrationJson(RegistrationFields, total=False):
     failing: bool
     failing_reason: str
     failing_tentative: bool
+    failing_requests: FailingRequests
     source: str
     foreign: str | None
     registered_at: str
@@ -271,6 +273,9 @@ class FailingJson(TypedDict, total=False):
     reason: str | None
     expires: Annotated[float | None, "The seconds until it expires; 5 by default."]
     tentative: Annotated[bool, "Whether it must cause no regional failover."]
+    requests: Annotated[
+        FailingRequests | None, "How many requests fail, if that is the cause; most keeps the rank."
+    ]
 
 
 _MARK_REFUSALS = {404: _UNKNOWN, 409: "Another peer owns the instance."}

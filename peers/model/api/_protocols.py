@@ -13,6 +13,7 @@ from gossamer.peers.model import (
     EventFields,
     EventFilter,
     FailingComponent,
+    FailingRequests,
     Filter,
     HistoryEvent,
     Instance,
@@ -414,11 +415,13 @@ class Changing(Protocol):
         *,
         expires: float | None = None,
         tentative: bool = False,
+        requests: FailingRequests | None = None,
     ) -> Instance:
         """Mark an instance of this peer as `failing`, so that callers prefer the others.
 
         Its status stays. The mark expires after `expires` seconds: 5 by default, at most an hour.
         Call this again to extend it. A `tentative` mark causes no regional failover.
+        Helpers give `requests`, which becomes `failing_requests`; with `most`, the rank stays.
         Raises `BadInput`, `NotFound`, or `Conflict` if another peer owns the instance.
         """
         ...

@@ -16,6 +16,7 @@ from gossamer.peers.model import (
     CheckRun,
     CheckStatus,
     Conflict,
+    FailingRequests,
     Instance,
     KnownStatus,
     NotFound,
@@ -285,10 +286,11 @@ class Actions(Changing, Operator):
         *,
         expires: float | None = None,
         tentative: bool = False,
+        requests: FailingRequests | None = None,
         namespace: str | None = None,
     ) -> Instance:
         service = full_name(service, namespace)
-        mark, seconds = read_mark(reason, expires, tentative)
+        mark, seconds = read_mark(reason, expires, tentative, requests)
         with self._life.acting() as now:
             current = self._registry.current_id(service, id)
             return self._registry.set_failing(service, current, mark, seconds, now=now)

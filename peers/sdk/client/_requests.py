@@ -17,6 +17,7 @@ from gossamer.peers.model import (
     CheckStatus,
     EventFields,
     EventFilter,
+    FailingRequests,
     Filter,
     HistoryEvent,
     Instance,
@@ -304,10 +305,11 @@ def mark_failing(
     *,
     expires: float | None = None,
     tentative: bool = False,
+    requests: FailingRequests | None = None,
     namespace: str | None = None,
 ) -> ApiRequest[Instance]:
     service = full_name(service, namespace)
-    body = {"reason": reason, "expires": expires, "tentative": tentative}
+    body = {"reason": reason, "expires": expires, "tentative": tentative, "requests": requests}
     return ApiRequest(routes.mark_failing(service, id), body=body, read=_instance)
 
 

@@ -387,7 +387,7 @@ class Reconciler:
         if peer is None or instance is None or self.decisions.removal or self._stopped.is_set():
             return
         is_ours = written is not None and instance.failing_reason == written.reason
-        if instance.failing and not is_ours:
+        if instance.failing_reason and not is_ours:
             return
         # Another process may own the instance, and a peer of an earlier version has no marks.
         with suppress(Conflict, NotFound):
@@ -401,12 +401,16 @@ class Reconciler:
                     mark.reason,
                     expires=MAX_LEASE,
                     tentative=mark.tentative,
+                    requests=mark.requests,
                 )
                 self._marked_at = now
             self._written_mark = mark
             # An embedded peer logs this itself.
             if is_attached(peer) and mark != written:
-                self._log(f"is failing: {mark.reason}" if mark else "is no longer failing")
+                if mark is not None and mark.is_failing:
+                    self._log(f"is failing: {mark.reason}")
+                elif written is not None and written.is_failing:
+                    self._log("is no longer failing")
 
     def _deregister_all(self, peer: "ThreadedPeer", but: Instance | None = None) -> None:
         kept = set() if but is None else {(but.service, but.id)}

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, TypedDict, Unpack
 
-from gossamer.peers.model import CheckState, Instance, InstanceStatus, Override
+from gossamer.peers.model import CheckState, FailingRequests, Instance, InstanceStatus, Override
 
 # 2026-01-31T12:00:00Z
 _REGISTERED_AT: Final = 1_769_860_800.0
@@ -28,6 +28,7 @@ class InstanceFields(TypedDict, total=False):
     failing: bool
     failing_reason: str
     failing_tentative: bool
+    failing_requests: FailingRequests | None
     registered_at: float
     updated_at: float
     override: Override | None

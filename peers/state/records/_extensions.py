@@ -10,7 +10,7 @@ A tail has at most `TAIL_BYTES`, unless that of a large instance needs more.
 
 from collections.abc import Callable, Iterable
 from functools import lru_cache
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any, Literal, NamedTuple
 
 from gossamer.gossip import NAME_LIMIT, STAMP_LIMIT, Malformed, RecordTooLarge, decode, encode
 from gossamer.peers.model import (
@@ -24,6 +24,7 @@ from gossamer.peers.model import (
     TAIL_BYTES,
     BadInput,
     CheckState,
+    FailingRequests,
     check_check_status,
     check_foreign,
     check_ip,
@@ -35,6 +36,7 @@ from gossamer.peers.model import (
     check_text,
     check_whole,
 )
+from gossamer.peers.model.failing import read_failing_requests
 
 # The outputs of all checks of a large instance.
 _OUTPUTS_BYTES = 4096
@@ -162,6 +164,8 @@ class RecordExtensions(NamedTuple):
     """Whether its service has registered again since then."""
     accepted: Annotated[tuple[int, ...], _Codec(_integers, list)] = ()
     """The record's stamp and `Record.accepted_stamp`; void in a copy with another stamp."""
+    failing_requests: Annotated[FailingRequests | Literal[""], _Codec(read_failing_requests)] = ""
+    """How many requests fail, if they caused the mark of `failing_by`; see `Mark.is_failing`."""
 
 
 _CODECS: list[_Codec] = [hint.__metadata__[0] for hint in RecordExtensions.__annotations__.values()]

@@ -44,12 +44,14 @@ from gossamer.peers.model import (
     MOMENT_MOST,
     BadInput,
     CheckState,
+    FailingRequests,
     Instance,
     InstanceStatus,
     KeyValue,
     Override,
     check_region,
 )
+from gossamer.peers.model.failing import Mark
 from gossamer.peers.state.records import FORM, RecordRefused, read_items, read_list, read_whole
 
 BRIDGE, REGION, PACK, GIVEN_UP, HEADER = "gb", "gr", "gp", "gg", "gh"
@@ -306,8 +308,9 @@ def instance_body(each: Instance) -> bytes:
 
 def _marks(instance: Instance) -> list[object]:
     """Return no items for a healthy instance, so that bridges of all versions export it alike."""
-    if instance.failing:
-        return [instance.suspect, [instance.failing_reason, instance.failing_tentative]]
+    if instance.failing or instance.failing_requests:
+        mark = [instance.failing_reason, instance.failing_tentative, instance.failing_requests]
+        return [instance.suspect, mark]
     return [True] if instance.suspect else []
 
 
@@ -331,8 +334,8 @@ def read_instance(region: str, service: str, row: Row, *, verified: bool = True)
     ) = _first(items, _MARKS)  # fmt: skip
     verified = verified and row.state == VERIFIED
     suspect, failure = (*items[_MARKS:], None, None)[:2]
-    failing = verified and type(failure) is list
-    failing_reason, tentative = _first(failure, 2) if failing else ("", False)
+    is_marked = verified and type(failure) is list
+    mark = _mark(failure) if is_marked else Mark("")
     if override is not None:
         wanted, reason, by, expires = _first(override, 4)
         override = Override(_status(wanted), _maybe(reason), _typed(by, str), _seconds(expires))
@@ -349,9 +352,16 @@ def read_instance(region: str, service: str, row: Row, *, verified: bool = True)
         ports=MappingProxyType({_typed(x, str): read_whole(y, 65535) for x, y in named_ports}),
         scheme=_maybe(scheme), checks=tuple(map(_check, read_list(checks))),
         foreign=_typed(foreign, str), ip=_maybe(ip), permanent=_typed(permanent, bool),
-        region=region, routed=_typed(routed, bool), suspect=suspect is True, failing=failing,
-        failing_reason=_typed(failing_reason, str), failing_tentative=_typed(tentative, bool),
+        region=region, routed=_typed(routed, bool), suspect=suspect is True,
+        failing=is_marked and mark.is_failing, failing_reason=mark.reason,
+        failing_tentative=mark.tentative, failing_requests=mark.requests,
     )  # fmt: skip
+
+
+def _mark(item: object) -> Mark:
+    reason, tentative, requests = _first(item, 3)
+    known = requests if requests in get_args(FailingRequests) else None
+    return Mark(_typed(reason, str), _typed(tentative, bool), known)
 
 
 def read_status(row: Row) -> InstanceStatus:

@@ -9,7 +9,7 @@ from dataclasses import replace
 from gossamer.gossip import RecordTooLarge
 from gossamer.peers.model import Conflict, Instance
 from gossamer.peers.model.failing import Mark
-from gossamer.peers.state.records import InstanceKey, write_tail
+from gossamer.peers.state.records import InstanceKey, read_tail, write_tail
 
 from ._own_changes import MarkChanged, Notify
 from ._own_records import OwnRecords
@@ -62,13 +62,19 @@ class FailingMarks:
         record = self._own.get(subject)
         if record is None:
             return
-        reason, tentative = mark or Mark("")
+        reason, tentative, requests = mark or Mark("")
         tail = write_tail(
             record.tail,
             failing_by="" if mark is None else self._me,
             failing_reason=reason,
             failing_tentative=tentative,
+            failing_requests=requests or "",
         )
-        if tail != record.tail:
-            self._own.amend(subject, replace(record, tail=tail), now)
-            self._notify(MarkChanged(*subject, reason or None), now)
+        if tail == record.tail:
+            return
+        self._own.amend(subject, replace(record, tail=tail), now)
+        before = read_tail(record.tail)
+        if mark is not None and mark.is_failing:
+            self._notify(MarkChanged(*subject, reason), now)
+        elif before.failing_by and before.failing_requests != "most":
+            self._notify(MarkChanged(*subject, None), now)

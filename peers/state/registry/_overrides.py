@@ -56,7 +56,8 @@ def show(
     if override is not None:
         stamp += f"-{decision.stamp:x}"
     registered_at, is_first = record.registered_ms / 1000, record.updated_ms == record.registered_ms
-    failing = verified and tail.failing_by == owner  # an owner that is gone cannot clear its mark
+    is_marked = verified and tail.failing_by == owner  # an absent owner cannot clear its mark
+    failing = is_marked and tail.failing_requests != "most"
     return Instance(
         service=one_name(subject[0]),
         id=one_name(subject[1]),
@@ -87,8 +88,9 @@ def show(
         region_address=tail.region_address or None,
         zone_from=(tail.zone_from or None) if record.zone else None,
         failing=failing,
-        failing_reason=tail.failing_reason if failing else "",
+        failing_reason=tail.failing_reason if is_marked else "",
         failing_tentative=failing and tail.failing_tentative,
+        failing_requests=(tail.failing_requests or None) if is_marked else None,
     )
 
 

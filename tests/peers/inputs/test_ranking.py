@@ -13,6 +13,8 @@ KINDS = {
     "h": {},
     "s": {"suspect": True},
     "f": {"failing": True},
+    "m": {"failing_requests": "most"},
+    "a": {"failing": True, "failing_requests": "all"},
     "u": {"verified": False},
     "0": {"weight": 0},
 }
@@ -27,9 +29,13 @@ def serving(instances):
     [
         ("hhf", "hh"), ("hf", "h"), ("hff", "hf"), ("hfffff", "hff"), ("fff", "fff"),
         ("sf", "s"), ("sff", "sf"), ("fu", "f"), ("0f", "0"), ("0fff", "fff"),
+        ("hm", "hm"), ("hma", "hm"), ("ma", "ma"), ("hmmaa", "hmmaa"), ("mau", "ma"),
+        ("mf", "m"), ("mfa", "ma"), ("mfaa", "maa"), ("hfa", "ha"),
     ],
 )  # fmt: skip
-def test_failing_instances_serve_only_to_fill_half_of_the_weight(kinds, expected):
+def test_failing_instances_serve_only_to_fill_half_of_the_weight_or_if_none_is_better(
+    kinds, expected
+):
     instances = [make_instance(id=kind, **KINDS[kind]) for kind in kinds]
     assert "".join(instance.id for instance in serving(instances)) == expected
 

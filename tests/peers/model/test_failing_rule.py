@@ -1,6 +1,7 @@
 """The rule of the mark `failing`: alone, and with callers that follow it, on a virtual clock."""
 
 from collections import Counter
+from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from itertools import groupby
@@ -13,7 +14,14 @@ from real.needed import sampled
 from gossamer.balance import Balancer
 from gossamer.peers.inputs.ranking import keep_serving, tier_of
 from gossamer.peers.model import Lookup
-from gossamer.peers.model.failing import MAX_LEASE, NO_WORKER, Counts, FailingRule, add_counts
+from gossamer.peers.model.failing import (
+    MAX_LEASE,
+    MOST_FAIL,
+    NO_WORKER,
+    Counts,
+    FailingRule,
+    add_counts,
+)
 from gossamer.testing import make_instance
 
 TICK = 0.25
@@ -24,7 +32,8 @@ def marked_periods(counts_at, seconds):
     """Return the start and length of each mark; `counts_at` also gets the present mark."""
     rule, marks = FailingRule(), [None]
     for tick in range(int(seconds / TICK)):
-        marks.append(rule.update(tick * TICK, counts_at(tick * TICK, marks[-1])))
+        mark = rule.update(tick * TICK, counts_at(tick * TICK, marks[-1]))
+        marks.append(None if mark == MOST_FAIL else mark)
     runs = [list(run) for _, run in groupby(enumerate(marks[1:]), lambda pair: bool(pair[1]))]
     return [(run[0][0] * TICK, len(run) * TICK) for run in runs if run[0][1]]
 
@@ -63,10 +72,21 @@ def test_a_server_is_blocked_only_if_all_its_workers_are():
 
 def test_a_second_caller_confirms_a_mark():
     rule = FailingRule()
-    assert rule.update(0, Counts(failed=20, callers=ONE)) is None
+    assert rule.update(0, Counts(failed=20, callers=ONE)) == MOST_FAIL
     assert rule.update(2, Counts()).tentative
     assert not rule.update(3, Counts(failed=1, callers=TWO)).tentative
     assert rule.update(60, Counts(succeeded=1), has_worker=False) == NO_WORKER
+
+
+def test_most_requests_fail_until_ten_succeed_or_the_streaks_end():
+    for later, seconds in (Counts(succeeded=2), 2), (Counts(succeeded=5, failed=1), 31):
+        rule = FailingRule()
+        assert rule.update(0, Counts(failed=9)) is None
+        for now in range(60):
+            assert rule.update(now, Counts(failed=12)) == MOST_FAIL
+            assert rule.update(now + 0.5, Counts(succeeded=1)) == MOST_FAIL
+        marks = [rule.update(60 + tick * TICK, later) for tick in range(int(seconds / TICK))]
+        assert (marks[0], marks[-1]) == (MOST_FAIL, None)
 
 
 @dataclass(frozen=True)
@@ -77,7 +97,7 @@ class Scenario:
     load: float = 0.63
     """The share of the total capacity that all calls need."""
     bad_rate: float = 0.0
-    bad_callers: int = 1
+    bad_callers: Sequence[int] = (0,)
     is_sticky: bool = False
     """Whether bad callers ignore the registry, and stay with the first instance."""
     cut_paths: int = 0
@@ -89,13 +109,17 @@ class Scenario:
 CALLERS = 8
 SCENARIOS = {
     "bad requests": lambda rng, size: Scenario(
-        size, 8 * size, bad_rate=rng.choice([2, 8, 16]) * size, bad_callers=rng.randint(1, 3),
-        is_sticky=rng.random() < 0.3,
+        size, 8 * size, bad_rate=rng.choice([2, 8, 16]) * size,
+        bad_callers=range(rng.randint(1, 3)), is_sticky=rng.random() < 0.3,
     ),
     "bad network": lambda rng, size: Scenario(size, 8 * size, cut_paths=rng.randint(1, size)),
     "idle": lambda rng, size: Scenario(
         size, rng.choice([0, 0.05, 0.3, 1]), bad_rate=rng.choice([0.5, 5, 15]),
         is_sticky=rng.random() < 0.3, seconds=400,
+    ),
+    "idle, by DNS": lambda rng, size: Scenario(
+        size, rng.choice([0.05, 0.3, 1, 3]), bad_rate=rng.choice([2, 8, 8]) * size,
+        bad_callers=rng.choice([[1], [1], [1, 3], [0, 1]]), seconds=300,
     ),
     "overload": lambda rng, size: Scenario(size, 16 * size, load=rng.choice([1.1, 1.5, 3])),
 }  # fmt: skip
@@ -120,6 +144,7 @@ class World:
         self.tokens = [self.capacity] * scenario.instances
         self.good_calls = Counter()
         self.changes = [[] for _ in self.instances]
+        self.writes = Counter()
         while self.now < scenario.seconds:
             self._tick()
 
@@ -134,7 +159,7 @@ class World:
         scenario, counts = self.scenario, [[] for _ in self.instances]
         self.tokens = [min(self.capacity, left + self.capacity * TICK) for left in self.tokens]
         calls = [(caller, True) for caller in self._callers(scenario.good_rate, range(CALLERS))]
-        calls += [(x, False) for x in self._callers(scenario.bad_rate, range(scenario.bad_callers))]
+        calls += [(x, False) for x in self._callers(scenario.bad_rate, scenario.bad_callers)]
         self.arrivals.shuffle(calls)
         with ExitStack() as in_flight:
             for caller, is_good in calls:
@@ -163,15 +188,20 @@ class World:
 
     def _mark(self, counts):
         for number, rule in enumerate(self.rules):
-            failing = rule.update(self.now, add_counts(counts[number])) is not None
-            if failing != self.instances[number].failing:
-                self.instances[number] = replace(self.instances[number], failing=failing)
+            mark, before = rule.update(self.now, add_counts(counts[number])), self.instances[number]
+            failing, requests = (mark.is_failing, mark.requests) if mark else (False, None)
+            after = replace(before, failing=failing, failing_requests=requests)
+            if after != before:
+                self.instances[number] = after
                 self.listing = Lookup("orders", sorted(self.instances, key=tier_of))
+                self.writes[number] += 1
+            if after.failing != before.failing:
                 self.changes[number].append(self.now)
 
 
-def test_marks_save_the_calls_to_a_broken_instance():
-    scenario = Scenario(3, 30, load=0.5, broken=1, seconds=30)
+@pytest.mark.parametrize("instances", [2, 3])
+def test_marks_save_the_calls_to_a_broken_instance(instances):
+    scenario = Scenario(instances, 30, load=0.4, broken=1, seconds=30)
     before, after = (World(scenario, 0, has_marks=marks).good_calls for marks in (False, True))
     assert after[False] < 0.06 * after.total() < 0.15 * before.total() < before[False]
 
@@ -186,8 +216,9 @@ def test_marks_and_ejections_do_no_harm(kind, seed):
     # The two runs choose at random, so equal rules differ a little.
     noise = 2 * before.good_calls[False] ** 0.5
     assert after.good_calls[False] <= before.good_calls[False] + noise, scenario
-    if kind != "idle":
+    if not kind.startswith("idle"):
         assert not any(after.changes), scenario
+    assert max(after.writes.values(), default=0) <= scenario.seconds / 15, scenario
     # A server that gets only bad requests looks broken, and is tried again after each lease.
     half = scenario.seconds / 2
     for changes in after.changes:

@@ -22,6 +22,8 @@ async def test_a_mark_ranks_an_instance_last_until_it_expires(autojump_clock, ca
         before = owner.register("db", id="a", port=80, ttl=600)
         owner.register("db", id="b", port=81)
         await trio.sleep(2)
+        noted = owner.mark_failing("db", "a", "bad requests", requests="most")
+        assert (noted.failing, remark(noted.to_json())) == (False, "bad requests")
         marked = owner.mark_failing("db", "a", "no database")
         assert (marked.status, marked.stamp) == ("UP", before.stamp)
         await trio.sleep(3)
@@ -53,7 +55,9 @@ async def test_only_the_owner_writes_a_mark_and_it_does_not_outlive_the_owner(au
         await trio.sleep(2)
         with pytest.raises(Conflict, match=f"send this to the peer {owner.name}"):
             other.mark_failing("db", "a")
-        for wrong in {"expires": 0}, {"expires": 4000}, {"tentative": "yes"}, {"reason": 1}:
+        for wrong in (
+            {"expires": 0}, {"expires": 4000}, {"tentative": "yes"}, {"reason": 1}, {"requests": []}
+        ):  # fmt: skip
             with pytest.raises(BadInput):
                 owner.mark_failing("db", "a", **wrong)
         owner.mark_failing("db", "a", expires=3600)

@@ -185,6 +185,7 @@ from ._lookup import (
     UNFILTERED as UNFILTERED,
     Filter as Filter,
     FilterFields as FilterFields,
+    Finder as Finder,
     KeyList as KeyList,
     KeyTuple as KeyTuple,
     Lookup as Lookup,

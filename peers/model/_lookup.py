@@ -4,7 +4,7 @@ Every interface turns the fields of its user into a `Filter`, and the answer kee
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Annotated, NamedTuple, Self, TypedDict, TypeVar, overload
+from typing import Annotated, NamedTuple, Protocol, Self, TypedDict, TypeVar, overload
 
 from gossamer.gossip import Reason
 from gossamer.peers.inputs.ranking import tier_of
@@ -310,6 +310,14 @@ class Lookup(Sequence[Instance]):
             **show_reasons(self.reasons),  # type: ignore[typeddict-item]  # it has no `ejected`
             "instances": [instance.to_json() for instance in self._instances],
         }
+
+
+class Finder(Protocol):
+    """The part of a peer that a balancer uses; any thread may call it."""
+
+    def lookup(self, service: str) -> Lookup:
+        """Return the instances of a service that are `UP`."""
+        ...
 
 
 # Lists of services and members, which also have the reasons to doubt them

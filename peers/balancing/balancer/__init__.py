@@ -2,7 +2,7 @@
 
 from gossamer.gossip import set_module
 
-from ._balancer import Balancer as Balancer, Finder as Finder, read_peer as read_peer
+from ._balancer import Balancer as Balancer, read_peer as read_peer
 from ._call import (
     Attempt as Attempt,
     Call as Call,

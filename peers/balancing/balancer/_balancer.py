@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable,
 from functools import partial
 from inspect import iscoroutinefunction
 from random import Random
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, TypeVar, cast
 from weakref import WeakSet
 
 from gossamer.gossip import show_value
@@ -30,6 +30,7 @@ from gossamer.peers.model import (
     ZONE_LENGTH,
     BadInput,
     Filter,
+    Finder,
     Instance,
     Lookup,
     NoInstanceError,
@@ -52,14 +53,6 @@ T = TypeVar("T")
 
 # In seconds: a day.
 _SLOW_START_MOST = 86_400.0
-
-
-class Finder(Protocol):
-    """The part of a peer that a balancer uses; any thread may call it."""
-
-    def lookup(self, service: str) -> Lookup:
-        """Return the instances of a service that are `UP`."""
-        ...
 
 
 def read_peer(peer: Any) -> Finder:

@@ -18,7 +18,7 @@ from operator import add
 from threading import Lock
 from typing import NamedTuple, TypeAlias, TypedDict, Unpack
 
-from gossamer.peers.balancing.balancer import Attempt, Balancer, Deadline, Finder, read_peer
+from gossamer.peers.balancing.balancer import Attempt, Balancer, Deadline, read_peer
 from gossamer.peers.balancing.policies import (
     FAILURE_STATUSES,
     FailureKind,
@@ -29,6 +29,7 @@ from gossamer.peers.balancing.policies import (
 from gossamer.peers.model import (
     ALL_REGIONS,
     BadInput,
+    Finder,
     Instance,
     Lookup,
     NoInstanceError,

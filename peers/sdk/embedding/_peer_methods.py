@@ -11,11 +11,11 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar, Unpack, overload
 
 from gossamer.gossip import Address, Metric, Reason
-from gossamer.peers.balancing.balancer import Finder
 from gossamer.peers.balancing.policies import Policy, PolicyName
 from gossamer.peers.model import (
     CheckPlan,
     FilterFields,
+    Finder,
     Instance,
     Lookup,
     LookupFields,
@@ -23,8 +23,7 @@ from gossamer.peers.model import (
     ServiceFields,
     spelled_out,
 )
-from gossamer.peers.model.api import KEY_VALUES, MESH_KEYS, PEER, WATCH
-from gossamer.peers.runtime.encryption import KeyActions
+from gossamer.peers.model.api import KEY_VALUES, PEER, WATCH
 from gossamer.peers.runtime.peer import Following, KeyValues, Peer
 from gossamer.peers.runtime.settings import PeerConfig
 
@@ -34,17 +33,7 @@ from ._thread_bridge import ThreadBridge
 if TYPE_CHECKING:
     from gossamer.peers.model.queries import Query
 
-
-class RemoteKeys(ThreadProxy[KeyActions]):
-    """`KeyActions` from any thread."""
-
-    _operations = MESH_KEYS
-
-    list = ProxiedMethod(KeyActions.list)
-    add = ProxiedMethod(KeyActions.add)
-    add_plain = ProxiedMethod(KeyActions.add_plain)
-    use = ProxiedMethod(KeyActions.use)
-    remove = ProxiedMethod(KeyActions.remove)
+    from ._remote_keys import RemoteKeys
 
 
 class RemoteKeyValues(ThreadProxy[KeyValues]):
@@ -196,8 +185,10 @@ class PeerMethods(ThreadProxy[Peer], Finder):
     answer.__doc__ = Peer.answer.__doc__
 
     @property
-    def keys(self) -> RemoteKeys:
+    def keys(self) -> "RemoteKeys":
         """The encryption keys of the mesh; raises `Conflict` for a peer without a key file."""
+        from ._remote_keys import RemoteKeys
+
         return RemoteKeys(self._target.keys, self._bridge)
 
 

@@ -166,6 +166,28 @@ def test_a_peer_imports_only_what_it_uses(front: str) -> None:
 
 
 @pytest.mark.processes
+def test_a_peer_in_a_thread_imports_only_what_it_uses() -> None:
+    spared = {"asyncio", "gossamer.peers.balancing.balancer", "gossamer.peers.runtime.encryption"}
+    code = "import gc, sys, gossamer\n"
+    code += "gossamer.start_peer(gossamer.PeerConfig(bind='127.0.0.1:0')).abort()\n"
+    code += f"print(gc.isenabled(), gc.get_stats()[2]['collections'], *{spared} & set(sys.modules))"
+    done = subprocess.run(
+        [sys.executable, "-c", code], capture_output=True, text=True, cwd=ROOT, check=True
+    )
+    assert done.stdout.split() == ["True", "0"]
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("setting", ["pass", "gc.disable()", "gc.freeze()"])
+def test_an_import_keeps_the_settings_of_the_garbage_collector(setting: str) -> None:
+    code = f"import gc, gossamer; {setting}\n"
+    code += "before = gc.isenabled(), gc.get_freeze_count() > 1000\n"
+    code += "gossamer.Instance\n"
+    code += "assert before == (gc.isenabled(), gc.get_freeze_count() > 1000)"
+    subprocess.run([sys.executable, "-c", code], cwd=ROOT, check=True)
+
+
+@pytest.mark.processes
 def test_http_imports_only_what_it_uses() -> None:
     """The mounts of HTTP share packages with fronts that run grpcio, which needs asyncio.
 

@@ -83,8 +83,10 @@ else:
     def __getattr__(name):
         if name in __all__:
             from gossamer import peers
+            from gossamer._loading import without_collections
 
-            value = getattr(peers, name)
+            with without_collections():
+                value = getattr(peers, name)
         elif name in {"asyncio", "balance"}:
             # Error messages name `gossamer.asyncio.open_peer`; `import gossamer` is enough for it.
             from importlib import import_module

@@ -126,7 +126,8 @@ class MemoryMesh:
         Returns when the peers that can reach this one show the instance.
 
         Call it through a transport of `gossamer.contrib.httpx` for any peer of the mesh.
-        Raises the error of a lifespan that fails to start.
+        Raises the error of a lifespan that fails to start, and `BadInput` if there is no `service`,
+        no `port` and no helper with this peer.
         """
         await self._serve(peer, app, service, fields, "mesh")
 
@@ -160,6 +161,8 @@ class MemoryMesh:
 
         Peers in no group still reach all groups. Partitions add up until you call `heal`.
         """
+        if not all(isinstance(group, Iterable) for group in groups):
+            raise BadInput("groups", "a group is a list of indexes, as in cut([0], [1, 2])")
         sides = [{self._number(peer) for peer in group} for group in groups]
         if len(sides) == 1:
             sides.append(set(range(len(self.peers))) - sides[0])
@@ -264,6 +267,10 @@ class MemoryMesh:
         except IndexError:
             raise BadInput(
                 "peer", f"there is no peer {peer}: this mesh has {len(self.peers)}, counted from 0"
+            ) from None
+        except TypeError:
+            raise BadInput(
+                "peer", f"give the peer's index in mesh.peers, not a {type(peer).__name__}"
             ) from None
 
     async def _start(self, place: _Slot) -> Peer:

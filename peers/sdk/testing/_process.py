@@ -107,7 +107,15 @@ class Process:
         ]
 
     def _port_of_helper(self) -> int:
-        ports = sorted({listing.port for listing in self._unserved() if listing.port})
+        listings = self._unserved()
+        # A crash closes the listings; `serve` reports that cause.
+        if not listings and self._peer.is_running:
+            raise BadInput(
+                "service",
+                f"the application registers nothing at {self._peer.name}: name the service, or give"
+                " its helper that peer of the mesh; to register it yourself, give port",
+            )
+        ports = sorted({listing.port for listing in listings if listing.port})
         if len(ports) > 1:
             raise BadInput("port", f"helpers of {self._peer.name} have the ports {ports}: give one")
         return ports[0] if ports else _DEFAULT_PORT

@@ -178,6 +178,11 @@ async def test_mistakes_name_the_remedy(autojump_clock: MockClock) -> None:
     async with memory_mesh(2) as mesh:
         with pytest.raises(BadInput, match="there is no peer 2: this mesh has 2"):
             mesh.crash(2)
+        for no_index in (mesh.peers[1], "peer-1"):
+            with pytest.raises(BadInput, match="the peer's index"):
+                mesh.crash(no_index)
+        with pytest.raises(BadInput, match="a list of indexes"):
+            mesh.cut(0, 1)
         nothing: list[list[list[int]]] = [[], [[]], [[0, 1]], [[0], []]]
         for groups in nothing:
             with pytest.raises(BadInput, match="needs two sides"):

@@ -324,6 +324,10 @@ async def test_mistakes_name_their_cause(autojump_clock):
             await mesh.serve(0, "main:app")
         with pytest.raises(BadInput, match="name the service"):
             await mesh.serve(0, wsgi, weight=2)
+        helper_of_another_peer = lifespan(mesh.peers[1], "billing", port=8000)
+        for unregistered in (wsgi, asgi(life=helper_of_another_peer)):
+            with pytest.raises(BadInput, match="registers nothing at peer-0"):
+                await mesh.serve(0, unregistered)
         with pytest.raises(BadInput, match="is taken"):
             await mesh.serve(0, wsgi, "orders", port=mesh.peers[0].address[1])
         assert not mesh.peers[0].lookup("orders")

@@ -244,7 +244,7 @@ def test_the_tests_in_the_pages_pass(tmp_path: Path) -> None:
         (tmp_path / f"test_{number}.py").write_text(block)
     (scenario,) = code_blocks(page, "toml")
     (tmp_path / "shop.toml").write_text(scenario)
-    (tmp_path / "pytest.ini").write_text("[pytest]\ntrio_mode = true\nfilterwarnings = error\n")
+    (tmp_path / "pytest.ini").write_text("[pytest]\nfilterwarnings = error\n")
     result = subprocess.run(
         [
             *(sys.executable, "-m", "pytest", "-q", "--strict-markers", "-p", "no:cacheprovider"),

@@ -3,8 +3,9 @@
     python -m benchmarks large_owner --against ../before
 
 Two `gossamer run` peers each get half of every service's 100 instances, in batches over HTTP: the
-observer while it is alone, and the owner after it has joined. The observer looks up three services,
-and then the owner is killed. The checkouts alternate, and a ratio is the median of the pairs.
+observer while it is alone, and the owner after it has joined and has the first half packed. The
+observer looks up three services, and then the owner is killed. The checkouts alternate, and a ratio
+is the median of the pairs.
 """
 
 import time
@@ -32,9 +33,13 @@ def cpu_when_quiet(pid: int) -> float:
             return before
 
 
-def fill(peer: RunningPeer, numbers: range) -> float:
-    """Register some of the instances, and return the peer's CPU time for that."""
-    operations = [{"op": "register", **instance(number, numbers.stop)} for number in numbers]
+def fill(peer: RunningPeer, instances: int, *, second_half: bool) -> float:
+    """Register one half of each service, and return the peer's CPU time for that."""
+    operations = [
+        {"op": "register", **instance(number, instances)}
+        for number in range(instances)
+        if (number % OF_SERVICE >= OF_SERVICE // 2) == second_half
+    ]
     before = cpu_when_quiet(peer.process.pid)
     for first in range(0, len(operations), BATCH):
         peer.ask("POST", "/v1/batch", {"operations": operations[first : first + BATCH]})
@@ -50,10 +55,10 @@ def measure(side: Side, instances: int) -> dict[str, float]:
     """Return the figures of one owner and its observer."""
     with running(side) as observer:
         pid, half = observer.process.pid, OF_SERVICE // 2
-        alone = fill(observer, range(0, instances, 2))
+        alone = fill(observer, instances, second_half=False)
         with running(side, "--join", observer.gossip) as owner:
             await_instances(owner, instances // 2)
-            in_mesh = fill(owner, range(1, instances, 2))
+            in_mesh = fill(owner, instances, second_half=True)
             await_instances(observer, instances)
             assert all(len(observer.lookup(service)) == OF_SERVICE for service in ASKED)
             before, resident = cpu_when_quiet(pid), memory(pid).resident

@@ -12,7 +12,7 @@ import pytest
 from virtual.instant_mesh import InstantMesh, InstantPeer
 from virtual.planted import PlantedError, collecting
 
-from gossamer.peers.model import GossamerError, Instance, Lookup, Registration
+from gossamer.peers.model import GossamerError, Instance, Lookup, NotFound, Registration
 from gossamer.peers.state.registry import Contested, InstanceChange, unpacked
 from gossamer.peers.state.registry._overrides import show
 from gossamer.peers.state.registry._packed import PackedRecords
@@ -50,6 +50,13 @@ def test_lists_and_counts_make_no_objects(pair: InstantMesh) -> None:
         assert found == [("billing", 2, 0, {"DOWN": 2}), ("orders", 3, 3, {"UP": 3})]
         assert registry.instances_of("a") == registry.statistics()["instances"] == 5
         assert registry.subscribe("orders").index > 0
+    assert not shown.called
+
+
+def test_the_error_for_a_new_id_makes_no_objects(pair: InstantMesh) -> None:
+    """Each new registration over HTTP raises and drops that error."""
+    with patch(f"{_REGISTRY}._packed.show") as shown, pytest.raises(NotFound, match="a0"):
+        pair["b"].registry.get("orders", "new")
     assert not shown.called
 
 

@@ -16,7 +16,7 @@ from unicodedata import category, name as name_of, normalize
 from gossamer.gossip import format_address, show_value
 from gossamer.peers.inputs import read_duration
 
-from ._address import numeric, parse_address
+from ._address import USUAL_ADDRESS, numeric, parse_address
 from ._errors import BadInput
 from ._limits import (
     ADDRESS_LENGTH,
@@ -180,17 +180,10 @@ def check_ip(value: object) -> str:
     return address
 
 
-# An IPv4 address from 1.0.0.0 to 223.255.255.255. Parsing takes a fifth of the time of a record.
-_USUAL_ADDRESS = re.compile(
-    r"(?:22[0-3]|2[01][0-9]|1[0-9][0-9]|[1-9][0-9]?)"
-    r"(?:\.(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])){3}"
-)
-
-
 # Cached, since many instances share a host.
 @lru_cache(maxsize=4096)
 def _check_address(address: str) -> str:
-    if _USUAL_ADDRESS.fullmatch(address):
+    if USUAL_ADDRESS.fullmatch(address):
         return address
     check_text("address", address, ADDRESS_LENGTH)
     try:

@@ -12,7 +12,7 @@ which lookups lose the instance:
 
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from functools import cache, partial
+from functools import partial
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -193,16 +193,16 @@ class ChangeNotifier:
                 found.append(change)
         # The first members of a lost zone may be declared dead before the others are suspected.
         # Then their instances end, and self-preservation brings them back.
-        gone = cache(lambda: {(each.service, each.id, each.owner) for _, each in self._ended})
+        has_unverified = any(
+            after and not after.verified for group_of in groups.values() for _, after in group_of
+        )
+        ended = self._ended if has_unverified else ()
+        gone = {(each.service, each.id, each.owner) for _, each in ended}
         for group_of in groups.values():
             apart = group_of if len(group_of) <= TOLD_APART else group_of[:1]
             number = 1 if apart is group_of else len(group_of)
             for before, after in apart:
-                if (
-                    after
-                    and not after.verified
-                    and (after.service, after.id, after.owner) in gone()
-                ):
+                if after and not after.verified and (after.service, after.id, after.owner) in gone:
                     found.append(InstanceChange(None, after, "unverified", number=number))
                 else:
                     found.append(self._explain(before, after, number, now))

@@ -6,7 +6,7 @@ from math import inf, log2
 from types import TracebackType
 from typing import Protocol
 
-from gossamer.peers.balancing.policies import Pool, Target
+from gossamer.peers.balancing.policies import Pool, Target, Unknown
 from gossamer.peers.model import Instance
 
 # The instances that a call has tried, or their ids, which mean those of the own region.
@@ -33,7 +33,7 @@ class Deadline:
     """The deadline that a client puts around its calls, as far as cancellations have shown it.
 
     A new client's deadline is unknown. So that clients that live for one request learn too, the
-    first calls of all clients share one more patience; later calls are not affected by it.
+    first calls of all clients share an `Unknown` patience too, which is only advice.
     """
 
     __slots__ = ("_ended_calls", "seconds")
@@ -47,7 +47,7 @@ class Deadline:
         if self.seconds is not None:
             return (_round_timeouts((*timeouts, self.seconds)),)
         usual = _round_timeouts(timeouts)
-        return (usual, ("new", usual)) if self._ended_calls < _FIRST_CALLS else (usual,)
+        return (usual, Unknown(usual)) if self._ended_calls < _FIRST_CALLS else (usual,)
 
     def expire(self, seconds: float, timeouts: tuple[float | None, ...]) -> tuple[Hashable, ...]:
         """Note a late cancellation; return the patiences of the calls that should learn from it."""

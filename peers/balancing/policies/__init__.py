@@ -8,7 +8,7 @@ from ._chooser import (
     home_of as home_of,
     name_slip as name_slip,
 )
-from ._ejection import Ejection as Ejection, ServiceHealth as ServiceHealth
+from ._ejection import Ejection as Ejection, ServiceHealth as ServiceHealth, Unknown as Unknown
 from ._picker import Target as Target, name_of as name_of
 from ._policies import (
     PICKERS as PICKERS,

@@ -26,6 +26,7 @@ from random import Random
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
+from gossamer.gossip import frozen
 from gossamer.peers.model import Instance
 
 from ._picker import Target
@@ -63,8 +64,16 @@ _OVERLOADED = 0.15
 _SOON, _FIRST, _LONG, _LONGEST = 1.0, 5.0, 30.0, 300.0
 _CALLS_PER_TRIAL = 50
 
-# Further kinds of timeouts share one judge.
+# Further kinds of timeouts share one `Adviser`.
 _PATIENCES_LIMIT = 32
+
+
+@frozen
+class Unknown:
+    """The patience of calls whose deadlines may differ; an `Adviser` judges their timeouts."""
+
+    timeouts: Hashable = None
+    """What is known to be equal for them."""
 
 
 class Ejection(NamedTuple):
@@ -466,6 +475,36 @@ class Judge:
         self._health.report(record.instance, None)
 
 
+class Adviser(Judge):
+    """Judges the timeouts of callers whose deadlines may differ.
+
+    Its blocks only choose within a rank. Once a call succeeds after a longer time than another one
+    was given, the deadlines do differ: it lifts its blocks, and ignores timeouts for a while.
+    """
+
+    def __init__(self, health: "ServiceHealth") -> None:
+        super().__init__(health)
+        self._last_timeout = inf
+        self._paused_until = -inf
+
+    def succeed(self, target: Target, now: float, seconds: float) -> None:
+        """Record the success of a call that took `seconds`."""
+        if seconds > self._last_timeout:
+            self._paused_until = now + _MEMORY
+            for record in list(self.blocked):
+                record.is_needed = True
+                self._restore(record, now)
+        super().succeed(target, now, seconds)
+
+    def fail(
+        self, target: Target, now: float, seconds: float, error: str, targets: Collection[Target]
+    ) -> None:
+        """Record a timeout after `seconds`."""
+        self._last_timeout = seconds
+        if now >= self._paused_until:
+            super().fail(target, now, seconds, error, targets)
+
+
 Judges = tuple[Judge, ...]
 
 
@@ -512,9 +551,9 @@ class ServiceHealth:
             return judges
         for patience in patiences:
             is_full = len(self.timeouts) >= _PATIENCES_LIMIT
-            key = None if is_full and patience not in self.timeouts else patience
+            key = Unknown() if is_full and patience not in self.timeouts else patience
             if create and key not in self.timeouts:
-                self.timeouts[key] = Judge(self)
+                self.timeouts[key] = Adviser(self) if isinstance(key, Unknown) else Judge(self)
             if (judge := self.timeouts.get(key)) and judge not in judges:
                 judges += (judge,)
         return judges

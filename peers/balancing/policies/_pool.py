@@ -6,6 +6,7 @@ A call gets its instance in these steps:
 2. Ejected ones are left out (`_ejection.py`), and of the others the best rank stays. If ejections
    have emptied the best rank, the regions of the failover rule compete with the next one.
    If all are ejected, they all count as if none were ejected or marked as failing.
+   Timeouts of callers that may be less patient only choose among those that stay.
 3. A canary gets its share of the calls, and in each version the caller's own zone comes first.
 4. With the policy `nearest`, only the nearest stay. Of many, a caller always uses the same few.
 5. The policy chooses.
@@ -34,7 +35,7 @@ from gossamer.peers.model import (
 )
 
 from ._chooser import ZoneGroup, nearest, nothing, spread
-from ._ejection import Judges, ServiceHealth
+from ._ejection import Adviser, Judge, Judges, ServiceHealth
 from ._latencies import LatencyHistogram
 from ._picker import Picker, Target, WeightedDraw, name_of
 from ._policies import BITS, PickerMaker, hash_of
@@ -116,6 +117,14 @@ def _rank_without_mark(target: Target) -> int:
 
 def _best_rank(targets: Iterable[Target]) -> int:
     return min(map(_rank, targets), default=ABSENT)
+
+
+def _unblocked(targets: Iterable[Target], now: float, judges: Iterable[Judge]) -> list[Target]:
+    available = list(targets)
+    for judge in judges:
+        if judge.blocked:
+            available = [x for x in available if judge.record_of(x).blocked_until <= now]
+    return available
 
 
 class _Prepared:
@@ -283,11 +292,7 @@ class Pool:
 
     def _available(self, targets: Iterable[Target], now: float, judges: Judges) -> list[Target]:
         """Return the targets that are not blocked."""
-        available = list(targets)
-        for judge in judges:
-            if judge.blocked:
-                available = [x for x in available if judge.record_of(x).blocked_until <= now]
-        return available
+        return _unblocked(targets, now, [x for x in judges if not isinstance(x, Adviser)])
 
     def _pick_other(
         self,
@@ -355,6 +360,7 @@ class Pool:
             for judge in judges:
                 judge.retry_soon([target for targets in regions for target in targets], now)
         best = keep_best(available, _rank) or keep_best(local, _rank_without_mark)
+        best = _unblocked(best, now, judges) or best
         if [target for target in best if target.warm_up(now, rules.slow_start)]:
             changes.append(now + rules.slow_start / _STEPS)
         changes += [judge.next_return(now) for judge in judges]

@@ -231,20 +231,49 @@ def test_with_eject_after_ejections_grow_to_five_minutes():
     assert service.run(300, service.broken({1}))[0][1] <= 2
 
 
-def test_deadlines_of_short_lived_clients_teach_new_clients_but_no_others():
-    service = Service(1, instances(2), policy="round-robin")
+def call_within(service, seconds, latencies, broken=(), client=None):
+    """Make one call under a deadline, by default with a new client; return its port."""
+    attempt, began = service.balancer.begin(None, (), client or Deadline())
+    port = attempt.instance.port
+    latency = latencies.get(port, 0.001)
+    service.now += min(latency, seconds)
+    attempt.timed_out = latency > seconds
+    service.balancer.end(attempt, began, None if attempt.timed_out else port not in broken)
+    return port
 
-    def call(client, patience):
-        attempt, began = service.balancer.begin(None, (), client)
-        latency = 0.4 if attempt.instance.port == 1 else 0.001
-        service.now += min(latency, patience)
-        attempt.timed_out = latency > patience
-        service.balancer.end(attempt, began, None if attempt.timed_out else True)
-        return attempt.instance.port
 
-    assert [call(Deadline(), 0.3) for _ in range(40)].count(1) == 5
-    patient = Deadline()
-    assert [call(patient, 30) for _ in range(9)].count(1) == 3
+def test_clients_of_one_request_learn_from_their_deadlines():
+    service, hung = Service(1, instances(2), policy="round-robin"), {1: 600}
+    assert [call_within(service, 0.3, hung) for _ in range(40)].count(1) == 5
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_patient_new_clients_keep_a_slow_instance_beside_impatient_ones(seed):
+    service, slow = Service(seed, instances(2), policy="random"), {1: 0.4}
+    deadlines = service.rng.choices([0.3, 30], k=400)
+    calls = [(seconds, call_within(service, seconds, slow)) for seconds in deadlines]
+    ports = [port for seconds, port in calls if seconds == 30]
+    assert ports.count(1) > 0.4 * len(ports)
+
+
+@pytest.mark.parametrize(
+    "other",
+    [
+        {"local": [instance(1), instance(2)]},
+        {"local": [instance(1), instance(2, weight=0)]},
+        {"local": [instance(1)], "remote": [instance(2)]},
+    ],
+    ids=["ejected", "standby", "abroad"],
+)
+def test_deadlines_of_others_send_no_patient_client_to_a_worse_instance(other):
+    service, slow = Service(1, policy="round-robin", **other), {1: 0.4}
+    broken = {2} if other["local"][-1] == instance(2) else ()
+    regular = Deadline()
+    for _ in range(40):
+        call_within(service, 30, {}, broken, regular)
+    for _ in range(8):
+        call_within(service, 0.3, {1: 600}, broken)
+    assert [call_within(service, 30, slow, broken) for _ in range(2)] == [1, 1]
 
 
 def test_four_failures_eject_nobody_however_many_calls_succeed_elsewhere():

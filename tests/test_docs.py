@@ -242,8 +242,8 @@ def test_the_tests_in_the_pages_pass(tmp_path: Path) -> None:
     page = manual_page("testing.md")
     for number, block in enumerate(code_blocks(page, "python")):
         (tmp_path / f"test_{number}.py").write_text(block)
-    (scenario,) = code_blocks(page, "toml")
-    (tmp_path / "shop.toml").write_text(scenario)
+    scenario, *_ = code_blocks(manual_page("scenarios.md"), "toml")
+    (tmp_path / "checkout.toml").write_text(scenario)
     (tmp_path / "pytest.ini").write_text("[pytest]\nfilterwarnings = error\n")
     result = subprocess.run(
         [

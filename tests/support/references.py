@@ -43,6 +43,7 @@ _TUNED: Final = {
 _GUIDES: Final = {
     "run/instances.md#drain": ["drain", "instances", "maintenance"],
     "run/instances.md#run-a-program-as-an-instance": ["exec"],
+    "run/instances.md#change-the-status": ["report", "status"],
     "run/kv.md": ["kv"],
     "run/keys.md": ["keygen", "keys"],
     "run/broadcasts.md": ["broadcast", "query"],
@@ -191,6 +192,10 @@ def _flag(option: _Option) -> str:
     return option[0].split()[0]
 
 
+def _flags(context: click.Context) -> set[str]:
+    return {_flag(row) for rows in _HelpSections(context).sections.values() for row in rows}
+
+
 def _commands() -> Iterator[str]:
     yield "# Commands"
     yield "`gossamer --help-all` lists the commands, and `--help` after one prints its section."
@@ -268,6 +273,10 @@ def _command_options(
     unlinked = flags_by_link.pop("", [])
     if _name(context) == "run":  # its other options are a second list of the settings
         flags_by_link[_SETTINGS] = ["an option for nearly every setting"]
+    if _name(context) == "sidecar":
+        options_of_exec = _flags(next(_contexts(["exec"]))) - {"--http"}
+        assert options_of_exec <= _flags(context)
+        flags_by_link, unlinked = {"#gossamer-exec": ["the options of `exec`"]}, []
     links = [f"[{', '.join(flags)}]({link})" for link, flags in flags_by_link.items()]
     if links or unlinked:
         yield f"Also: {', '.join([*links, *unlinked])}"
@@ -275,7 +284,7 @@ def _command_options(
 
 def _unsupported_options(context: click.Context, connection: Sequence[_Option]) -> Iterator[str]:
     """Yield a line with the shared options that a command does not take."""
-    flags = {_flag(row) for rows in _HelpSections(context).sections.values() for row in rows}
+    flags = _flags(context)
     if not flags and isinstance(context.command, click.Group):
         return
     missing = [f"`{_flag(row)}`" for row in connection if _flag(row) not in flags]

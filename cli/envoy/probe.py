@@ -1,4 +1,4 @@
-"""The door at the inbound port through which the sidecar's health check reaches its own Envoy.
+"""The route at the inbound port through which the sidecar's health check reaches its own Envoy.
 
 The check connects from one port of this host, which the sidecar keeps for itself. Envoy sends its
 bytes back, and never on to the program. So it works with every protocol, needs no place in

@@ -13,7 +13,7 @@ from gossamer.cli.envoy.probe import with_probe
 def supervised(
     bootstrap: Mapping[str, Any], *, admin: Path, check_port: int, access_log: str | None
 ) -> Mapping[str, Any]:
-    """Return a bootstrap with a private admin interface, a door for the check, and the log."""
+    """Return a bootstrap with a private admin interface, a health check listener, and the log."""
     listeners = []
     for given in bootstrap["static_resources"]["listeners"]:
         each, is_inbound = given, _is_inbound(given)

@@ -48,7 +48,7 @@ class Isolation:
         self._limit = limit
         self._recent: deque[tuple[str, bool]] = deque(maxlen=_RECENT_PROBES)
         self._since: float | None = None
-        self._spent = False
+        self._timed_out = False
 
     @property
     def isolated(self) -> bool:
@@ -58,7 +58,7 @@ class Isolation:
     @property
     def cut_off(self) -> bool:
         """Whether most probes fail, even if the time limit for isolation has passed."""
-        return self._since is not None or self._spent
+        return self._since is not None or self._timed_out
 
     @property
     def reason(self) -> Reason | None:
@@ -75,17 +75,17 @@ class Isolation:
         )  # fmt: skip
         if answered and not cut_off:
             self._since = None
-            self._spent = False
+            self._timed_out = False
         elif self._since is not None:
             if now - self._since >= self._limit:
                 self._since = None
-                self._spent = True
-        elif cut_off and not self._spent and self._limit > 0:
+                self._timed_out = True
+        elif cut_off and not self._timed_out and self._limit > 0:
             self._since = now
 
     def note_silence(self, now: float) -> None:
         """Note that neither a target nor any of several relays answered."""
-        if self._since is None and not self._spent and self._limit > 0:
+        if self._since is None and not self._timed_out and self._limit > 0:
             self._since = now
 
     def forget(self) -> None:

@@ -18,8 +18,8 @@ back until the keeper responds. The first row that fits decides:
 |                                              | worker before they stop the old one |             |
 | none of these                                |                                     | drain       |
 
-The first two rows need no word from a worker, so they also hold for one that is busy or killed.
-After a drain, a worker that stays for some seconds shows that the server goes on: the keeper
+The first two cases need no message from a worker, so they hold even if it is busy or killed.
+After a drain, a worker that stays for some seconds shows that the server keeps running: the keeper
 registers it again.
 
 **Its own end.** It ends when no master and no worker is left, or when no worker has come for long.
@@ -47,11 +47,12 @@ _TICK = 0.1
 _SIGNALLED = 0.1
 # A new worker has opened its port after this time, or has ended if it was stopped while it loaded.
 _ESTABLISHED = 0.5
-_GOES_ON = 3.0
+# A worker that stays this long shows that the server keeps running.
+_RESUME_AFTER = 3.0
 _SOCKET_TIMEOUT = 2.0
 # The longest time without a worker, if the port refuses connections, and if it does not.
-_VACANT_CLOSED = 30.0
-_VACANT = 600.0
+_IDLE_TIMEOUT_CLOSED = 30.0
+_IDLE_TIMEOUT = 600.0
 
 
 class Keeper:
@@ -68,7 +69,7 @@ class Keeper:
         # Held while services are added, started or stopped.
         self._lock = threading.Lock()
         self._drained_at: float | None = None
-        self._occupied_at = self._probed_at = time.monotonic()
+        self._had_worker_at = self._probed_at = time.monotonic()
         self._is_signalled = False
 
     def run(self) -> None:
@@ -176,7 +177,7 @@ class Keeper:
             self._is_signalled = False
         elif self._drained_at is not None and since is not None:
             survived = now - max(self._drained_at, since)
-            if survived > _GOES_ON:
+            if survived > _RESUME_AFTER:
                 self._resume()
 
     def _release_workers(self, master: Master, now: float) -> None:
@@ -207,7 +208,7 @@ class Keeper:
 
     def _drop_unused(self, now: float) -> None:
         """Stop the services whose helper a reload has removed from the application."""
-        loaded = [worker for worker in self._workers() if now - worker.loaded_at > _GOES_ON]
+        loaded = [worker for worker in self._workers() if now - worker.loaded_at > _RESUME_AFTER]
         newest = max((worker.process.started for worker in loaded), default=0)
         for service in list(self._services):
             if service.hello.process.started < newest:
@@ -246,15 +247,15 @@ class Keeper:
 
     def _is_needed(self, now: float) -> bool:
         if self._threads:
-            self._occupied_at = self._probed_at = now
+            self._had_worker_at = self._probed_at = now
             return True
         if not self._services or self._master is None or not self._master.process.is_alive:
             return False
-        if now - self._probed_at < _VACANT_CLOSED:
+        if now - self._probed_at < _IDLE_TIMEOUT_CLOSED:
             return True
         self._probed_at = now
         is_closed = all(_refuses(service.reconciler.instance) for service in self._services)
-        return now - self._occupied_at < _VACANT and not is_closed
+        return now - self._had_worker_at < _IDLE_TIMEOUT and not is_closed
 
 
 def _refuses(instance: Instance | None) -> bool:

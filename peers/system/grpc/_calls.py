@@ -71,10 +71,10 @@ class GrpcCall:
 class Outbox:
     """The messages of a stream on their way from trio's thread to the one of asyncio."""
 
-    def __init__(self, post: Callable[[Callable[[], object]], None], most: int) -> None:
-        """`post` calls a function in asyncio's thread."""
-        self._post = post
-        self._most = most
+    def __init__(self, call_soon: Callable[[Callable[[], object]], None], max_bytes: int) -> None:
+        """`call_soon` calls a function in asyncio's thread."""
+        self._call_soon = call_soon
+        self._max_bytes = max_bytes
         self._messages = deque[bytes]()
         self._more = asyncio.Event()
         self._has_ended = False
@@ -84,17 +84,17 @@ class Outbox:
 
     def put(self, message: bytes) -> bool:
         """Add a message; return False if the client has left too many unread."""
-        if self._put - self._sent > self._most:
+        if self._put - self._sent > self._max_bytes:
             return False
         self._put += len(message)
         self._messages.append(message)
-        self._post(self._more.set)
+        self._call_soon(self._more.set)
         return True
 
     def end(self) -> None:
-        """End the stream behind the present messages."""
+        """Close the stream after the queued messages."""
         self._has_ended = True
-        self._post(self._more.set)
+        self._call_soon(self._more.set)
 
     async def next_message(self) -> bytes | None:
         """Return the next message, in asyncio's thread; None at the end."""
@@ -135,9 +135,9 @@ class GrpcStream:
         if not self.outbox.put(message):
             self.drop("You have not read the messages of this stream; open another.")
 
-    def drop(self, sentence: str) -> None:
-        """End the stream with an error, after which clients connect anew; else some would not."""
-        self.dropped = sentence
+    def drop(self, reason: str) -> None:
+        """Close the stream with an error, since some clients reconnect only after one."""
+        self.dropped = reason
         self.finish()
 
     async def give(self, message: bytes) -> None:

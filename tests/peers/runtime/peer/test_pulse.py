@@ -80,7 +80,7 @@ async def test_only_peers_of_tests_tolerate_a_busy_machine(expected: list[str]) 
         assert codes(peer.lookup("orders"))[-1:] == expected
 
 
-async def test_doubt_goes_on_until_the_peer_has_caught_up(
+async def test_lookups_stay_degraded_until_the_peer_catches_up(
     peer: Peer, autojump_clock: MockClock
 ) -> None:
     """No answer in between is sure: first the loop is late, then the peer reports its overload."""

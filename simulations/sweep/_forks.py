@@ -89,6 +89,7 @@ def _serve(pipe: Connection) -> None:
     _end_with_parent(parent.pid)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     shared_key: Hashable = None
+    warm_up: WarmUp | None = None
     with suppress(EOFError, OSError, ScenarioError, SystemExit):
         while True:
             scenarios: list[Scenario]

@@ -28,9 +28,9 @@ from gossamer.peers.model import (
 from gossamer.peers.model.api import BoundedMap, Catalog
 from gossamer.peers.system.http import HttpError
 
-from ._documents import BY_NODE_CHECK, check_id, service_id
+from ._documents import check_id, service_id
 from ._local_id_index import OWN_MOST, IdIndex
-from ._mapping import SentCheck, SentService, is_from_client, unpack
+from ._mapping import BY_NODE_CHECK, SentCheck, SentService, is_from_client, unpack
 from ._nodes import Nodes, OwnRegistry
 from ._registry_ids import is_form_of, is_local, longer_id
 

@@ -120,9 +120,9 @@ class Exits:
         """Return the details of a container; empty if it was removed."""
         prefix = PODMAN_API if self._is_podman else self._prefix
         with suppress(ApiRefusal):
-            match await self._api.get(f"{prefix}/containers/{quote(name)}/json"):
-                case {"State": dict()} as container:
-                    return container
+            container = await self._api.get(f"{prefix}/containers/{quote(name)}/json")
+            if isinstance(container, dict) and isinstance(container.get("State"), dict):
+                return container
         return {}
 
     async def _find_last_exit(

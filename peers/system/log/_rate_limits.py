@@ -27,6 +27,7 @@ import re
 import time
 import traceback
 from collections.abc import Callable, Hashable, Mapping
+from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import Any
@@ -60,7 +61,7 @@ class Line:
     topic: str
     text: str
     is_outdated: bool = False
-    """Whether the log has a later line on the same topic."""
+    """Whether its subject has changed since, as by a later line on the same topic."""
 
 
 class _Count:
@@ -100,10 +101,14 @@ class LineLimits:
             self._delay(line, kind)
             return None
         kind.written += 1
-        for earlier in self._delayed.values():
-            if (earlier.about, earlier.topic) == (line.about, line.topic):
-                earlier.is_outdated = True
+        self.outdate(line.about, line.topic)
         return self._count(line)
+
+    def outdate(self, about: Hashable, topic: str) -> None:
+        """Note that the delayed lines on a topic no longer describe the present."""
+        for line in self._delayed.values():
+            if (line.about, line.topic) == (about, topic):
+                line.is_outdated = True
 
     def tick(self, now: float) -> None:
         """Write the delayed lines if the window has ended."""
@@ -173,6 +178,12 @@ def limit_lines(record: logging.LogRecord) -> bool:
     if left_out:
         _mark(record, left_out)
     return True
+
+
+def outdate_lines(peer: str, about: Hashable, topic: str) -> None:
+    """Mark a peer's delayed lines on a topic as outdated, whatever the level of the log."""
+    with suppress(RuntimeError):  # outside of a run, no line is delayed
+        _present().outdate((peer, about), topic)
 
 
 def log_frequent(logger: logging.Logger, sentence: str, extra: Mapping[str, Any]) -> None:

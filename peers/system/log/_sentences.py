@@ -45,6 +45,8 @@ from gossamer.gossip import (
 )
 from gossamer.peers.model import EventLevel, EventLine, format_address
 
+from ._rate_limits import outdate_lines
+
 logger = logging.getLogger("gossamer")
 Log: TypeAlias = "logging.Logger | logging.LoggerAdapter[logging.Logger]"
 """`logger`, or an adapter that changes the words of its lines."""
@@ -72,6 +74,8 @@ def log_event(peer: str, event: Event, log: Log = logger) -> None:
     if found is None:
         return
     level, member, sentence = found
+    if isinstance(event, Joined) and log is logger:  # a bridge's own mesh may not have joined
+        outdate_lines(peer, None, NobodyMet.__name__)
     extra = {"peer": peer, "event": type(event).__name__, "member": member}
     log.log(level, "%s", sentence, extra=extra | _marks(event, member))
 

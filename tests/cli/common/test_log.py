@@ -15,7 +15,7 @@ from trio.testing import MockClock
 
 from gossamer.cli.common.log import LogSettings, configure_logging
 from gossamer.cli.common.standard_streams import NonBlockingStream
-from gossamer.gossip import Member, MemberFailed, MemberJoined, Status
+from gossamer.gossip import Joined, Member, MemberFailed, MemberJoined, NobodyMet, Status
 from gossamer.peers import ConfigError
 from gossamer.peers.system.log import keep_log, log_event
 
@@ -111,6 +111,26 @@ def test_the_number_of_lines_that_were_left_out_is_shown(format: Literal["text",
         assert "left_out" not in json.loads(first)
         assert json.loads(last)["left_out"] == 3
         assert json.loads(first)["message"] == json.loads(last)["message"]
+
+
+@pytest.mark.parametrize("level", ["info", "warning"])
+def test_a_delayed_warning_does_not_deny_a_later_join(level: str) -> None:
+    """The limits delay its repetition for minutes, and a program usually logs no `info` lines."""
+    stream = io.StringIO()
+    configure_logging("text", level, stream)
+
+    async def join_late() -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(keep_log)
+            for seconds in (2, 6):
+                log_event("a", NobodyMet(seconds, ("no seed responds",), None, False))
+            log_event("a", Joined(2))
+            await trio.lowlevel.checkpoint()
+            nursery.cancel_scope.cancel()
+
+    trio.run(join_late, clock=MockClock(autojump_threshold=0))
+
+    assert "earlier: this peer has not joined after 6" in stream.getvalue().splitlines()[-1]
 
 
 @pytest.mark.parametrize("format", ["text", "json"])

@@ -28,6 +28,7 @@ from gossamer.peers.state.subscribers import (
     topics_of,
 )
 
+from ._entry import registration_stamp
 from ._lookup_index import LookupIndex
 from ._lost_services import LostServices
 from ._own_changes import Contested, Notify, OwnChange
@@ -297,7 +298,7 @@ class ChangeNotifier:
             return None
         before = unpacked(shown)
         place = before.address, before.port
-        registered = int(before.stamp.partition("-")[0] or "0", 16)
+        registered = registration_stamp(before)
         found = [
             (each.stamp, writer)
             for writer, each in entry.remote_ops.items()

@@ -351,6 +351,11 @@ def plain(subject: InstanceKey) -> InstanceKey:
     return one_name(subject[0]), one_name(subject[1])
 
 
+def registration_stamp(instance: Instance) -> int:
+    """Return the stamp of an instance's record, without those of its report and override."""
+    return int(instance.stamp.partition("-")[0] or "0", 16)
+
+
 class Variants:
     """Instances whose names differ only in Unicode normalization, and are one to users.
 
@@ -393,11 +398,11 @@ class Variants:
         if not group:
             return (subject,)
 
-        def rank(spelling: InstanceKey) -> tuple[bool, bool, float, InstanceKey]:
+        def rank(spelling: InstanceKey) -> tuple[bool, bool, int, InstanceKey]:
             shown = group[spelling]
             if shown is None:
-                return False, False, 0.0, spelling
-            return True, shown.verified, shown.updated_at, spelling
+                return False, False, 0, spelling
+            return True, shown.verified, registration_stamp(shown), spelling
 
         return sorted(group, key=rank, reverse=True)
 

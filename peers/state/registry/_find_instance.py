@@ -7,7 +7,7 @@ from gossamer.peers.model import Changed, IdTaken, Instance, format_address, mis
 from gossamer.peers.model.keepers import server_of
 from gossamer.peers.state.records import InstanceKey
 
-from ._entry import OwnerStatus
+from ._entry import OwnerStatus, registration_stamp
 from ._remote_op_format import RemoteOpKind
 from ._rivals import Rivals
 from ._view import RegistryView
@@ -72,7 +72,7 @@ class InstanceFinder:
     def was_removed(self, instance: Instance) -> bool:
         """Whether a permanent instance was deregistered after it had these values."""
         entry = self._view.entry(self._view.spelled((instance.service, instance.id)))
-        stamp = int(instance.stamp.partition("-")[0], 16)
+        stamp = registration_stamp(instance)
         return entry is None or any(
             each.kind is RemoteOpKind.REMOVE and each.stamp >= stamp
             for each in entry.remote_ops.values()

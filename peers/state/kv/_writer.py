@@ -221,8 +221,6 @@ class Writer:
     def _make(self, draft: Draft, by: str, commit: str, now: float, request: bytes = b"") -> Write:
         history = self._keyspace.history(draft.key)
         known = history[0].stamp if history else 0
-        if history and history[0].ends_ms is not None:
-            known += 1  # `move_end` may be writing a copy elsewhere
         if draft.instance:
             known = max(known, self._ephemeral.registered_ms(draft.instance) << 16)
         stamp, time_ms = self.stamps.next(known, now), self._mesh.clock.time(now)

@@ -53,6 +53,9 @@ class SharedClock(Protocol):
 # So stamps follow the mesh's time, and a stamp from another peer moves them at most this far ahead.
 # A change that follows a known one has a higher stamp in any case.
 _REACH_MS = 5000
+# If the clock is not ahead of a known stamp, a call leaves this much room for the stamps that peers
+# derive from that one. Each takeover or tie break needs one.
+_ROOM = 64
 
 
 class Stamps:
@@ -65,7 +68,7 @@ class Stamps:
 
     def next(self, known: int, now: float) -> int:
         """Return a stamp above `known`, the highest stamp of what is changed."""
-        return min(max(self._stamps.next(self._read(now)), known + 1), STAMP_LIMIT)
+        return min(max(self._stamps.next(self._read(now)), known + _ROOM), STAMP_LIMIT)
 
     def observe(self, stamp: int, now: float) -> None:
         """Handle a stamp of another peer: later stamps are above it, within `_REACH_MS`."""

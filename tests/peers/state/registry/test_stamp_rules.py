@@ -4,6 +4,7 @@ Each row has both bounds, because peers of other versions compute the same value
 """
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -63,6 +64,12 @@ LOWEST = {
 def test_a_derived_stamp_is_the_lowest_that_wins(stamp, wins):
     assert wins(stamp)
     assert not wins(stamp - 1)
+
+
+def test_a_call_and_its_standby_beat_all_derived_stamps_even_if_the_clock_is_behind():
+    clock = SimpleNamespace(time=lambda now: 0)
+    call = stamps.Stamps(clock).next(SEEN, 0.0)
+    assert stamps.standby_stamp(call) > max(stamp for stamp, _ in LOWEST.values())
 
 
 def test_a_standby_is_the_highest_that_loses_and_never_goes_back():

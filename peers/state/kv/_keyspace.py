@@ -252,6 +252,10 @@ class Keyspace:
         self._put(key, before, after, time_ms)
         return list(_records(key, gone))
 
+    def expired(self, key: str) -> Write | None:
+        """Return the write that had expired on arrival, which the key's next write brings back."""
+        return self._expired.get(key)
+
     def discard_expired(self, record: str) -> None:
         """Forget a write that had expired on arrival, because no peer holds its record any more."""
         key = record.split("\n", 2)[-1]

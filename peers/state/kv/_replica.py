@@ -218,12 +218,11 @@ class KeyReplica:
         self.noops.check(key, write, now)
         if write.request:
             self._note_decided(key, write)
+        expired = self.keyspace.expired(key)
         for gone in self.keyspace.add(key, write, self._mesh.clock.time(now)):
             self._drop(gone, now)
-        for latest in self.keyspace.history(key)[:1]:
-            if latest.ends_ms is not None and latest.id != write.id:
-                # It may have expired, and needs a holder only now that it covers an older value.
-                self.placement.check_soon(record_key(key, latest.id), now)
+        if expired is not None:  # it may need a holder now that the key has another write
+            self.placement.check_soon(record_key(key, expired.id), now)
 
     def _note_decided(self, key: str, write: Write) -> None:
         known = self.decided.get(write.request)

@@ -182,3 +182,17 @@ def test_a_duplicate_stays_in_both_parts_while_a_peer_may_be_reading_them() -> N
     assert len(copy_at("a")) == len(copy_at("b")) == 1
     mesh.run(10.0)
     assert len(copy_at("a")) + len(copy_at("b")) == 1
+
+
+def test_an_expired_copy_does_not_degrade_the_mesh_when_its_key_is_written_again() -> None:
+    before = InstantMesh("d")
+    before["d"].kv.put("key", "old", ttl=1, now=before.now)
+    before["d"].kv.put("other", "old", now=before.now)
+    copies = dict(before["d"].gossip.parts["d"].records)
+    mesh = two_hours_old("a", "b")
+    mesh["a"].kv.handle_all([PreviousLife({}, 7200.0, kept=True, copies=copies)], mesh.now)
+    mesh.spread()
+    assert mesh["b"].gossip.reasons  # the other key is not shared yet
+    mesh["a"].kv.put("key", "new", now=mesh.now)
+    mesh.run(15.0)
+    assert not mesh["b"].gossip.reasons

@@ -10,6 +10,9 @@ Peers make a step within seconds of each other, and a key must not expire at any
   A peer that has not made the step takes such a copy, or a new write, for expired. It shows them
   after its own step.
 
+The peer in charge may stop before it has written the copy, so the others stand in for it. They
+correct only writes whose stamps are from the time before the step; if they err, a key lasts longer.
+
 The first step of a peer that was alone corrects only its new writes: those from its disk have the
 mesh's time already.
 """
@@ -33,11 +36,16 @@ _SPREAD_MS = 60_000
 # In milliseconds: the same step differs this much between peers.
 _SAME_STEP_MS = 1000
 _ARRIVALS_LIMIT = 4096
+# In milliseconds: a new stamp may be this far ahead of the mesh's time.
+_AHEAD_MS = 5000
+# In seconds: the extra delay of each further peer that stands in.
+_STAND_IN_DELAY = 0.5
 
 
 class _Correction(NamedTuple):
     write_id: str
     ends_ms: int
+    only_if_in_charge: bool = False
 
 
 class ClockSteps:
@@ -91,7 +99,9 @@ class ClockSteps:
         for key in self._due.pop_due(now, SLICE):
             correction = self._corrections.pop(key)
             for write in self._keyspace.history(key)[:1]:
-                if write.id == correction.write_id:
+                if write.id != correction.write_id:
+                    continue
+                if not correction.only_if_in_charge or self._is_in_charge(key, write, now):
                     with suppress(Unavailable):
                         self._move_end(key, write, correction.ends_ms, now)
 
@@ -109,9 +119,32 @@ class ClockSteps:
         settled_ms = min(ends_ms, time_ms + _SPREAD_MS)
         if write.ends_ms < settled_ms and not is_copy:
             self._keyspace.postpone(key, settled_ms, time_ms)
-        if is_pending or self._placement.is_in_charge(record_key(key, write.id), now):
-            self._corrections[key] = _Correction(write.id, ends_ms)
-            self._due.set(key, now if step_ms > 0 else now + (settled_ms - time_ms) / 1000)
+        due = now if step_ms > 0 else now + (settled_ms - time_ms) / 1000
+        correction = _Correction(write.id, ends_ms)
+        if not self._is_in_charge(key, write, now):
+            if not (is_pending or _predates(step_ms, self._keyspace.history(key), time_ms)):
+                return
+            if step_ms > 0:
+                # This peer may only have caught up with the others, so it waits for a handover.
+                due += _SPREAD_MS / 2000
+                correction = correction._replace(only_if_in_charge=True)
+            else:
+                due += _STAND_IN_DELAY * (1 + self._placement.place(record_key(key, write.id), now))
+        self._corrections[key] = correction
+        self._due.set(key, due)
+
+    def _is_in_charge(self, key: str, write: Write, now: float) -> bool:
+        return self._placement.is_in_charge(record_key(key, write.id), now)
+
+
+def _predates(step_ms: int, history: Writes, time_ms: int) -> bool:
+    """Whether the stamp of the latest write is from the time before a step."""
+    written_ms = history[0].written_ms
+    if len(history) > 1 and history[1].written_ms == written_ms:
+        return False  # it may follow the earlier write's stamp, and not a clock
+    if step_ms < 0:
+        return written_ms > time_ms + _AHEAD_MS
+    return written_ms <= time_ms - step_ms + _SAME_STEP_MS
 
 
 def _is_copy_for(step_ms: int, history: Writes) -> bool:

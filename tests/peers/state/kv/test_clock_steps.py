@@ -5,6 +5,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 import trio
+from virtual.instant_mesh import InstantMesh
 from virtual.whole_peers import PORT, alive, schedule_by_seed, until, wall
 
 from gossamer import PeerConfig, open_peer
@@ -131,3 +132,18 @@ async def test_a_joining_peer_does_not_follow_two_wrong_clocks(seed, monkeypatch
                 assert abs(joiner.kv.put("key", "1", ttl=600).written_at - wall()) < 1
                 await trio.sleep(0.2)
                 assert all(hosts.listing("key"))
+
+
+@pytest.mark.parametrize(("step", "ttl"), [(-HOUR, 30), (HOUR, 90)])
+def test_a_lifetime_is_corrected_although_the_writer_crashes(step, ttl):
+    mesh = InstantMesh("a", "b", "c", "d")
+    mesh["a"].kv.put("key", "1", ttl=ttl, now=mesh.now)
+    ends_at = mesh.now + ttl
+    mesh.run(1)
+    mesh.kill("a")
+    for peer in mesh.peers.values():
+        peer.skew = step
+    mesh.run(ends_at - 1 - mesh.now)
+    assert all(mesh[name].kv.get("key") for name in "bcd")
+    mesh.run(2)
+    assert not any(mesh[name].kv.get("key") for name in "bcd")

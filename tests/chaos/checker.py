@@ -25,7 +25,8 @@ of a TTL depend on how fast peers are. What the manual does not promise is excus
 - While peers correct their time, a new write with a TTL may seem expired at some of them.
 - A service's earlier address may show for one TTL, and in a partition (`_is_overdue`).
 - Just after a partition, an instance that ends may show an earlier registration at another peer,
-  until it is gone there (`_may_be_uncovered`).
+  until it is gone there (`_may_be_uncovered`). A peer at which a lease has expired may show the
+  earlier values of the side that has continued it, until the peers have come to rest.
 """
 
 from collections.abc import Iterator, Sequence
@@ -182,6 +183,7 @@ class _Case:
         """Return the breaches in the answers; those of one life are in the order of time."""
         writes = self._writes(field)
         outdated: dict[str, set[_Write]] = {}
+        expired_at: dict[str, float] = {}
         # After a partition, the end of a record may arrive before the end of an earlier one.
         may_go_back = self._round.cut and self._may_have_ended(self._agreed[-1][0])
         answers = [(each, False) for each in during if each.topic == self._subject.topic]
@@ -198,9 +200,14 @@ class _Case:
             if not is_final and self._has_earlier_address(answer):
                 continue
             if field == "value" and value is None and self._may_lack(answer, is_final):
+                if self._round.cut and self._subject.kind == "leased":
+                    expired_at[answer.life] = answer.start
                 continue
             known = [each for each in writes if _must_know(each, answer, is_trusted, is_final)]
             passed = outdated.setdefault(answer.life, set()) if is_trusted else set()
+            if not is_final and answer.life in expired_at:
+                known = [x for x in known if not x.value or x.end > expired_at[answer.life]]
+                passed = set()
             sources = [
                 each
                 for each in writes

@@ -158,6 +158,20 @@ def test_an_instance_that_ends_in_a_partition_may_show_an_earlier_registration(b
     assert bool(broken) == (but is not None)
 
 
+@pytest.mark.parametrize("but", [None, "no expiry", "deregistered", "registered again"])
+def test_a_lease_that_expired_in_a_partition_may_return_with_earlier_values(but):
+    story = Story("leased", ttl=10)
+    story.round.cut = True
+    story.ask(12, "a", "register", "v2")
+    if but == "deregistered":
+        story.ask(20, "a", "deregister")
+    story.shows(25, "a", "v2" if but == "no expiry" else None)
+    if but == "registered again":
+        story.ask(27, "a", "register", "v3")
+    story.shows(30, "a", "v1")
+    assert bool(story.broken()) == (but is not None)
+
+
 def test_a_peer_shows_no_instance_that_it_has_deregistered():
     story = Story("plain")
     story.ask(20, "b", "deregister")

@@ -249,8 +249,11 @@ class InstanceActions:
         ):
             return False
         assert entry is not None
+        mine = self._own.get(subject)
         if not is_edit and self._contests.is_superseded(entry, shown.owner):
             return False  # it must get a later stamp than the other address
+        if not is_edit and (theirs.lives_with or (mine is not None and mine.lives_with)):
+            return False  # an edit's record ends with another peer, and a registration must not
         if self._view.standby_graces.is_behind(subject):
             return False  # lookups show later values than `theirs`
         if [each[:2] for each in theirs.checks] != [each[:2] for each in record.checks]:
@@ -272,7 +275,6 @@ class InstanceActions:
         if shown.ttl is not None:
             self._heartbeats.forward(subject, shown.owner, shown.ttl, now)
         # The service registered here as well, so the instance must survive its other owner.
-        mine = self._own.get(subject)
         if mine is None and len(self._own) >= self._limit:
             return shown.ttl is not None
         # The copy may be published under the stamp of this call, so it needs the shown status.

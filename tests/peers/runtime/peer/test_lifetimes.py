@@ -33,6 +33,22 @@ async def test_an_edit_keeps_the_editors_own_registration(autojump_clock):
         assert c.find("orders", "x").metadata == {"v": "edited"}
 
 
+@pytest.mark.parametrize("editor", [1, 2])
+async def test_a_registration_with_the_values_of_an_edit_has_its_own_lifetime(
+    autojump_clock, editor
+):
+    async with open_town() as town:
+        a, b, c = peers = await town.start_many(3)
+        a.register("orders", **SERVICE)
+        await trio.sleep(1)
+        edit(peers[editor], "edited")
+        await trio.sleep(1)
+        b.register("orders", **SERVICE, metadata={"v": "edited"})
+        await a.leave()
+        await trio.sleep(5)
+        assert c.find("orders", "x").metadata == {"v": "edited"}
+
+
 @pytest.mark.parametrize("value", ["edited", "first"])
 @pytest.mark.parametrize("editor", [0, 1])
 async def test_an_edit_does_not_renew_a_lease(autojump_clock, editor, value):

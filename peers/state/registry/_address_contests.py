@@ -11,9 +11,14 @@ renewing the earlier record, and the service registers again, which states its a
 - If that registration reaches another peer than the one that asked for it, it takes the id like
   any other. Then heartbeats get `NotFound` until the newer process has taken the id back, or its
   lease is over.
+- The newer record becomes `OUTDATED` too if a standby's heartbeats may be all that renews it: when
+  the standby ends without a deregistration, or appears although the registration knew no rival.
+- A registration that leaves no trace of a newer process begins as `OUTDATED`. If that process still
+  runs, the next heartbeat is its own, and it takes the id back.
 
 Only the older process can become a standby, so two processes cannot take the id in turn forever.
-A process is as old as the first of its registrations whose leases followed without a gap.
+A process is as old as the first of its registrations whose leases followed without a gap; a
+standby whose lease has expired keeps its age until the newer process has registered again.
 """
 
 from collections.abc import Iterator
@@ -34,6 +39,7 @@ from gossamer.peers.state.records import (
 from ._conflict_resolution import shown_until
 from ._entry import Entry
 from ._own_records import OwnRecords
+from ._tombstones import InstanceTombstones
 from ._view import RegistryView
 
 # In seconds: a registration that follows a refused heartbeat within this time is the reply to it.
@@ -43,16 +49,23 @@ _REPLY_WITHIN = 1.0
 class AddressContests:
     """Decides whether a heartbeat may renew a lease, and marks this peer's outdated records."""
 
-    def __init__(self, me: str, view: RegistryView, own: OwnRecords) -> None:
+    def __init__(
+        self, me: str, view: RegistryView, own: OwnRecords, tombstones: InstanceTombstones
+    ) -> None:
         self._me = me
+        self._tombstones = tombstones
         self._view = view
         self._own = own
 
     def review(self, subject: InstanceKey, entry: Entry, now: float) -> None:
         """Update the standing of an own leased record."""
         mine = entry.records[self._me]
-        if mine.leased:
-            self._set_standing(subject, mine, self._standing(subject, entry, mine), now)
+        if not mine.leased:
+            return
+        standing = self._standing(subject, entry, mine)
+        if not standing and self._follow_standby(subject, entry, mine):
+            standing = Standing.OUTDATED
+        self._set_standing(subject, mine, standing, now)
 
     def check_heartbeat(self, subject: InstanceKey, now: float) -> None:
         """Raise `NotFound` if a heartbeat might renew the record of another process."""
@@ -77,8 +90,6 @@ class AddressContests:
         mine = entry.records.get(self._me)
         if mine is not None and (standing := mine.standing_at(self._me)):
             return standing is Standing.OUTDATED or not self._yields(subject, entry, mine)
-        if now < self._own.provenance[subject].ambiguous_until:
-            return True
         if entry.alone is not None:  # the usual case
             return bool(entry.alone[1].standing_at(entry.alone[0]))
         if (shown := self._shown(subject, entry)) is None:
@@ -109,28 +120,66 @@ class AddressContests:
         self._own.renew(subject, now)
         return True
 
-    def with_age(self, subject: InstanceKey, record: Record, now: float) -> Record:
-        """Return a new leased record with the age of its process, whatever the clocks say."""
+    def publish(self, subject: InstanceKey, record: Record, now: float) -> None:
+        """Publish a new registration, with the age and the standing of its process."""
         entry = self._view.entry(subject)
-        if entry is None or not record.leased:
-            return record
+        if entry is not None and record.leased:
+            record = replace(record, registered_ms=self._age(subject, entry, record, now))
+            if self._may_hide_newer(entry, record):
+                with suppress(RecordTooLarge):
+                    record = with_standing(record, Standing.OUTDATED, self._me)
+        self._own.publish(subject, record, now)
+        self.note_rivals(subject, record, now)
+
+    def note_rivals(self, subject: InstanceKey, record: Record, now: float) -> None:
+        """Remember whether a new own record was written with a rival in view."""
+        entry = self._view.entry(subject)
+        if entry is None or entry.alone is not None:
+            return  # the usual case
+        if any(other.place != record.place for other in self._running(entry, now)):
+            self._own.provenance.set(subject, knows_rival=True)
+
+    def _age(self, subject: InstanceKey, entry: Entry, record: Record, now: float) -> int:
+        """Return when the process of a new record first registered, whatever the clocks say."""
         running = list(self._running(entry, now))
         if same := [other.registered_ms for other in running if other.place == record.place]:
-            return replace(record, registered_ms=min(same))
-        after_rivals = [rival.registered_ms + 1 for rival in running]
-        return replace(record, registered_ms=max([record.registered_ms, *after_rivals]))
+            return min(same)
+        expired = self._tombstones.withdrawal(subject, record.place)
+        if expired is not None and running and self._is_latest_marked(entry):
+            return expired.registered_ms  # it was a standby, and is asked for its address
+        return max([record.registered_ms, *(rival.registered_ms + 1 for rival in running)])
 
-    def note_replaced(self, subject: InstanceKey, before: Record, now: float) -> None:
-        """Handle that a registration has replaced an own record.
+    def _is_latest_marked(self, entry: Entry) -> bool:
+        owner = max(entry.records, key=lambda name: entry.records[name].stamp)
+        return entry.records[owner].standing_at(owner) is Standing.OUTDATED
 
-        If no record remains of a newer process, its heartbeats would pass for the older one's. So
-        all are refused for one TTL, in which each process that still runs states its address.
-        """
-        mine = self._own.get(subject)
-        if mine is None or mine.ttl_ms is None or before.ttl_ms is None:
-            return
-        if before.standing_at(self._me) if before.place == mine.place else _is_older(mine, before):
-            self._own.provenance.set(subject, ambiguous_until=now + before.ttl_ms / 1000)
+    def _may_hide_newer(self, entry: Entry, record: Record) -> bool:
+        """Whether a registration replaces the last trace of a newer process that may still run."""
+        before = entry.records.get(self._me)
+        if before is None or not before.leased:
+            return False
+        if before.place == record.place:
+            return before.standing_at(self._me) is Standing.STANDBY
+        return _is_older(record, before)
+
+    def _follow_standby(self, subject: InstanceKey, entry: Entry, mine: Record) -> bool:
+        """Remember the latest record's standby; return whether its service must register again."""
+        if any(record.stamp > mine.stamp for record in entry.records.values()):
+            return False
+        standbys = [
+            record
+            for name, record in entry.records.items()
+            if record.standing_at(name) is Standing.STANDBY and record.place != mine.place
+            if self._view.is_here(name) and not entry.has_ended(record)
+        ]
+        known = self._own.provenance[subject]
+        if standbys:
+            self._own.provenance.set(subject, standby=standbys[0])
+            return not known.knows_rival
+        if known.standby is None:
+            return False
+        self._own.provenance.set(subject, standby=None)
+        return not entry.is_deregistered(known.standby)
 
     def _is_reply(self, subject: InstanceKey, mine: Record, now: float) -> bool:
         """Whether a registration follows a refused heartbeat closely enough to be its reply.

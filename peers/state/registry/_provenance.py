@@ -7,7 +7,7 @@ from math import inf
 from typing import Any, NamedTuple
 
 from gossamer.gossip import BoundedMap
-from gossamer.peers.state.records import InstanceKey
+from gossamer.peers.state.records import InstanceKey, Record
 
 from ._entry import Decision
 
@@ -25,8 +25,10 @@ class Provenance(NamedTuple):
     """The former owner of its lease."""
     refused_at: float = -inf
     """When a heartbeat was last refused as ambiguous; see _address_contests.py."""
-    ambiguous_until: float = -inf
-    """Until when heartbeats may be those of a process whose record is gone."""
+    knows_rival: bool = False
+    """Whether it was registered while another address had a lease with its id."""
+    standby: Record | None = None
+    """The record of the other process that runs with its id."""
     inherited: Decision | None = None
     """The override that applies if the service registers here again."""
     lapsed: Decision | None = None

@@ -54,6 +54,8 @@ class Tombstone(NamedTuple):
     """The place of the service that ended; None for all services with the id."""
     is_decision: bool
     """Whether the instance was deregistered; else its owner only withdrew the record."""
+    registered_ms: int = 0
+    """When the instance of a withdrawn record was first registered."""
 
     def covers(self, record: Record) -> bool:
         """Whether a record belongs to that service, and is not later."""
@@ -121,8 +123,15 @@ class InstanceTombstones:
         self._decided.pop(subject, None)
         if record.ttl_ms is None:
             return
-        self._note(subject, Tombstone(record.stamp, record.place, is_decision=False), now, record)
-        if record.stamp < self.highest(subject):
+        ending = Tombstone(
+            record.stamp, record.place, is_decision=False, registered_ms=record.registered_ms
+        )
+        self._note(subject, ending, now, record)
+        self.note_last(subject, record, now)
+
+    def note_last(self, subject: InstanceKey, record: Record, now: float) -> None:
+        """Remember the values of an ended lease, for an owner that continues it without them."""
+        if record.ttl_ms is None or record.stamp < self.highest(subject):
             return
         encoded = encode_instance(subject, record)
         last = LastRecord(
@@ -159,7 +168,7 @@ class InstanceTombstones:
         before = self._ended.get(subject)
         others = []
         for known in () if before is None else before.known:
-            if known[1:] != ending[1:]:
+            if (known.place, known.is_decision) != (ending.place, ending.is_decision):
                 others.append(known)
             elif known.stamp > ending.stamp:
                 ending = known
@@ -186,6 +195,7 @@ class InstanceTombstones:
         """Whether anything is remembered of an instance."""
         return (
             subject in self._ended
+            or subject in self._last
             or subject in self._decided
             or subject in self._clears
             or subject in self._reports
@@ -258,9 +268,14 @@ class InstanceTombstones:
 
     def was_withdrawn(self, subject: InstanceKey, record: Record) -> bool:
         """Whether an owner withdrew a record with the stamp and the place of this one."""
+        ending = self.withdrawal(subject, record.place)
+        return ending is not None and ending.stamp == record.stamp
+
+    def withdrawal(self, subject: InstanceKey, place: Place) -> Tombstone | None:
+        """Return the end of the latest leased record at a place that its owner withdrew."""
         endings = self._ended.get(subject)
-        ending = Tombstone(record.stamp, record.place, is_decision=False)
-        return endings is not None and ending in endings.known
+        known = () if endings is None else endings.known
+        return next((end for end in known if end.place == place and not end.is_decision), None)
 
     def highest(self, subject: InstanceKey) -> int:
         """Return the highest stamp under which an instance has ended, or 0."""

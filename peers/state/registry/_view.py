@@ -239,14 +239,19 @@ class RegistryView:
         return show(subject, name, record, report, decision, verified, self.region)
 
     def absent(self, subject: InstanceKey) -> Instance | None:
-        """Return an instance without a lease that lookups do not show, since its owner is away.
+        """Return an instance that lookups do not show, but that may return.
 
-        The owner may return with it as long as other peers keep its part.
+        One without a lease returns with its owner, as long as other peers keep that part.
+        A standby returns when its service registers again.
         """
         entry = self.entry(subject)
         records = {} if entry is None else entry.records
-        gone = [(record.stamp, name) for name, record in records.items() if not record.leased]
-        return self.find_at(subject, max(gone)[1]) if gone else None
+        hidden = [
+            (record.stamp, name)
+            for name, record in records.items()
+            if not record.leased or (record.standing_at(name) and self.is_here(name))
+        ]
+        return self.find_at(subject, max(hidden)[1]) if hidden else None
 
     def decision_for(self, subject: InstanceKey, entry: Entry, registered_ms: float) -> Decision:
         """Return the decision for an own record of an instance that began at `registered_ms`.

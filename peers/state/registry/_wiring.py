@@ -158,7 +158,7 @@ class RegistryObjects:
         reports = RemoteOpQueue(mesh, view, report_key, config=config)
         self.remote_ops, self.queues = remote_ops, (remote_ops, reports)
         self.heartbeats = ForwardedHeartbeats(mesh, view, config.instances)
-        self.contests = AddressContests(mesh.name, view, self.own)
+        self.contests = AddressContests(mesh.name, view, self.own, self.tombstones)
         self.actions = InstanceActions(
             mesh, view, stamps, self.own,
             remote_ops=remote_ops, reports=reports, heartbeats=self.heartbeats,

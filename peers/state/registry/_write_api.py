@@ -28,6 +28,7 @@ from gossamer.peers.state.records import (
     Record,
     Replication,
     Stamps,
+    Standing,
     StatusReport,
     TailTooLarge,
     fits_earlier_family,
@@ -117,12 +118,10 @@ class InstanceActions:
             override_stamp=decision.stamp,
         )
         if entry is None or edited is None or edited.owner not in entry.records:
-            before = self._own.get(subject)
-            self._own.publish(subject, self._contests.with_age(subject, record, now), now)
-            if before is not None:
-                self._contests.note_replaced(subject, before, now)
+            self._contests.publish(subject, record, now)
         else:
             self._publish_edit(subject, record, entry, edited.owner, now)
+            self._contests.note_rivals(subject, record, now)
         if replaced is not None:
             # Without it, copies at other peers show again when the new instance ends.
             with suppress(RecordTooLarge):
@@ -340,7 +339,9 @@ class InstanceActions:
         if is_one or len(same) == len(entry.records):
             self.remove(subject, manner, now, seen=seen)
             return
-        if any(manner) or same != [self._me] or entry.records[owner].permanent:
+        # The other service's owner must be able to tell a standby's end from its expiry.
+        is_standby = entry.records[owner].standing_at(owner) is Standing.STANDBY
+        if any(manner) or same != [self._me] or entry.records[owner].permanent or is_standby:
             others = [name for name in same if name != self._me]
             self._remote_ops.write(
                 subject,

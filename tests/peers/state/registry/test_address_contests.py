@@ -183,3 +183,96 @@ def test_an_old_process_stays_the_older_one_at_a_peer_that_does_not_know_it(mesh
     assert shown(mesh) == {OLD}
     new.beat()
     assert shown(mesh) == {NEW}
+
+
+@pytest.mark.parametrize("route", ["a", "abc"])
+def test_a_registration_that_did_not_know_its_standby_must_be_repeated(mesh, route):
+    mesh.cut("b", "ac")
+    new = Service(mesh, NEW, "a", "a")
+    Service(mesh, OLD, "b", "b")  # the last call of a process that is being replaced
+    mesh.cuts.clear()
+    run(mesh, INTERVAL, new)
+    assert new.refusals == {404: 1}
+    new.route, new.preferred = cycle(route), route
+    run(mesh, TTL + INTERVAL, new)
+    assert run(mesh, TTL, new) == {NEW}
+
+
+def test_two_live_services_that_did_not_know_each_other_register_again_once(mesh):
+    mesh.cut("b", "ac")
+    old, new = Service(mesh, OLD, "a", "a"), Service(mesh, NEW, "b", "b")
+    mesh.cuts.clear()
+    mesh.run(INTERVAL)
+    assert run(mesh, 3 * TTL, old, new) == {NEW}
+    assert (old.refusals[404], new.refusals) == (1, {404: 1})
+
+
+def test_a_standby_whose_peer_has_stopped_still_takes_over(mesh):
+    old, new = Service(mesh, OLD, "a", "a"), Service(mesh, NEW, "b", "b")
+    run(mesh, TTL, old, new)
+    stop(mesh, "a")
+    run(mesh, TTL, old, new)
+    assert run(mesh, TTL, old, new) == {NEW}
+    run(mesh, TTL + 2 * INTERVAL, old)
+    assert shown(mesh) == {OLD}
+
+
+@pytest.mark.parametrize("at", "ac")
+def test_a_standby_that_lookups_hide_can_be_deregistered(mesh, at):
+    old, new = Service(mesh, OLD, "a", "a"), Service(mesh, NEW, "b", "b")
+    run(mesh, INTERVAL, old, new)
+    mesh["b"].registry.deregister("orders", "x", mesh.now, owner="b")
+    mesh.spread()
+    assert shown(mesh) == {None}
+    assert mesh[at].registry.deregister("orders", "x", mesh.now).address == OLD
+    mesh.spread()
+    assert mesh["a"].registry.instances_of("a") == 0
+
+
+def test_a_standby_that_sends_its_heartbeats_elsewhere_does_not_renew_a_dead_address(mesh):
+    old, new = Service(mesh, OLD, "a", "a"), Service(mesh, NEW, "b", "b")
+    run(mesh, INTERVAL, old, new)
+    old.route, old.preferred = cycle("bc"), "bc"
+    run(mesh, TTL + INTERVAL, old)
+    assert shown(mesh) == {OLD}
+
+
+@pytest.mark.parametrize(("is_deregistered", "refusals"), [(True, {}), (False, {404: 1})])
+def test_the_end_of_a_standby_costs_one_registration_at_most(mesh, is_deregistered, refusals):
+    old, new = Service(mesh, OLD, "a", "a"), Service(mesh, NEW, "b", "b")
+    run(mesh, INTERVAL, old, new)
+    if is_deregistered:
+        mesh["a"].registry.deregister("orders", "x", mesh.now)
+    assert run(mesh, 3 * TTL, new) == {NEW}
+    assert new.refusals == refusals
+
+
+def test_a_takeover_refuses_heartbeats_for_one_interval(mesh):
+    old, new = Service(mesh, OLD, "a", "a"), Service(mesh, NEW, "b", "b")
+    run(mesh, INTERVAL, old, new)
+    old.refusals.clear()
+    run(mesh, 3 * TTL, old)
+    assert shown(mesh) == {OLD}
+    assert old.refusals[404] == 2
+
+
+def test_a_takeover_finds_a_newer_service_whose_heartbeats_reach_the_standbys_peer(mesh):
+    old, new = Service(mesh, OLD, "a", "a"), Service(mesh, NEW, "b", "a")
+    old.beat()
+    run(mesh, TTL + INTERVAL, old, new)
+    run(mesh, INTERVAL, new)
+    assert shown(mesh) == {NEW}
+
+
+@pytest.mark.parametrize("at", "abc")
+def test_a_standby_whose_lease_has_expired_stays_the_older_service(mesh, at):
+    old, new = Service(mesh, OLD, "a", "a"), Service(mesh, NEW, "b", "b")
+    run(mesh, INTERVAL, old, new)
+    run(mesh, TTL - INTERVAL, new)
+    mesh.run(INTERVAL)
+    old.route, old.preferred = cycle(at), at
+    old.beat()
+    assert shown(mesh) == {OLD}
+    new.route, new.preferred = cycle("c"), "c"
+    new.beat()
+    assert shown(mesh) == {NEW}

@@ -173,6 +173,7 @@ class InstanceRecovery:
             if record.override is not None:
                 self._own.provenance.set(subject, inherited=decided)
             if record.leased:
+                self._tombstones.note_last(subject, record, now)
                 # An override from before the instance began has ended, unless it has it.
                 began = 0 if record.override else stamp_at(record.registered_ms)
                 stamp = max(decided.stamp, began)

@@ -1,8 +1,13 @@
 """Leases when their owner dies, restarts, is suspended, or loses the instance to another peer."""
 
+from dataclasses import replace
+
 import pytest
 from real.needed import outside_ci
 from virtual.instant_mesh import InstantMesh
+
+from gossamer.gossip import PreviousLife
+from gossamer.peers.model import Registration
 
 MINUTE = 60.0
 
@@ -254,3 +259,22 @@ def test_an_override_goes_on_through_a_restart_of_its_owner(mesh: InstantMesh, s
     assert {peer.status() for peer in mesh.peers.values()} == {"DOWN"}
     mesh.run(6.0)
     assert {peer.status() for peer in mesh.peers.values()} == {"UP"}
+
+
+def test_a_lease_that_expired_on_a_disk_passes_its_values_on() -> None:
+    """Another owner has continued an earlier registration, which it had from its own disk."""
+    mesh = InstantMesh("a")
+    wanted = Registration(service="orders", id="one", address="192.0.2.1", port=80, ttl=5)
+    mesh["a"].registry.register(wanted, mesh.now)
+    before = InstantMesh("b")
+    before.run(mesh.now)
+    before["b"].registry.register(replace(wanted, tags=("later",)), before.now)
+    records = dict(before["b"].gossip.parts["b"].records)
+    for second in range(12):
+        mesh.run(1)
+        mesh["a"].registry.heartbeat("orders", "one", mesh.now)
+        if second == 7:
+            restarted = mesh.start("b", seeds="")
+            restarted.registry.handle_all([PreviousLife(records, 7.0, kept=True)], mesh.now)
+            restarted.gossip.join([mesh["a"].address], mesh.now)
+    assert mesh["a"].registry.get("orders", "one").tags == ("later",)

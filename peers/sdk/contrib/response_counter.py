@@ -2,6 +2,9 @@
 
 A request only adds itself to a set and a queue. Another thread reads them, and does all the rest.
 
+Only a response that shows a working application is a success. A broken one still answers probes,
+refuses requests with 4xx, and may respond after its caller has gone; none of these counts.
+
 A request has succeeded or failed as soon as its response begins, so a stream is never stuck.
 Before that, a server cannot tell a long poll from a handler that hangs. So a request is **stuck**
 only if it has waited for a second, does not look like a long poll, and either
@@ -40,7 +43,11 @@ _TCP_ESTABLISHED = 1
 _PROBE_AGENTS = re.compile(
     r"gossamer$|kube-probe/|Consul Health Check|ELB-HealthChecker/|Envoy/HC|GoogleHC/|Prometheus/"
 )
-_PROBE_PATHS = re.compile(r"/(healthz?|healthcheck|livez|readyz|metrics)(/|$)")
+_PROBE_PATHS = re.compile(
+    r"^/(healthz?|healthcheck|livez|readyz|metrics)/"
+    r"|/[_-]?(healthz?|health[_-]?check|livez|liveness|readyz?|readiness|metrics|ping)/?$",
+    re.IGNORECASE,
+)
 _LONG_POLL = re.compile(
     r"(^|[^a-z]|long)(poll(ing)?|wait|watch|subscribe|timeout)([^a-z]|$)", re.IGNORECASE
 )
@@ -70,9 +77,13 @@ class _Request:
         return str(self._read("path", "PATH_INFO"))
 
     @property
+    def method(self) -> str:
+        return str(self._read("method", "REQUEST_METHOD"))
+
+    @property
     def route(self) -> str:
         """Its method and path, without the segments that look like ids."""
-        return f"{self._read('method', 'REQUEST_METHOD')} {_IDENTIFIER.sub('*', self.path[:200])}"
+        return f"{self.method} {_IDENTIFIER.sub('*', self.path[:200])}"
 
     @property
     def caller(self) -> str:
@@ -183,8 +194,10 @@ class ResponseCounter:
 
     def _respond(self, request: _Request, status: int) -> None:
         request.status = status
-        is_failure = status in self._options.failure_statuses
-        (self._failed if is_failure else self._succeeded).append(request)
+        if status in self._options.failure_statuses:
+            self._failed.append(request)
+        elif not 400 <= status < 500:
+            self._succeeded.append(request)
 
     def watch_loop(self) -> None:
         """Notice when a handler blocks the running asyncio loop, if there is one."""
@@ -195,7 +208,8 @@ class ResponseCounter:
 
     def take(self, now: float) -> Counts:
         """Return the counts since the last call."""
-        succeeded, failed = list(self._drain(self._succeeded)), list(self._drain(self._failed))
+        succeeded = [x for x in self._drain(self._succeeded) if not self._is_too_late(x)]
+        failed = list(self._drain(self._failed))
         self._follow_waits(now)
         for route in {request.route for request in succeeded}:
             self._note_duration(route, 0.0, now)
@@ -216,9 +230,16 @@ class ResponseCounter:
 
     def _is_ignored(self, request: _Request) -> bool:
         path = request.path
-        if path.startswith(self._options.ignore_paths) or _PROBE_PATHS.match(path):
+        if path.startswith(self._options.ignore_paths) or _PROBE_PATHS.search(path):
             return True
-        return bool(_PROBE_AGENTS.match(request.header("user-agent")))
+        # Browsers' preflights and HAProxy's default check, which frameworks answer themselves.
+        return request.method == "OPTIONS" or bool(
+            _PROBE_AGENTS.match(request.header("user-agent"))
+        )
+
+    def _is_too_late(self, request: _Request) -> bool:
+        wait = self._waits.get(request)
+        return wait is not None and wait.is_stuck and wait.is_abandoned
 
     def _follow_waits(self, now: float) -> None:
         before, self._waits = self._waits, {}

@@ -54,11 +54,16 @@ class Call:
     ("status", "target", "headers", "options", "expected"),
     [
         (200, "/", {}, {}, (1, 0)),
-        (404, "/", {}, {}, (1, 0)),
+        (302, "/", {}, {}, (1, 0)),
+        (404, "/", {}, {}, (0, 0)),
         (500, "/", {}, {}, (0, 1)),
         (200, "/", {"user_agent": "gossamer"}, {}, (0, 0)),
         (200, "/", {"user_agent": "kube-probe/1.30"}, {}, (0, 0)),
         (200, "/healthz", {}, {}, (0, 0)),
+        (200, "/health/db", {}, {}, (0, 0)),
+        (200, "/api/v1/health/", {}, {}, (0, 0)),
+        (200, "/-/ready", {}, {}, (0, 0)),
+        (200, "/shop/health/42", {}, {}, (1, 0)),
         (200, "/healthy-food", {}, {}, (1, 0)),
         (500, "/admin/x", {}, {"ignore_paths": "/admin"}, (0, 0)),
         (429, "/", {}, {"is_failure": lambda status: status == 429}, (0, 1)),
@@ -73,6 +78,13 @@ def test_responses_of_asgi_and_wsgi_count_alike(status, target, headers, options
     application = counter.wrap_wsgi(lambda _, start: start(f"{status} X", []))
     application({"PATH_INFO": target, **environ}, lambda *_: None)
     assert counter.take(1)[:2] == expected
+
+
+def test_a_preflight_is_no_success():
+    counter = make_counter()
+    application = counter.wrap_wsgi(lambda _, start: start("200 OK", []))
+    application({"PATH_INFO": "/orders", "REQUEST_METHOD": "OPTIONS"}, lambda *_: None)
+    assert counter.take(0) == Counts()
 
 
 def test_an_exception_is_a_failure_of_the_caller_behind_the_gateway():
@@ -120,6 +132,17 @@ def test_a_request_of_a_new_route_is_stuck_when_its_caller_gives_up():
     assert stuck_until(counter, 0, 5) == 0
     call.disconnected = True
     assert stuck_until(counter, 5, 7) == 1
+
+
+@pytest.mark.parametrize("has_gone", [False, True])
+def test_a_stuck_request_succeeds_only_if_its_caller_still_waits(has_gone):
+    counter = make_counter()
+    Call(counter, "/").respond(200)
+    call = Call(counter, "/")
+    call.disconnected = has_gone
+    assert stuck_until(counter, 0, 3) == 1
+    call.respond(200)
+    assert counter.take(3).succeeded == (not has_gone)
 
 
 def test_a_handler_that_blocks_the_loop_blocks_the_worker():

@@ -118,7 +118,13 @@ def test_only_a_pod_that_fails_is_lost(cluster, start, phase, number):
             cluster.ask("PATCH", path, {"status": unready})
             shows(peer, name)
         cluster.ask("PATCH", path, {"status": {"phase": phase}})
-        eventually(lambda: name not in {service.name for service in peer.services()}, LIMIT)
+
+        def is_gone():
+            # The controller ignores a change of the phase alone, until it syncs the Service again.
+            cluster.kubectl("annotate", "--overwrite", "service", name, f"try={next(_TRIES)}")
+            return name not in {service.name for service in peer.services()}
+
+        eventually(is_gone, LIMIT, pause=1)
         assert [loss.service for loss in peer.info().lost_services] == [name] * (phase == "Failed")
 
 

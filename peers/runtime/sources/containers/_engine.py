@@ -53,8 +53,10 @@ _LOOK_EVERY = 60.0
 _ASK_HEALTH_EVERY = 5.0
 # The start of a container causes several events.
 _GATHER = 0.1
-# A container that still runs this long after its stop signal has ignored it.
-_STOP_TIMEOUT = 120.0
+# A container that still runs this long after its own stop timeout has ignored the signal.
+_STOP_MARGIN = 120.0
+# For a container without a limit. If its exit is missed, the stop must still be forgotten.
+_MAX_STOP_TIMEOUT = 86400.0
 # Events that do not change a container, such as those of each health check.
 _IDLE = ("exec", "top", "attach", "detach", "resize", "copy", "archive", "export", "commit")
 
@@ -352,8 +354,10 @@ class ContainerSource(RemoteSource):
         self._changed.set()
 
     def _stop(self, name: str, reconciler: RemoteReconciler, *, has_exited: bool) -> None:
-        started_at = _started_at(self._containers.get(name, {}))
-        self._stops[name] = _Stop(started_at, trio.current_time() + _STOP_TIMEOUT, has_exited)
+        container = self._containers.get(name, {})
+        timeout = 0.0 if has_exited else _stop_timeout(container)
+        expires_at = trio.current_time() + timeout + _STOP_MARGIN
+        self._stops[name] = _Stop(_started_at(container), expires_at, has_exited)
         if name in self._containers:
             self._offer_all(reconciler)
         if has_exited:
@@ -362,6 +366,14 @@ class ContainerSource(RemoteSource):
 
 def _started_at(container: Mapping[str, Any]) -> object:
     return container.get("State", {}).get("StartedAt")
+
+
+def _stop_timeout(container: Mapping[str, Any]) -> float:
+    """Return the seconds for which the engine waits for a container to exit; 0 if unknown."""
+    match container:
+        case {"Config": {"StopTimeout": int(seconds)}}:
+            return _MAX_STOP_TIMEOUT if seconds < 0 else seconds
+    return 0.0
 
 
 def _choose_version(document: Any) -> str:

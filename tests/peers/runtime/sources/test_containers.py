@@ -458,6 +458,23 @@ async def test_a_paused_or_stopping_container_gets_no_calls(engine, autojump_clo
     assert "hunter2" not in caplog.text
 
 
+@pytest.mark.sockets
+@pytest.mark.parametrize(("seconds", "status"), [(None, "UP"), (600, "DOWN"), (-1, "DOWN")])
+async def test_a_stop_lasts_as_long_as_the_container_may_take(
+    engine, autojump_clock, seconds, status
+):
+    """A container that runs for longer has ignored a signal from `docker kill`."""
+    engine.running["b1"] = container()
+    engine.running["b1"]["Config"]["StopTimeout"] = seconds
+    await engine.start()
+    async with open_town() as town:
+        peer = await town.start(1, containers=f"unix://{engine.path}")
+        await until(lambda: peer.knows("orders"), 2)
+        engine.tell("kill", signal="15")
+        await trio.sleep(200)
+        assert peer.lookup("orders", all=True)[0].status == status
+
+
 @pytest.mark.parametrize(
     "value",
     [

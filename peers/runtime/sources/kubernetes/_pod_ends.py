@@ -36,6 +36,15 @@ class PodEnds:
         self._api = api
         self._previous: frozenset[Slice] = frozenset()
         self._has_failed: dict[str | None, bool] = {}  # by UID
+        self._terminating: set[tuple[str, str]] = set()
+
+    def note(self, piece: Slice) -> None:
+        """Note each version of a slice: a pod may terminate and vanish between two lists."""
+        self._terminating.update(
+            (piece.namespace, endpoint.name)
+            for endpoint in piece.endpoints
+            if endpoint.is_terminating
+        )
 
     async def inspect(self, slices: Collection[Slice]) -> None:
         """Read the pods that have vanished from the slices since `take_failed`."""
@@ -55,6 +64,7 @@ class PodEnds:
             for subject in pod.subjects
         ]
         self._previous, self._has_failed = frozenset(slices), {}
+        self._terminating.clear()
         return failed
 
     async def _read_phase(self, pod: _VanishedPod) -> None:
@@ -78,6 +88,9 @@ class PodEnds:
             if (present := pods.get((piece.namespace, piece.service))) is None:
                 continue
             for index, endpoint in enumerate(piece.endpoints):
-                if endpoint.name not in present and endpoint.why in ("", NOT_READY):
+                was_deleted = (
+                    endpoint.is_terminating or (piece.namespace, endpoint.name) in self._terminating
+                )
+                if endpoint.name not in present and not was_deleted:
                     subjects = [piece.offers(port)[index].subject for port in piece.ports]
                     yield _VanishedPod(piece.namespace, endpoint, subjects)

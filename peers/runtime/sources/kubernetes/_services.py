@@ -67,6 +67,11 @@ class SliceEndpoint(NamedTuple):
     uid: str | None = None
     """Of the pod; the next pod of a StatefulSet has the same name."""
 
+    @property
+    def is_terminating(self) -> bool:
+        """Whether it is out of service because its pod was deleted."""
+        return self.why not in ("", NOT_READY)
+
 
 @dataclass(frozen=True, eq=False, slots=True)
 class Slice:

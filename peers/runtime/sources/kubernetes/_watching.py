@@ -217,6 +217,7 @@ class KubernetesSource(RemoteSource):
         name = _name(piece)
         try:
             slices[name] = read_slice(piece, self._naming)
+            self._pod_ends.note(slices[name])
         except (AttributeError, IndexError, KeyError, TypeError) as error:
             extra = {"peer": self._peer, "about": name, "topic": self.name}
             logger.error("cannot read the slice %s: %r", name, error, extra=extra)

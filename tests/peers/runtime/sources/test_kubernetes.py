@@ -545,3 +545,16 @@ async def test_the_phase_of_a_vanished_pod_decides(
         api.put(piece("a"))
         await until(lambda: not peer.knows("orders"), 5)
         assert [loss.why for loss in peer.info().lost_services] == ["failed"] * is_lost
+
+
+@pytest.mark.sockets
+async def test_an_unready_pod_that_terminates_at_once_is_no_loss(api, nursery, autojump_clock):
+    """As when a Deployment in a crash loop is deleted: both changes arrive together."""
+    api.put(piece("a", endpoint(1, ready=False)))
+    async with open_town() as town:
+        peer, _ = await watch(town, api, nursery)
+        await until(lambda: peer.knows("orders") and api.watched(), 5)
+        api.put(piece("a", endpoint(1, ready=False, terminating=True)))
+        api.put(piece("a"))
+        await until(lambda: not peer.knows("orders"), 5)
+        assert not peer.info().lost_services

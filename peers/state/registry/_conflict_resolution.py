@@ -118,7 +118,8 @@ def shown_until(owner: Owner, record: Record) -> float:
     if owner.status is OwnerStatus.HERE or record.permanent:
         return inf
     if record.ttl_ms is None:
-        if owner.grace and record.source != "process":  # it returns from the owner's disk
+        # It returns from the owner's disk, or from its source.
+        if owner.grace and record.source != "process" and record.source not in owner.ended_sources:
             return owner.gone_at + owner.grace
         return 0.0  # it ended with the owner's process
     # The service has one TTL in which to send its heartbeats to another peer. An owner that leaves

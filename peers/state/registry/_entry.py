@@ -56,6 +56,8 @@ class Owner:
     """The number of its other instances; see _packed.py."""
     grace: float = 0.0
     """For how many seconds its instances stay listed after it has left to restart."""
+    ended_sources: frozenset[str] = frozenset()
+    """The sources that `grace` no longer covers, because a replica has since left for good."""
     dropped_ops: dict[str, tuple[InstanceKey, RemoteOp]] | None = None
     """By record key: remote ops that vanished with its previous run, until they are handed over."""
 

@@ -693,7 +693,7 @@ class Registry:
         changed = self.maintenances.changed() + self._view.outdated_owners()
         for name in (*judged, *changed, *self._view.returns.release(now)):
             self._view.reader.refresh(name, now)
-        self.sources.update()
+        self.sources.update(now)
 
     # An action may come before a tick that is due. Without this, it could find an instance whose
     # time is over, which would be gone after the action.

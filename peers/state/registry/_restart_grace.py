@@ -28,7 +28,7 @@ class RestartGraces:
     def apply(self, name: str, _key: str, value: bytes | None, _now: float) -> None:
         """As `Family.apply`."""
         owner = self._owners[name]
-        owner.grace = 0.0
+        owner.grace, owner.ended_sources = 0.0, frozenset()
         if owner.status is not OwnerStatus.HERE:
             self._late[name] = None
         if value is not None:

@@ -9,7 +9,7 @@ services then have the reason `source-stale`.
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from gossamer.gossip import Reason, encode
+from gossamer.gossip import Reason, Status, encode
 from gossamer.peers.model import OWN_SOURCES, Instance, SourceReplica, SourceState
 from gossamer.peers.state.records import (
     FORM,
@@ -84,11 +84,12 @@ class Sources:
         """Note that a member may have left or returned."""
         self._states.has_changed |= any((name, source) in self._states for source in OWN_SOURCES)
 
-    def update(self) -> None:
+    def update(self, now: float) -> None:
         """Bring the marks and the followers up to date; call it before lookups are committed."""
         if not self._states.has_changed:
             return
         self._states.has_changed = False
+        self._end_graces(now)
         stale = {key: _reason(*key) for key in self._find_stale()}
         for owner in {owner for owner, _ in stale.keys() ^ self._stale.keys()}:
             self._view.services.recheck(self._view.instances_of(owner))
@@ -104,7 +105,8 @@ class Sources:
             if (its_source, state.group) != (source, group) or name == self._mesh.name or not owner:
                 continue
             is_live = owner.status is OwnerStatus.HERE
-            is_listed = owner.status is not OwnerStatus.GONE or now < owner.gone_at + owner.grace
+            grace = 0.0 if source in owner.ended_sources else owner.grace
+            is_listed = owner.status is not OwnerStatus.GONE or now < owner.gone_at + grace
             replicas.append(
                 SourceReplica(name, state.version, state.is_current, is_live, is_listed)
             )
@@ -174,6 +176,19 @@ class Sources:
         if entry is None or record is None or record.source != source or entry.has_ended(record):
             return None
         return record
+
+    def _end_graces(self, now: float) -> None:
+        """A replica that leaves without a grace also ends those of the replicas stopped before."""
+        for (name, source), state in self._states.items():
+            leaver, member = self._view.owner(name), self._mesh.members.get(name)
+            has_left = member is not None and member.status is Status.LEFT
+            if leaver is None or leaver.grace or not has_left or not state.version:
+                continue
+            for replica in self.replicas(source, state.group, now):
+                owner = self._view.owner(replica.peer)
+                if owner and owner.grace and replica.is_listed and owner.gone_at < leaver.gone_at:
+                    owner.ended_sources |= {source}
+                    self._view.reader.refresh(owner.name, now)
 
     def _find_stale(self) -> Iterator[tuple[str, str]]:
         for (owner, source), state in self._states.items():

@@ -156,6 +156,17 @@ class World:
         replica.watches.clear()
         await replica.start()
 
+    async def leave(self):
+        """The last replica takes all instances along, although others are in their grace."""
+        await self.change_pod()
+        await self.roll()
+        first, last = self.replicas.values()
+        await first.peer.leave()
+        await trio.sleep(SETTLED)
+        assert shown(self.observer) == self.truth()
+        await last.peer.leave()
+        await until(lambda: not shown(self.observer), 1)
+
     async def check(self):
         """Wait for the newest list, and then see that no older one returns."""
         for _ in range(self.rng.choice([2, 12, 25])):
@@ -211,6 +222,7 @@ async def test_lookups_equal_the_newest_list_of_any_replica(
             replica.cut(None)
         await trio.sleep(NOTICED + 10)
         await world.check()
+        await world.leave()
 
 
 class Host:

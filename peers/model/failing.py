@@ -127,7 +127,7 @@ class FailingRule:
         self._harmless_streak = 0.0
         self._successes_in_a_row = 0
         # Since the last success: the start of the silence, and the latest failures.
-        self._silent_since: float | None = None
+        self._silent_since = inf
         self._failed_at = deque[float](maxlen=_FAILURES)
         self._callers: set[str] = set()
         self._reason = _STUCK
@@ -167,17 +167,17 @@ class FailingRule:
 
     def _note_failures(self, now: float, counts: Counts) -> None:
         failures = counts.failed + counts.stuck
+        if failures or counts.is_blocked:
+            self._silent_since = min(now, self._silent_since)
+            self._reason = _FAILED if counts.failed >= max(counts.stuck, 1) else _STUCK
         if not failures:
             return
-        if self._silent_since is None:
-            self._silent_since = now
         self._streak += failures
         if self._streak >= _FAILURES:
             self._most_fail_until = now + _FAILURE_WINDOW
         self._failed_at.extend(repeat(now, min(failures, _FAILURES)))
         if len(self._callers) < 2:
             self._callers |= counts.callers
-        self._reason = _FAILED if counts.failed >= counts.stuck else _STUCK
 
     def _next_mark(self, now: float) -> Mark | None:
         # Requests that were in flight when the last mark began say nothing new.
@@ -185,7 +185,7 @@ class FailingRule:
         while self._failed_at and self._failed_at[0] < now - window:
             self._failed_at.popleft()
         needed = _FAILURES_AFTER_MARK if self._lease else _FAILURES
-        is_silent = self._silent_since is not None and now - self._silent_since >= _SILENCE
+        is_silent = now - self._silent_since >= _SILENCE
         is_blocked = now - self._blocked_since >= _SILENCE
         is_unusual = self._streak >= _STREAK_FACTOR * self._harmless_streak
         if not (is_silent and (is_blocked or (is_unusual and len(self._failed_at) >= needed))):

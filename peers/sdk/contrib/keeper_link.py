@@ -226,6 +226,8 @@ class KeeperLink:
             self._hello = self._hello._replace(decisions=decisions)
         elif kind == "release":
             self.is_drained = value
+        elif kind == "ping":
+            send(link, "pong")
         elif kind == "check":
             threading.Thread(target=self._run_check, args=(link, value), daemon=True).start()
         elif kind in {"end", "refused"}:

@@ -32,6 +32,8 @@ _JOIN_TIMEOUT = 10.0
 _INHERIT_TIMEOUT = 5.0
 # In seconds: a worker that is replaced faster causes no mark, since its requests only wait briefly.
 _WORKER_GAP = 0.5
+# In seconds: how often a worker is pinged, and how long it may take to respond.
+_PING_INTERVAL = 1.0
 _BEST_FIRST = ("passing", "warning", "critical")
 
 
@@ -53,12 +55,28 @@ class Worker:
         """Those that the keeper has not judged yet."""
         self.has_responded = False
         """Whether it has served a request, which it may do before it has the registry."""
+        self.pinged_at = -inf
+        self.owes_pong = False
 
     @property
     def can_serve(self) -> bool:
         """Whether it has loaded the application, and is not about to exit."""
         is_loaded = self.loaded_at < inf or self.has_responded
         return is_loaded and not (self.is_released or self.is_exiting)
+
+    def take_counts(self, now: float) -> Counts:
+        """Return its counts since the last call; it is blocked too while it ignores a ping.
+
+        A worker cannot report that it is stopped, or that a handler keeps the GIL.
+        """
+        counts, self.counts = self.counts, Counts(is_blocked=self.counts.is_blocked)
+        if now - self.pinged_at < _PING_INTERVAL:
+            return counts
+        if self.owes_pong:
+            return counts._replace(is_blocked=True)
+        self.pinged_at, self.owes_pong = now, True
+        send(self.link, "ping")
+        return counts
 
 
 @dataclass(frozen=True)
@@ -184,9 +202,8 @@ class KeptService:
         """Decide from the workers' counts whether the server is failing; it does not block."""
         with self._changed:
             serving = [worker for worker in self.workers if worker.can_serve]
-            counts = add_counts(worker.counts for worker in serving)
-            for worker in self.workers:
-                worker.counts = Counts(is_blocked=worker.counts.is_blocked)
+            taken = {worker: worker.take_counts(now) for worker in self.workers}
+            counts = add_counts(taken[worker] for worker in serving)
         if serving:
             self._had_worker_at = now
         mark = self._rule.update(now, counts, has_worker=now - self._had_worker_at < _WORKER_GAP)
@@ -202,6 +219,8 @@ class KeptService:
                 total = add_counts((worker.counts, value))
                 worker.counts = total._replace(is_blocked=value.is_blocked)
                 worker.has_responded |= bool(value.succeeded)
+        elif kind == "pong":
+            worker.owes_pong = False
         elif kind == "signalled":
             worker.signalled_at = time.monotonic()
         elif kind == "exiting":

@@ -68,6 +68,7 @@ def test_a_server_is_blocked_only_if_all_its_workers_are():
     blocked = Counts(stuck=1, is_blocked=True)
     assert not marked_periods(lambda now, _: add_counts([blocked, Counts()]), 2.25)
     assert marked_periods(lambda now, _: blocked._replace(stuck=now == 0), 10) == [(2, 8)]
+    assert marked_periods(lambda *_: Counts(is_blocked=True), 10) == [(2, 8)]
 
 
 def test_a_second_caller_confirms_a_mark():

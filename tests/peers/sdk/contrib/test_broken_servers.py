@@ -181,6 +181,18 @@ def test_a_server_without_a_loaded_worker_is_failing(name, peer, tmp_path):
 
 
 @outside_ci
+def test_a_server_whose_worker_is_frozen_is_failing(peer, tmp_path):
+    with open_shop("flask", peer, tmp_path) as shop:
+        worker = shop.get()[0]
+        os.kill(worker, signal.SIGSTOP)
+        try:
+            eventually(lambda: "stuck" in shop.reason, 20)
+        finally:
+            os.kill(worker, signal.SIGCONT)
+        shop.call_until(lambda: not shop.reason)
+
+
+@outside_ci
 @pytest.mark.parametrize("name", ["fastapi workers", "flask"])
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM, signal.SIGINT])
 def test_only_a_killed_server_is_lost(name, number, peer, tmp_path):

@@ -281,7 +281,11 @@ class _Case:
                 write = each.value, each.start, end, each.life, is_sure, is_safe, each.address
                 was_set_back = any(x.clock_step < 0 and x.start < end for x in self._rounds)
                 is_unordered = was_set_back and (during.cut or during.clock_step)
-                writes.append(_Write(*write, during.end - each.end if is_unordered else SKEW))
+                written = _Write(*write, during.end - each.end if is_unordered else SKEW)
+                # A peer that starts empty behind a partition does not know the earlier stamps.
+                life = self._lives[each.life]
+                is_blind = during.cut and life.began >= during.start and not life.from_disk
+                writes.append(_optional(written) if was_set_back and is_blind else written)
         return writes
 
     def _removal(self, removal: _Write) -> _Write:

@@ -172,6 +172,17 @@ def test_a_lease_that_expired_in_a_partition_may_return_with_earlier_values(but)
     assert bool(story.broken()) == (but is not None)
 
 
+@pytest.mark.parametrize("but", [None, "no cut", "no step", "with its disk"])
+def test_after_a_step_back_the_write_of_an_empty_peer_in_a_partition_may_lose(but):
+    story = Story("key")
+    story.history.rounds[0].clock_step = 0 if but == "no step" else -600
+    story.round.cut = but != "no cut"
+    story.restart(15, "b", lose_disk=but != "with its disk")
+    story.ask(20, "b2", "write", "v2")
+    story.round.final = [story.answer(49, "a", "v1")]
+    assert bool(story.broken()) == (but is not None)
+
+
 def test_a_peer_shows_no_instance_that_it_has_deregistered():
     story = Story("plain")
     story.ask(20, "b", "deregister")

@@ -185,7 +185,7 @@ def test_an_old_process_stays_the_older_one_at_a_peer_that_does_not_know_it(mesh
     assert shown(mesh) == {NEW}
 
 
-@pytest.mark.parametrize("route", ["a", "abc"])
+@pytest.mark.parametrize("route", ["ba", "bca"])
 def test_a_registration_that_did_not_know_its_standby_must_be_repeated(mesh, route):
     mesh.cut("b", "ac")
     new = Service(mesh, NEW, "a", "a")

@@ -24,7 +24,7 @@ from typing import NamedTuple
 
 from gossamer.gossip import BoundedMap
 from gossamer.peers.model import Unavailable
-from gossamer.peers.state.records import Deadlines, SharedClock
+from gossamer.peers.state.records import REACH_MS, Deadlines, SharedClock
 
 from ._keyspace import Keyspace
 from ._last_writer_wins import Writes
@@ -36,8 +36,6 @@ _SPREAD_MS = 60_000
 # In milliseconds: the same step differs this much between peers.
 _SAME_STEP_MS = 1000
 _ARRIVALS_LIMIT = 4096
-# In milliseconds: a new stamp may be this far ahead of the mesh's time.
-_AHEAD_MS = 5000
 # In seconds: the extra delay of each further peer that stands in.
 _STAND_IN_DELAY = 0.5
 
@@ -143,7 +141,7 @@ def _predates(step_ms: int, history: Writes, time_ms: int) -> bool:
     if len(history) > 1 and history[1].written_ms == written_ms:
         return False  # it may follow the earlier write's stamp, and not a clock
     if step_ms < 0:
-        return written_ms > time_ms + _AHEAD_MS
+        return written_ms > time_ms + REACH_MS
     return written_ms <= time_ms - step_ms + _SAME_STEP_MS
 
 

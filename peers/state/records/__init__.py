@@ -108,6 +108,7 @@ from ._replication_protocol import (
     StateFromDisk as StateFromDisk,
 )
 from ._stamps import (
+    REACH_MS as REACH_MS,
     SharedClock as SharedClock,
     Stamps as Stamps,
     corrected_moment as corrected_moment,

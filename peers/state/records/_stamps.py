@@ -52,7 +52,7 @@ class SharedClock(Protocol):
 # partition and the clock of one host is minutes ahead.
 # So stamps follow the mesh's time, and a stamp from another peer moves them at most this far ahead.
 # A change that follows a known one has a higher stamp in any case.
-_REACH_MS = 5000
+REACH_MS = 5000
 # If the clock is not ahead of a known stamp, a call leaves this much room for the stamps that peers
 # derive from that one. Each takeover or tie break needs one.
 _ROOM = 64
@@ -64,21 +64,21 @@ class Stamps:
     def __init__(self, clock: SharedClock) -> None:
         self._clock = clock
         self._time = 0
-        self._stamps = HybridClock(_REACH_MS)
+        self._stamps = HybridClock(REACH_MS)
 
     def next(self, known: int, now: float) -> int:
         """Return a stamp above `known`, the highest stamp of what is changed."""
         return min(max(self._stamps.next(self._read(now)), known + _ROOM), STAMP_LIMIT)
 
     def observe(self, stamp: int, now: float) -> None:
-        """Handle a stamp of another peer: later stamps are above it, within `_REACH_MS`."""
+        """Handle a stamp of another peer: later stamps are above it, within `REACH_MS`."""
         self._stamps.observe(stamp, self._read(now))
 
     def _read(self, now: float) -> int:
         time = self._clock.time(now)
-        if time < self._time - _REACH_MS:
+        if time < self._time - REACH_MS:
             # This peer's clock was wrong before it joined the mesh; its stamps must not stay ahead.
-            self._stamps = HybridClock(_REACH_MS)
+            self._stamps = HybridClock(REACH_MS)
         self._time = time
         return time
 

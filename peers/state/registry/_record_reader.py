@@ -328,6 +328,7 @@ class InstanceRecords:
             if is_alone and (packed := self._packed.pack(subject, of, key, record, now)):
                 self._show(subject, packed)
                 return
+            self._tombstones.note_record(subject, record, now)
             self._admit(self._entries.setdefault(subject, Entry()), owner, record)
             of.stamps[subject] = record.stamp
         self._touch(subject, now)

@@ -30,6 +30,7 @@ from gossamer.peers.model import (
     check_override_status,
 )
 from gossamer.peers.state.records import (
+    REACH_MS,
     InstanceKey,
     NoopDecisions,
     NoopKind,
@@ -145,6 +146,22 @@ class InstanceTombstones:
         _forget_old(self._last, now)
         if self._last.keep(subject, last) is not None:
             self.leases_forgotten += 1
+
+    def note_record(self, subject: InstanceKey, record: Record, now: float) -> None:
+        """Forget the ends that a record has followed, although their stamps are higher.
+
+        After the mesh's time was set back, remembered stamps are in the future. A peer that has
+        started since does not know them, and gives a new registration a lower one.
+        """
+        endings = self._ended.get(subject)
+        if endings is None:
+            return  # the usual case
+        clock = self._mesh.clock
+        ended_ms = clock.time(endings.kept_until - self._kept_for)
+        future_ms = clock.time(now) + REACH_MS
+        if ended_ms < written_at(record.stamp) <= future_ms < written_at(self.highest(subject)):
+            del self._ended[subject]
+            self._last.pop(subject, None)
 
     def missed_by(self, subject: InstanceKey, record: Record) -> LastRecord | None:
         """Return the expired record of the service that now sends heartbeats for `record`."""

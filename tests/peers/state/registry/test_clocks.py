@@ -251,3 +251,18 @@ def test_a_repeated_registration_loses_to_a_change_after_the_time_was_set_back()
     mesh["b"].registry.deregister("orders", "one", mesh.now)
     mesh.run(1.0)
     assert not any(peer.ids() for peer in mesh.peers.values())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("ttl", [None, 60])
+def test_a_new_peer_can_register_what_ended_before_the_clocks_were_set_back(ttl) -> None:
+    mesh = InstantMesh("a", "b", "c")
+    mesh["a"].register(ttl=ttl)
+    mesh["b"].registry.deregister("orders", "one", mesh.now)
+    mesh.run(1.0)
+    for peer in mesh.peers.values():
+        peer.skew = -10 * MINUTE
+    mesh.run(20.0)
+    mesh.start("d", skew=-10 * MINUTE).register(ttl=ttl)
+    mesh.run(5.0)
+    assert [peer.ids() for peer in mesh.peers.values()] == [["one"]] * 4

@@ -26,6 +26,8 @@ from gossamer.cli.common.output import (
 from gossamer.cli.common.readiness import require_all_keys
 from gossamer.peers.inputs import BadText, Json, parse_json, routes
 
+_GZIP_MAGIC = b"\x1f\x8b"
+
 prefix_argument = click.argument(
     "prefix", default="", metavar="[PREFIX]", shell_complete=suggest_keys
 )
@@ -209,12 +211,7 @@ def _import_key(client: PeerClient, item: Json, securing: dict[str, object]) -> 
 
 def _read_export(file: BinaryIO) -> list[Json]:
     """Return the keys of an export of `gossamer` or `consul`, each with its value as `data`."""
-    from gossamer.peers.fronts.consul.codec import value_type
-
-    try:
-        document = parse_json(file.read())
-    except BadText as error:
-        raise UserError(f"{file.name} {error}; nothing was written.") from None
+    document = _read_json(file)
     entries = document.get("items") if isinstance(document, dict) else document
     if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
         raise UserError(
@@ -223,28 +220,48 @@ def _read_export(file: BinaryIO) -> list[Json]:
         )
     # Consul's HTTP API writes the names with capitals.
     items = [{name.lower(): value for name, value in entry.items()} for entry in entries]
-    for place, item in enumerate(items, start=1):
-        key = item.get("key")
+    for position, item in enumerate(items, start=1):
         try:
-            if not key or not isinstance(key, str):
-                raise ValueError("it has no key")
-            if "flags" in item:  # from Consul
-                value = item.get("value")
-                item |= {"value": "" if value is None else value, "encoding": "base64"}
-            elif entries is document and "encoding" not in item:
-                raise ValueError('it needs an "encoding", which is utf-8 or base64')
-            item["data"] = decode_value(item)
-            if "flags" in item:
-                if type(item["flags"]) is not int:
-                    raise ValueError("its flags must be an integer")
-                item["content_type"] = value_type(item["data"], item["flags"])
-            _seconds_left(item)
+            _decode_item(item, needs_encoding=entries is document)
         except ValueError as error:
             raise UserError(
-                f"Key {place}, {key}, cannot be read: {error}; nothing was written."
+                f"Key {position}, {item.get('key')}, cannot be read: {error}; nothing was written."
             ) from None
     # Consul exports folders as keys without a value.
     return [item for item in items if item["data"] or "flags" not in item or item["key"][-1] != "/"]
+
+
+def _read_json(file: BinaryIO) -> object:
+    content = file.read()
+    if content.startswith(_GZIP_MAGIC):
+        raise UserError(
+            f"{file.name} is compressed; nothing was written. Decompress an export first, or merge"
+            " a snapshot with 'gossamer snapshot restore FILE --merge'."
+        )
+    try:
+        return parse_json(content)
+    except BadText as error:
+        raise UserError(f"{file.name} {error}; nothing was written.") from None
+
+
+def _decode_item(item: Json, *, needs_encoding: bool) -> None:
+    """Add `data` to an item, and a content type to one of Consul; raises `ValueError`."""
+    from gossamer.peers.fronts.consul.codec import value_type
+
+    key = item.get("key")
+    if not key or not isinstance(key, str):
+        raise ValueError("it has no key")
+    if "flags" in item:  # from Consul
+        value = item.get("value")
+        item |= {"value": "" if value is None else value, "encoding": "base64"}
+    elif needs_encoding and "encoding" not in item:
+        raise ValueError('it needs an "encoding", which is utf-8 or base64')
+    item["data"] = decode_value(item)
+    if "flags" in item:
+        if type(item["flags"]) is not int:
+            raise ValueError("its flags must be an integer")
+        item["content_type"] = value_type(item["data"], item["flags"])
+    _seconds_left(item)
 
 
 def decode_value(item: Json) -> bytes:

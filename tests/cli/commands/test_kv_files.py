@@ -1,5 +1,6 @@
 """The files that `gossamer kv` reads, without a peer."""
 
+import gzip
 import json
 from pathlib import Path
 from typing import Any
@@ -102,6 +103,13 @@ def test_a_comma_too_many_is_named_with_its_line(tmp_path: Path) -> None:
     """People often leave a comma behind when they edit an export."""
     with pytest.raises(UserError, match=r"not JSON: there is a comma .* \(at line 5\)"):
         read(tmp_path / "kv.json", CONSUL.replace("}\n]", "},\n]"))
+
+
+def test_a_snapshot_is_not_mistaken_for_an_export_in_another_encoding(tmp_path: Path) -> None:
+    (tmp_path / "a.snap").write_bytes(gzip.compress(b"{}"))
+    result = CliRunner().invoke(kv, ["import", str(tmp_path / "a.snap")])
+    assert result.exit_code == 2
+    assert "gossamer snapshot restore FILE --merge" in result.output
 
 
 def test_a_file_that_is_too_large_for_a_value_is_refused_at_once(tmp_path: Path) -> None:

@@ -30,7 +30,7 @@ def assumptions(scenario: Scenario, layout: Layout) -> list[str]:
     if names := list(dict.fromkeys(unplaced)):
         key = "zone" if scenario.zones else "host"
         lines.append(f"no {key}'s fault hits the external instances of {listed(names)}; set {key}")
-    return lines
+    return [*lines, *layout.lookalikes()]
 
 
 def _client(caller: ServiceCaller) -> str:

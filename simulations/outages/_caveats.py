@@ -9,8 +9,9 @@ from ._trials import MAX_LEASE, Trial, TrialPlanner
 
 
 def warnings(planner: TrialPlanner) -> Iterator[str]:
-    """Yield the single points of failure that need no run."""
+    """Yield the weaknesses that the file shows without a run, such as single points of failure."""
     layout = planner.layout
+    yield from layout.lookalikes()
     by_owner: dict[str, list[str]] = {}
     for service, owner in planner.single_owners().items():
         by_owner.setdefault(owner, []).append(service)

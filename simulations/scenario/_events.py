@@ -392,9 +392,13 @@ def _check_groups(table: Table, event: Event, mesh: PlannedMesh, later: int) -> 
             groups = (who, to)
         case action:
             groups = (action.who,)
-    peerless = {name for group in groups for name in group if name in mesh.sites} - mesh.hosts
-    if affects_hosts(event.action) and (peerless := peerless.difference(mesh.blocks)):
+    sites = {name for group in groups for name in group if name in mesh.sites}
+    peerless = sites.difference(mesh.hosts, mesh.blocks)
+    if peerless and affects_hosts(event.action):
         groups = tuple(tuple(name for name in group if name not in peerless) for group in groups)
+    elif peerless and isinstance(event.action, CrashAction | PauseAction):
+        site = shown(min(peerless, key=str))
+        raise table.error(key, f"{site} has no peer: add host = true to hit its programs")
     elif isinstance(event.action, CutAction) and mesh.peers + later < 2:
         raise table.error(key, "one peer cannot be cut from itself: give two peers", ("peers",))
     paths = []

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from random import Random
 from typing import NamedTuple
+from unicodedata import normalize
 
 from ._groups import all_peer_zones, named_groups, peer_hosts, resolve
 from ._model import Group, NamedService, Scenario, ServiceCaller
@@ -108,6 +109,16 @@ class Layout:
         place = self.place(service, self.owners(service)[0])
         return bool(self.zone(place) if self._scenario.zones else self.name(place))
 
+    def lookalikes(self) -> Iterator[str]:
+        """Yield a warning for each site without a peer that looks like a mistyped one with a peer.
+
+        Names are case-sensitive, so the faults of the other site would miss its programs.
+        """
+        known = {_loosely(name): name for name in (*self.zones, *self._peer_at) if name}
+        for site in sorted(self.peerless):
+            if meant := known.get(_loosely(site)):
+                yield f"{site!r} has no peer, and no fault of {meant!r} hits it; check its spelling"
+
     def zone(self, place: int) -> str:
         """Return the zone of a place; empty if it has none, or if that is unknown."""
         return self.zones[place] if place < len(self.zones) else self.peerless_hosts[place].zone
@@ -161,6 +172,10 @@ class Layout:
         """Return the initial peers of a group, in the order of its items."""
         rng = Random(f"{self._scenario.seed} fallback")
         return list(dict.fromkeys(peer for item in group for peer in self.select((item,), rng)))
+
+
+def _loosely(name: str) -> str:
+    return normalize("NFKC", name).casefold().strip(" .")
 
 
 def _is_remote(program: Program) -> bool:

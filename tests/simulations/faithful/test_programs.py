@@ -55,6 +55,24 @@ def test_a_host_without_a_peer_is_a_group_and_relays_no_gossip():
     assert "no zone's fault hits the external instances of cart" in report.assumptions[-1]
 
 
+@pytest.mark.parametrize(
+    ("site", "meant"),
+    [('zone = "B"', "b"), ('zone = "b "', "b"), ('host = "B1."', "b1"), ('zone = "d"', None)],
+)
+def test_a_site_that_looks_like_one_with_a_peer_is_reported(site, meant):
+    report = run(f"{AT_A1}, permanent = true, external = true, {site}", duration=1)
+
+    warnings = [line for line in report.assumptions if "check its spelling" in line]
+    assert [f"no fault of {meant!r}" in line for line in warnings] == ([True] if meant else [])
+
+
+@pytest.mark.parametrize("action", ["crash", "pause"])
+def test_a_fault_of_a_host_without_a_peer_needs_the_host_flag(action):
+    service = f'{AT_A1}, permanent = true, external = true, host = "db"'
+    with pytest.raises(ScenarioError, match="'db' has no peer: add host = true"):
+        run(service, f'at = 2, for = 5, {action} = "db"')
+
+
 @pytest.mark.parametrize("event", ['at = 1, for = 30, cut = ["a", "rest"]', 'at = 1, crash = "a1"'])
 @pytest.mark.parametrize(("fallback", "fails"), [("[]", True), ('"c1"', False), ("", False)])
 def test_heartbeats_cross_the_network_to_the_peers_that_a_program_knows(event, fallback, fails):

@@ -17,10 +17,12 @@ _VALUE = re.compile(
     | jdbc:oracle:\w+:\w+/
     | -----BEGIN[ ][A-Z ]*PRIVATE
     | \b[Bb]earer[ ](?!auth)[\w+/.~-]{12}
+    | \bToken[ ](?=[a-z]*\d)\w{16}
+    | \$(?:2[aby]|[56y]|argon2\w+)\$[^\s]{20}  # the hash of a password
     | \bBasic[ ](?![A-Z]?[a-z]+\b)[\w+/]{8}
     | \beyJ[\w-]{8}                         # JSON in Base64, as in a JWT
     | \b(?:AKIA|ASIA)[A-Z0-9]{16}
-    | \b(?:gh[pousr]_|github_pat_|glpat-|xox[a-z]-|[sr]k_(?:live|test)_|hv[sb]\.|AIza)[\w-]{8}
+    | \b(?:gh[pousr]_|github_pat_|glpat-|xox[a-z]-|[sr]k_(?:live|test)_|hv[sb]\.|SG\.|AIza)[\w-]{8}
     | \bsk-[\w-]{20}
     | hooks\.slack\.com/|/api/webhooks/
     """,
@@ -28,6 +30,8 @@ _VALUE = re.compile(
 )
 # The name of a field in JSON, YAML, a query or a connection string.
 _FIELD = re.compile(r"""(?<![\w.-])(?<!//)([\w.-]+)["']?\s*[:=](?!//|\d{1,5}(?:[/,]|$))""")
+# The name of a command-line option with a value, or of an XML element.
+_OPTION = re.compile(r"(?:(?<!\S)--|<)([\w-]+)(?:>| (?!-))")
 _SIGNATURES = {"sig", "signature", "x-amz-signature"}
 _TOKEN = re.compile(r"[A-Za-z0-9+/_-]{24,}")
 _READABLE = re.compile(r"[0-9a-f]{7,}|[A-Z][a-z]{3,}|[a-z]{4,}|[/_-]")
@@ -46,11 +50,10 @@ def is_secret_value(value: str) -> bool:
     Hexadecimal text does not: it is usually a commit, a digest or a UUID.
     """
     value = value[:METADATA_VALUE_LENGTH]  # a longer one cannot be published anyway
+    names = _FIELD.findall(value) + _OPTION.findall(value)
     return (
         _VALUE.search(value) is not None
-        or any(
-            is_secret_name(name) or name.lower() in _SIGNATURES for name in _FIELD.findall(value)
-        )
+        or any(is_secret_name(name) or name.lower() in _SIGNATURES for name in names)
         or any(map(_is_random, _TOKEN.findall(value)))
     )
 

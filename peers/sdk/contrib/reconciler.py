@@ -34,6 +34,7 @@ from gossamer.peers.model import (
     Registration,
     TooLarge,
     Unavailable,
+    own_override,
 )
 from gossamer.peers.model.failing import MAX_LEASE, Mark
 from gossamer.peers.system.log import logger
@@ -367,7 +368,7 @@ class Reconciler:
             address = fields.get("address") or self.instance.address
             instance_id = fields.get("id") or self._spec.id_at(address)
             with suppress(NotFound):
-                if peer.find(self._spec.name, instance_id).override:
+                if own_override(peer.find(self._spec.name, instance_id)):
                     return  # the registry keeps it
         instance = self._publish(peer, {**fields, "status": override.status})
         service, instance_id = instance.service, instance.id

@@ -26,7 +26,7 @@ annotations:
 {{- $spec := dict "enableServiceLinks" false "automountServiceAccountToken" false -}}
 {{- $_ := set $spec "securityContext" $values.podSecurityContext -}}
 {{- with $values.imagePullSecrets }}{{ $_ := set $spec "imagePullSecrets" . }}{{ end -}}
-{{- if .values.podSpec.hostNetwork }}{{ $_ := set $spec "dnsPolicy" "ClusterFirstWithHostNet" }}{{ end -}}
+{{- if (.values.podSpec).hostNetwork }}{{ $_ := set $spec "dnsPolicy" "ClusterFirstWithHostNet" }}{{ end -}}
 {{- range $fields := list .fields .values.podSpec -}}
 {{- range $key, $value := $fields }}{{ $_ := set $spec $key $value }}{{ end -}}
 {{- end -}}

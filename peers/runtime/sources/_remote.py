@@ -3,7 +3,7 @@
 import json
 import ssl
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from email.utils import parsedate_to_datetime
 from time import time
@@ -14,7 +14,7 @@ import h11
 import trio
 
 from gossamer.gossip import Backoff
-from gossamer.peers.model import FailingComponent, format_address
+from gossamer.peers.model import FailingComponent, Instance, format_address
 from gossamer.peers.model.api import Metric, SourceCatalog
 from gossamer.peers.system.http_client import HttpExchange, encode_request
 from gossamer.peers.system.log import logger
@@ -274,6 +274,10 @@ class RemoteSource(ABC):
     def _relist(self) -> None:
         """Read the whole list soon, but not during a pause after an error."""
 
+    async def _find_failed(self, _ended: Sequence[Instance], /) -> Sequence[Instance]:
+        """Return the instances that have failed, of those that ended before this peer saw them."""
+        return ()
+
     def _group(self) -> str:
         """Return the `SourceState.group`."""
         return ""
@@ -286,7 +290,7 @@ class RemoteSource(ABC):
     ) -> None:
         """Register the services until cancelled; it has started before the API has answered."""
         self._reconciler = reconciler = RemoteReconciler(
-            catalog, self.name, peer=self._peer, relist=self._relist
+            catalog, self.name, peer=self._peer, relist=self._relist, find_failed=self._find_failed
         )
         reconciler.group = self._group()
         async with trio.open_nursery() as nursery:

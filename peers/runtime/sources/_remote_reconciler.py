@@ -10,7 +10,7 @@ A connection can die unnoticed, so even a source that seems current may have an 
 - Departed replicas cannot do that, so the others deregister what only those still have.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from math import inf
 
@@ -35,12 +35,22 @@ class RemoteReconciler(Reconciler):
     """Keeps the instances of a remote source in step with the newest list that a replica has."""
 
     def __init__(
-        self, catalog: SourceCatalog, source: str, *, peer: str, relist: Callable[[], object]
+        self,
+        catalog: SourceCatalog,
+        source: str,
+        *,
+        peer: str,
+        relist: Callable[[], object],
+        find_failed: Callable[[Sequence[Instance]], Awaitable[Sequence[Instance]]],
     ) -> None:
-        """`relist` asks the source to read its whole list soon."""
+        """`relist` asks the source to read its whole list soon.
+
+        `find_failed` returns those of a departed replica's instances that have ended unasked.
+        """
         super().__init__(catalog, source, peer=peer)
         self._link = catalog._source_link(source)
         self._relist = relist
+        self._find_failed = find_failed
         self.group = ""
         """As in `SourceState`."""
         self.is_ready = False
@@ -202,7 +212,17 @@ class RemoteReconciler(Reconciler):
             return
         self._swept = obsolete
         for replica in obsolete:
-            for subject in self._link.subjects(replica.peer):
-                if (instance := self._link.leftover(replica.peer, subject)) is not None:
-                    await self._end(instance)
-                await self._take_turns(LOOKED_AT)
+            await self._end_leftovers(replica.peer)
+
+    async def _end_leftovers(self, replica: str) -> None:
+        leftovers = {}
+        for subject in self._link.subjects(replica):
+            if (instance := self._link.leftover(replica, subject)) is not None:
+                leftovers[subject] = instance
+            await self._take_turns(LOOKED_AT)
+        failed = await self._find_failed([*leftovers.values()]) if leftovers else ()
+        for subject, instance in leftovers.items():
+            # The replica may have returned meanwhile, with a new list.
+            present = self._link.leftover(replica, subject)
+            if present is not None and present.stamp == instance.stamp:
+                await self._end(instance, failed=instance in failed)

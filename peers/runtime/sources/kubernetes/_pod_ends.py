@@ -6,7 +6,7 @@ was not ready.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from typing import NamedTuple
@@ -14,9 +14,10 @@ from urllib.parse import quote
 
 import trio
 
+from gossamer.peers.model import Instance
 from gossamer.peers.runtime.sources import Api, ApiUnavailable, Subject
 
-from ._services import NOT_READY, Slice, SliceEndpoint
+from ._services import NOT_READY, Slice, SliceEndpoint, pod_of
 
 # The removal of the instances waits for the pods: at most this many, for this many seconds.
 _MAX_REQUESTS = 20
@@ -27,6 +28,11 @@ class _VanishedPod(NamedTuple):
     namespace: str
     endpoint: SliceEndpoint
     subjects: list[Subject]
+
+
+class _Phase(NamedTuple):
+    uid: str
+    has_failed: bool
 
 
 class PodEnds:
@@ -48,12 +54,18 @@ class PodEnds:
 
     async def inspect(self, slices: Collection[Slice]) -> None:
         """Read the pods that have vanished from the slices since `take_failed`."""
-        pods = {pod.endpoint.uid: pod for pod in self._vanished(slices) if pod.endpoint.uid}
-        if pods:
-            with trio.move_on_after(_TIMEOUT):
-                async with trio.open_nursery() as nursery:
-                    for pod in islice(pods.values(), _MAX_REQUESTS):
-                        nursery.start_soon(self._read_phase, pod)
+        pods = [pod for pod in self._vanished(slices) if pod.endpoint.uid]
+        phases = await self._read_phases((pod.namespace, pod.endpoint.name) for pod in pods)
+        for pod in pods:
+            phase = phases.get((pod.namespace, pod.endpoint.name))
+            if phase is not None and phase.uid == pod.endpoint.uid:
+                self._has_failed[phase.uid] = phase.has_failed
+
+    async def find_failed(self, instances: Sequence[Instance]) -> list[Instance]:
+        """Return the instances whose pods have failed."""
+        phases = await self._read_phases(map(pod_of, instances))
+        failed = {pod for pod, phase in phases.items() if phase.has_failed}
+        return [instance for instance in instances if pod_of(instance) in failed]
 
     def take_failed(self, slices: Collection[Slice]) -> list[Subject]:
         """Return the instances of the pods that have failed since the last call."""
@@ -67,14 +79,24 @@ class PodEnds:
         self._terminating.clear()
         return failed
 
-    async def _read_phase(self, pod: _VanishedPod) -> None:
-        path = f"/api/v1/namespaces/{quote(pod.namespace)}/pods/{quote(pod.endpoint.name)}"
-        with suppress(ApiUnavailable):  # it is gone, or the account may not read pods
-            match await self._api.get(path):
-                case {"metadata": {"deletionTimestamp": str()}}:
-                    pass  # any phase may be the result of the deletion
-                case {"metadata": {"uid": pod.endpoint.uid}, "status": {"phase": phase}}:
-                    self._has_failed[pod.endpoint.uid] = phase == "Failed"
+    async def _read_phases(self, pods: Iterable[tuple[str, str]]) -> dict[tuple[str, str], _Phase]:
+        """Return the phases by namespace and name, as far as they can be read quickly."""
+        phases = {}
+
+        async def read(namespace: str, name: str) -> None:
+            path = f"/api/v1/namespaces/{quote(namespace)}/pods/{quote(name)}"
+            with suppress(ApiUnavailable):  # it is gone, or the account may not read pods
+                match await self._api.get(path):
+                    case {"metadata": {"deletionTimestamp": str()}}:
+                        pass  # any phase may be the result of the deletion
+                    case {"metadata": {"uid": str(uid)}, "status": {"phase": phase}}:
+                        phases[namespace, name] = _Phase(uid, phase == "Failed")
+
+        with trio.move_on_after(_TIMEOUT):
+            async with trio.open_nursery() as nursery:
+                for pod in islice(dict.fromkeys(pods), _MAX_REQUESTS):
+                    nursery.start_soon(read, *pod)
+        return phases
 
     def _vanished(self, slices: Collection[Slice]) -> Iterator[_VanishedPod]:
         """Yield the pods that have left a Service that still exists, without terminating first."""

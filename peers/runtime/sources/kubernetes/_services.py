@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from gossamer.peers.model import KnownStatus, Registration
+from gossamer.peers.model import Instance, KnownStatus, Registration
 from gossamer.peers.runtime.sources import SourceInstance
 
 # Reads EndpointSlices.
@@ -130,6 +130,12 @@ class Slice:
             region_address=region_address if self.region_host else None,
         )
         return SourceInstance(wanted, endpoint.status, endpoint.why)
+
+
+def pod_of(instance: Instance) -> tuple[str, str]:
+    """Return the namespace and the name of an instance's pod; the inverse of `Slice.id`."""
+    namespace, cluster = (instance.metadata.get(key, "") for key in ("namespace", "cluster"))
+    return namespace, instance.id.removeprefix(f"{cluster}.").removeprefix(f"{namespace}.")
 
 
 def read_slice(piece: Mapping[str, Any], naming: Naming = DEFAULT_NAMING) -> Slice:

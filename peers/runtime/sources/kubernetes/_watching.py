@@ -7,6 +7,7 @@ come for hours.
 After a watch has failed, the source lists all slices again.
 """
 
+from collections.abc import Sequence
 from contextlib import suppress
 from hashlib import sha256
 from typing import Any
@@ -14,6 +15,7 @@ from urllib.parse import urlencode
 
 import trio
 
+from gossamer.peers.model import Instance
 from gossamer.peers.runtime.sources import (
     Api,
     ApiRefusal,
@@ -95,6 +97,9 @@ class KubernetesSource(RemoteSource):
     def _relist(self) -> None:
         self._is_stale = True
         self._watching.cancel()
+
+    async def _find_failed(self, ended: Sequence[Instance], /) -> Sequence[Instance]:
+        return await self._pod_ends.find_failed(ended)
 
     def _group(self) -> str:
         with suppress(ApiUnavailable):  # the next request reports it

@@ -182,12 +182,9 @@ class World:
             assert self.read == self.truth()
 
 
-@pytest.mark.parametrize("seed", sampled(range(10), in_ci=range(2)))
-async def test_lookups_equal_the_newest_list_of_any_replica(
-    seed, tmp_path, nursery, autojump_clock, monkeypatch
-):
-    schedule_by_seed(monkeypatch, seed)
-    rng, api = random.Random(seed), SlicesApi(tmp_path)
+@pytest.fixture
+async def api(tmp_path, nursery, monkeypatch):
+    api = SlicesApi(tmp_path)
 
     async def connect(*_):
         """Connect in memory, since the virtual clock does not wait for the kernel."""
@@ -196,6 +193,31 @@ async def test_lookups_equal_the_newest_list_of_any_replica(
         return client
 
     monkeypatch.setattr(trio, "open_tcp_stream", connect)
+    return api
+
+
+@pytest.mark.parametrize("phase", ["Failed", "Succeeded"])
+async def test_a_pod_that_fails_while_no_replica_runs_is_lost(
+    phase, api, autojump_clock, monkeypatch
+):
+    api.put(piece("a", endpoint(1)))
+    async with open_town() as town:
+        world = World(town, api, None, monkeypatch)
+        observer, replica = await town.start(1), await world.add()
+        await until(lambda: observer.knows("orders"), SETTLED)
+        await replica.stop()
+        api.put(piece("a"))
+        api.pods["orders-1"] = {"metadata": {"uid": "first"}, "status": {"phase": phase}}
+        await world.add()
+        await until(lambda: not observer.knows("orders"), SETTLED)
+        losses = observer.info().lost_services
+        assert [loss.why for loss in losses] == ["failed"] * (phase == "Failed")
+
+
+@pytest.mark.parametrize("seed", sampled(range(10), in_ci=range(2)))
+async def test_lookups_equal_the_newest_list_of_any_replica(seed, api, autojump_clock, monkeypatch):
+    schedule_by_seed(monkeypatch, seed)
+    rng = random.Random(seed)
     async with open_town(seed) as town:
         world = World(town, api, rng, monkeypatch)
         world.observer = await town.start(1)

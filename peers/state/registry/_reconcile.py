@@ -236,10 +236,11 @@ class OwnRecordReconciler:
         superseded_by = [report.stamp] if report.stamp > mine.report_stamp else []
         if active is not None and not active.record.has_same_values(mine):
             superseded_by.append(active.record.stamp)
+        # A record with other values may be the standby of a later one that has not arrived yet.
         twins = [
             name
             for name, record in entry.records.items()
-            if name != self._me and (record.stamp, record.place) == (mine.stamp, mine.place)
+            if name != self._me and record.stamp == mine.stamp and record.has_same_values(mine)
         ]
         return Facts(
             mine,

@@ -14,7 +14,7 @@ from ._remote_op_format import RemoteOp
 
 
 class Facts(NamedTuple):
-    """What the owner knows. A *twin* is another owner's record with the same stamp and address."""
+    """What the owner knows. A *twin* is another owner's record with the same stamp and values."""
 
     mine: Record
     provenance: Provenance

@@ -126,6 +126,7 @@ from ._instance import (
     Override as Override,
     Preserved as Preserved,
     ServiceSummary as ServiceSummary,
+    count_serving as count_serving,
     read_reasons as read_reasons,
     show_moment as show_moment,
     show_reasons as show_reasons,

@@ -354,6 +354,11 @@ class ServiceSummary(_Summary):
         }
 
 
+def count_serving(service: ServiceSummary) -> int:
+    """Return how many instances are `UP`, verified and not `failing`."""
+    return service.up - service.unverified - sum(service.failing.values())
+
+
 class Preserved(NamedTuple):
     """How many instances of a service are preserved, and until when."""
 

@@ -23,6 +23,7 @@ from gossamer.peers.model import (
     MemberInfo,
     PeerInfo,
     ServiceSummary,
+    count_serving,
     format_address,
     selectors_of,
     show_moment,
@@ -293,20 +294,16 @@ def _unavailable_services(info: PeerInfo, known: Sequence[Problem]) -> list[Prob
 def _failing_services(services: Sequence[ServiceSummary]) -> Iterator[Problem]:
     """Yield the services with instances that are marked as failing; many are one problem."""
     marked = [service for service in services if service.failing]
-    marked.sort(key=_count_serving)
+    marked.sort(key=count_serving)
     for group in [marked] if len(marked) >= _MANY else [[service] for service in marked]:
         first, names = group[0], [service.name for service in group]
         count = sum(first.failing.values())
         title = f"{first.name} has {count:,} of {first.up:,} instances failing"
         if len(group) > 1:
             title = f"{len(group):,} services have failing instances"
-        level: Level = "warning" if _count_serving(first) else "critical"
+        level: Level = "warning" if count_serving(first) else "critical"
         cause = f"The owner of an instance of {first.name} reports that it serves no request."
         yield Problem(level, "failing", title, cause, None, (), names, next(iter(first.failing)))
-
-
-def _count_serving(service: ServiceSummary) -> int:
-    return service.up - service.unverified - sum(service.failing.values())
 
 
 def _are(services: Sequence[str], state: str) -> str:

@@ -20,7 +20,7 @@ from functools import lru_cache
 from operator import itemgetter
 from typing import Any, NamedTuple
 
-from gossamer.peers.model import Instance, ServiceSummary, format_address, one_name
+from gossamer.peers.model import Instance, ServiceSummary, count_serving, format_address, one_name
 from gossamer.peers.model.api import BoundedMap
 
 # In the text of an instance, a value stands between the mark of its field and a line break.
@@ -227,9 +227,9 @@ class Service:
     @property
     def health(self) -> tuple[bool, float, float]:
         """A key that puts the worst first."""
-        _, total, up = found = self.summary
-        lost = found.statuses.get("DOWN", 0) + found.unverified + sum(found.failing.values())
-        return up > 0, -lost / (total or 1), (up - found.unverified) / (total or 1)
+        _, total, up = summary = self.summary
+        lost = summary.statuses.get("DOWN", 0) + up - count_serving(summary)
+        return up > 0, -lost / (total or 1), (up - summary.unverified) / (total or 1)
 
     def is_well(self, peek: Callable[..., Iterable[Instance]], pace: Pace) -> bool:
         """Whether all its instances have the best rank; this decodes hardly any."""

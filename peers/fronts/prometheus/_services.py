@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 import trio
 
-from gossamer.peers.model import EjectedJson, ServiceSummary, split_name
+from gossamer.peers.model import EjectedJson, ServiceSummary, count_serving, split_name
 
 MAX_SERVICES = 2500
 _SLICE = 250
@@ -49,7 +49,7 @@ async def expose_services(
         summaries[service.name] = service
         if count % _SLICE == 0:
             await trio.lowlevel.checkpoint()
-    ranked = sorted(summaries.values(), key=_is_available)
+    ranked = sorted(summaries.values(), key=lambda service: count_serving(service) > 0)
     pieces = [_HEAD.format(max(len(ranked) - MAX_SERVICES, 0)).encode()]
     failing, avoided = [_FAILING_HEAD], [_EJECTED_HEAD]
     for count, service in enumerate(ranked[:MAX_SERVICES], 1):
@@ -71,10 +71,6 @@ def _deregistered_lines(services: Sequence[str]) -> Iterator[str]:
     for service in services[:MAX_SERVICES]:
         namespace, name = split_name(service.translate(_ESCAPES))
         yield f'gossamer_service_deregistered{{namespace="{namespace}",service="{name}"}} 1\n'
-
-
-def _is_available(service: ServiceSummary) -> bool:
-    return service.up > service.unverified + sum(service.failing.values())
 
 
 def _reason_lines(state: str, service: str, reasons: Counter[str]) -> Iterator[str]:

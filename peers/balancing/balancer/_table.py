@@ -5,9 +5,10 @@ import time
 from collections.abc import Callable, Hashable
 from random import Random
 from threading import RLock
-from typing import Any, ClassVar, TypeVar, cast
+from typing import Any, ClassVar, cast
 from weakref import WeakSet, ref
 
+from gossamer.gossip import BoundedMap
 from gossamer.peers.balancing.policies import Ejection, ServiceHealth
 from gossamer.peers.model import Instance
 
@@ -18,16 +19,6 @@ _BALANCERS_LIMIT = 16
 _logger = logging.getLogger("gossamer")
 
 _tables_lock = RLock()
-
-_Value = TypeVar("_Value")
-
-
-def _keep(entries: dict[Hashable, _Value], key: Hashable, value: _Value, limit: int) -> _Value:
-    """Return the entry of a key, which is `value` if it had none, and make it the newest."""
-    kept = entries[key] = entries.pop(key, value)
-    if len(entries) > limit:
-        del entries[next(iter(entries))]
-    return kept
 
 
 def _owner_of(handle: Any) -> Any:
@@ -60,7 +51,7 @@ class Results:
         # Reentrant: garbage collection may end a generator with an open call at any allocation,
         # also while the same thread has the lock.
         self.lock = RLock()
-        self._balancers: dict[Hashable, object] = {}
+        self._balancers = BoundedMap[Hashable, object](_BALANCERS_LIMIT)
         self._has_warned = False
         self._all.add(self)
 
@@ -73,7 +64,9 @@ class Results:
     def keep(self, options: Hashable, balancer: object) -> object:
         """Return the balancer with these options, which is the given one if there was none."""
         with self.lock:
-            return _keep(self._balancers, options, balancer, _BALANCERS_LIMIT)
+            kept = self._balancers.get(options, balancer)
+            self._balancers.keep(options, kept)
+            return kept
 
     @classmethod
     def reset_all(cls) -> None:
@@ -105,7 +98,7 @@ class CallTable:
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._shared: dict[Hashable, Results] = {}
+        self._shared = BoundedMap[Hashable, Results](_RESULTS_LIMIT)
         # By service: those that have ever ejected, including those of the program's balancers.
         self._ejecting: dict[str, tuple[ref[Results], ...]] = {}
         self.ejections = 0
@@ -134,7 +127,8 @@ class CallTable:
         with _tables_lock:
             known = self._shared.get(key)
             results = known or Results(peer, service, eject_after, self._clock, new_rng(peer))
-            return _keep(self._shared, key, results, _RESULTS_LIMIT)
+            self._shared.keep(key, results)
+            return results
 
     def note_ejection(self, results: Results) -> None:
         """Count an ejection, and report those of these results from now on."""

@@ -18,6 +18,7 @@ from operator import add
 from threading import Lock
 from typing import NamedTuple, TypeAlias, TypedDict, Unpack
 
+from gossamer.gossip import BoundedMap
 from gossamer.peers.balancing.balancer import Attempt, Balancer, Deadline, read_peer
 from gossamer.peers.balancing.policies import (
     FAILURE_STATUSES,
@@ -210,7 +211,7 @@ class _Service:
 
     def __init__(self, peer: Finder, name: str) -> None:
         self.name = name
-        self.balancers: dict[Hashable, Balancer] = {}
+        self.balancers = BoundedMap[Hashable, Balancer](_TLS_SETTINGS_LIMIT)
         self._peer = peer
         self._found: Lookup | None = None
         self._has_tls = False
@@ -253,7 +254,7 @@ class ServiceCalls:
         if isinstance(tag, Iterator):  # each balancer reads it
             balancing["tag"] = list(tag)
         self._balancing = balancing
-        self._services: dict[str, _Service] = {}
+        self._services = BoundedMap[str, _Service](_SERVICES_LIMIT)
         self._lock = Lock()
         Balancer(self._peer, "any", **balancing)  # refuses wrong arguments before any request
 
@@ -327,17 +328,17 @@ class ServiceCalls:
         if not found and meant == asked:
             return None
         with self._lock:
-            if len(self._services) >= _SERVICES_LIMIT:
-                del self._services[next(iter(self._services))]
-            return self._services.setdefault(name, _Service(self._peer, meant))
+            if name not in self._services:
+                self._services.keep(name, _Service(self._peer, meant))
+            return self._services[name]
 
     def _balancer(self, service: _Service, tls: Hashable) -> Balancer:
         own = Balancer(self._peer, service.name, **self._balancing)
         shared = own._shared((self.failure_statuses, self._route, tls))
         with self._lock:
-            if len(service.balancers) >= _TLS_SETTINGS_LIMIT:
-                del service.balancers[next(iter(service.balancers))]
-            return service.balancers.setdefault(tls, shared)
+            if tls not in service.balancers:
+                service.balancers.keep(tls, shared)
+            return service.balancers[tls]
 
 
 def _read_suffix(suffix: object) -> str | None:

@@ -478,8 +478,7 @@ async def _live(
             # Cancelling `open_peer` makes the peer leave gracefully.
             try:
                 async with open_peer(settings) as peer, restart_grace(peer):
-                    reloader = follow_settings(peer, reread)
-                    reloader.overridden = overridden
+                    reloader = follow_settings(peer, reread, overridden)
                     nursery.start_soon(
                         _reload_on_hangup,
                         hangups,

@@ -153,9 +153,11 @@ def _changed(old: PeerConfig, new: PeerConfig) -> list[str]:
     return [name for name in names if getattr(old, name) != getattr(new, name)]
 
 
-def follow_settings(peer: Peer, reread: Callable[[], PeerConfig]) -> Reloader:
-    """Make each reload of a peer call `reread`; return its reloader."""
+def follow_settings(
+    peer: Peer, reread: Callable[[], PeerConfig], overridden: Callable[[PeerConfig], list[str]]
+) -> Reloader:
+    """Set the functions that each reload of a peer calls; return its reloader."""
     reloader = peer._fronts.settings
     assert isinstance(reloader, Reloader)
-    reloader.reread = reread
+    reloader.reread, reloader.overridden = reread, overridden
     return reloader

@@ -277,7 +277,8 @@ def _edit(rng, fields):
 
 async def _reload(host):
     running = host.peer.config
-    result = await follow_settings(host.peer, lambda: running.merge(zone=host.zone)).reload()
+    reloader = follow_settings(host.peer, lambda: running.merge(zone=host.zone), lambda _: [])
+    result = await reloader.reload()
     assert result["refused"] == []
     assert result["restart_required"] == ([] if host.zone in (running.zone, None) else ["zone"])
 

@@ -23,13 +23,11 @@ The backoff follows Finagle's failure accrual, and the trial is a circuit breake
 from collections.abc import Callable, Collection, Hashable, Iterable
 from math import exp, inf, log
 from random import Random
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 from weakref import WeakValueDictionary
 
 from gossamer.gossip import frozen
 from gossamer.peers.model import Instance
-
-from ._picker import Target
 
 # Rule 1. A streak blocks if it is less likely than the first number, until it is more likely than
 # the second.
@@ -163,6 +161,13 @@ class Record:
         return self.ejection is not None and self.blocked_until > now
 
 
+class Judged(Protocol):
+    """The part of a `Target` that judges use."""
+
+    instance: Instance
+    records: dict["Judge", Record]
+
+
 class Judge:
     """Applies the rules to one kind of failure."""
 
@@ -183,7 +188,7 @@ class Judge:
         self._suspects: dict[Record, None] = {}
         self._compares_from = -inf
 
-    def record_of(self, target: Target) -> Record:
+    def record_of(self, target: Judged) -> Record:
         """Return the record of a target; all pools get the same one for a registration."""
         record = target.records.get(self)
         if record is None:
@@ -192,21 +197,21 @@ class Judge:
             record = target.records[self] = self._records.setdefault(key, Record(it))
         return record
 
-    def begin(self, target: Target, now: float) -> None:
+    def begin(self, target: Judged, now: float) -> None:
         """Note that a call begins: it may be a trial, which other calls then wait for."""
         record = self.record_of(target)
         if record in self.blocked and record.blocked_until <= now:
             self._block(record, now, _FIRST)
             record.is_on_trial = True
 
-    def abandon(self, target: Target, now: float) -> None:
+    def abandon(self, target: Judged, now: float) -> None:
         """Note that a call ended without a result for this judge."""
         record = self.record_of(target)
         if record.is_on_trial:
             record.is_on_trial = False
             self._shorten(record, now)
 
-    def succeed(self, target: Target, now: float, seconds: float) -> None:
+    def succeed(self, target: Judged, now: float, seconds: float) -> None:
         """Record the success of a call that took `seconds`."""
         record = target.records.get(self) or self.record_of(target)
         if self.blocked and record in self.blocked and not self._may_recover(record, now - seconds):
@@ -230,7 +235,7 @@ class Judge:
             self._judge_next_suspect(now)
 
     def fail(
-        self, target: Target, now: float, seconds: float, error: str, targets: Collection[Target]
+        self, target: Judged, now: float, seconds: float, error: str, targets: Collection[Judged]
     ) -> None:
         """Record the failure of a call; `targets` are all that the caller could use."""
         if self._health.eject_after == 0:
@@ -258,7 +263,7 @@ class Judge:
         elif self._is_unexplained(record):
             self._judge_by_count(record, now, len(targets))
 
-    def retry_soon(self, targets: Iterable[Target], now: float) -> None:
+    def retry_soon(self, targets: Iterable[Judged], now: float) -> None:
         """Bring the trials of these targets forward, since all of them are blocked."""
         for target in targets:
             record = self.record_of(target)
@@ -272,7 +277,7 @@ class Judge:
 
     # Failures
 
-    def _judge_by_comparison(self, record: Record, now: float, targets: Collection[Target]) -> None:
+    def _judge_by_comparison(self, record: Record, now: float, targets: Collection[Judged]) -> None:
         is_unexplained = self._is_unexplained(record)
         if self._is_proven(record):
             self._eject(record, now)
@@ -337,7 +342,7 @@ class Judge:
         return self._witnesses - record.witnesses_before
 
     def _compare(
-        self, record: Record, now: float, targets: Collection[Target]
+        self, record: Record, now: float, targets: Collection[Judged]
     ) -> _Comparison | None:
         """Return the evidence that an instance fails a higher share than the best one, if any."""
         # Several failures since the last success may be a burst of bad requests.
@@ -487,7 +492,7 @@ class Adviser(Judge):
         self._last_timeout = inf
         self._paused_until = -inf
 
-    def succeed(self, target: Target, now: float, seconds: float) -> None:
+    def succeed(self, target: Judged, now: float, seconds: float) -> None:
         """Record the success of a call that took `seconds`."""
         if seconds > self._last_timeout:
             self._paused_until = now + _MEMORY
@@ -497,7 +502,7 @@ class Adviser(Judge):
         super().succeed(target, now, seconds)
 
     def fail(
-        self, target: Target, now: float, seconds: float, error: str, targets: Collection[Target]
+        self, target: Judged, now: float, seconds: float, error: str, targets: Collection[Judged]
     ) -> None:
         """Record a timeout after `seconds`."""
         self._last_timeout = seconds

@@ -6,12 +6,10 @@ from collections.abc import Collection, Sequence
 from itertools import accumulate
 from math import exp
 from random import Random
-from typing import TYPE_CHECKING
 
 from gossamer.peers.model import Instance
 
-if TYPE_CHECKING:
-    from ._ejection import Judge, Record
+from ._ejection import Judge, Record
 
 # One instance, with the results of this process's calls to it.
 

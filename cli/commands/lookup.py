@@ -130,11 +130,26 @@ def lookup(
         return
     if listed:
         raise NegativeAnswer(f"No instance of {service} there is routed; {_ROUTE}.")
-    if not portless and (hint := portless_hint(client, service, line.with_query(portless="true"))):
-        raise NegativeAnswer(hint)
     nothing = _nothing(service, _filter_flags(tags, metadata, zone, region), near, all=all)
-    hint = None if region or as_json else _elsewhere(client, service, line)
-    raise NegativeAnswer(f"{nothing} {hint}" if hint else nothing)
+    raise _explain_empty(
+        client, service, line, nothing, portless=portless, hints_regions=not (region or as_json)
+    )
+
+
+def _explain_empty(
+    client: PeerClient,
+    service: str,
+    line: routes.RequestLine,
+    nothing: str,
+    *,
+    portless: bool,
+    hints_regions: bool,
+) -> NegativeAnswer:
+    """Return the error for a service without a matching instance; `nothing` is the plain one."""
+    if not portless and (hint := portless_hint(client, service, line.with_query(portless="true"))):
+        return NegativeAnswer(hint)
+    hint = _elsewhere(client, service, line) if hints_regions else None
+    return NegativeAnswer(f"{nothing} {hint}" if hint else nothing)
 
 
 def _explain_unknown(

@@ -145,11 +145,11 @@ def _with_fallback(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, Sc
     ]
     if not bound:
         return None
-    services = [replace(s, fallback=("all",)) if s in bound else s for s in scenario.services]
-    names = listed(sorted({item.name for item in bound}))
-    return f'fallback = "all" for the leases of {names}', replace(
-        scenario, services=tuple(services)
+    services = tuple(
+        replace(item, fallback=("all",)) if item in bound else item for item in scenario.services
     )
+    names = listed(sorted({item.name for item in bound}))
+    return f'fallback = "all" for the leases of {names}', replace(scenario, services=services)
 
 
 def _more_instances(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, Scenario]:
@@ -223,16 +223,16 @@ def _had_a_choice(caller: ServiceCaller, failed: Sequence[Reach]) -> bool:
 
 def _changes(callers: Sequence[ServiceCaller], *, has_zones: bool) -> dict[str, dict[str, Any]]:
     """Return the changes that are one for at least one of the callers, by their names."""
-    found: dict[str, dict[str, Any]] = {}
-    if any(each.timeout > _TIMEOUT for each in callers):
-        found[f"a timeout of {_TIMEOUT:g} s"] = {"timeout": _TIMEOUT}
-    if any(each.retries < _RETRIES for each in callers):
-        found[f"{_RETRIES} retries"] = {"retries": _RETRIES}
-    if any(each.policy != _POLICY for each in callers):
-        found[f"the policy {_POLICY}"] = {"policy": _POLICY}
-    if has_zones and not all(each.prefer_zone for each in callers):
-        found[_NEAR] = {"prefer_zone": True}
-    return found
+    changes: dict[str, dict[str, Any]] = {}
+    if any(caller.timeout > _TIMEOUT for caller in callers):
+        changes[f"a timeout of {_TIMEOUT:g} s"] = {"timeout": _TIMEOUT}
+    if any(caller.retries < _RETRIES for caller in callers):
+        changes[f"{_RETRIES} retries"] = {"retries": _RETRIES}
+    if any(caller.policy != _POLICY for caller in callers):
+        changes[f"the policy {_POLICY}"] = {"policy": _POLICY}
+    if has_zones and not all(caller.prefer_zone for caller in callers):
+        changes[_NEAR] = {"prefer_zone": True}
+    return changes
 
 
 def _calling(

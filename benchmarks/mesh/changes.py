@@ -32,7 +32,7 @@ START_ENDS, REPEATS_END, MAX_PAUSE = 5.0, 0.25, 0.1
 
 
 async def be_member(name: str, seeds: list[str]) -> None:
-    """Change the own instance for each weight on stdin; print when the watcher has each change."""
+    """Change its instance for each weight on stdin; print when the watcher has each change."""
     from gossamer import PeerConfig, open_peer
 
     async def watch() -> None:

@@ -1,4 +1,4 @@
-"""A clock for the demo that stands still while other programs have the CPU.
+"""A clock for the demo that stops while other programs have the CPU.
 
 The demo's peers time out after 40 ms. On a busy machine, real time would make them declare each
 other dead, so their time counts only this process's work and its intended sleep.

@@ -370,7 +370,7 @@ class _CommandSupervisor:
             f" it; {name} gets SIGTERM."
         )
         # It may have been reaped together with the companion, and its id be another's by now.
-        if not any(isinstance(each, ChildExit) and each.pid == command for each in self._waiting):
+        if not any(isinstance(news, ChildExit) and news.pid == command for news in self._waiting):
             os.kill(command, signal.SIGTERM)
         ends_at: float | None = time.monotonic() + _STOP_MOST
         while True:

@@ -2,7 +2,7 @@
 
 A `[[caller]]` is attached to a peer. It reads that peer's registry directly while both share a host
 and the peer serves. Otherwise it calls from a cache, which it refreshes over the network after each
-change and every few seconds; so it goes on without a peer. The workload's callers are embedded in
+change and every few seconds; so it works without a peer. The workload's callers are embedded in
 their peers, and stop with them.
 """
 

@@ -4,7 +4,7 @@ Choice, retries and ejection are the code of the HTTP clients. An attempt is a `
 network that gossip uses, on an idle connection if there is one, as in httpx. A connection that
 needed a second SYN counts as a retry too.
 With regions, a caller chooses among the instances that the rule `failover` gives it; a retry that
-has tried all of them goes on in the next region, as in `Balancer`.
+has tried all of them continues in the next region, as in `Balancer`.
 """
 
 from __future__ import annotations
@@ -144,20 +144,20 @@ class Calls:
         client = self._clients.get(caller)
         if client is None or client.life != caller.life:
             client = self._clients[caller] = _Client(caller, self._new_pool(caller))
-        world, now, found = self._world, self._world.now, caller.lookup()
-        is_sound = answer is not None and answer.sound and found is answer.found
+        world, now, lookup = self._world, self._world.now, caller.lookup()
+        is_sound = answer is not None and answer.sound and lookup is answer.found
         if is_sound and self._succeeds_anywhere(caller, client):
             # Most calls of a run end here, since a choice and its packets take longer than all the
             # rest.
-            client.skipped.append((now, found))
-            if found.reasons:
+            client.skipped.append((now, lookup))
+            if lookup.reasons:
                 log.doubted.append(now)
             log.add(now, FIRST, now)
             world.called(caller.peer, caller.service, caller.peer)
             return
         self._replay(caller, client)
         call = _Call(caller, client, log, now)
-        self._attempt(call, found)
+        self._attempt(call, lookup)
         if call in self._waiting:
             world.mesh.clock.call_at(now + _STALLED, self._explain_stall, call)
 
@@ -206,19 +206,19 @@ class Calls:
         """Give a client the successes and connections that its skipped calls would have left."""
         zone = self._world.zone(caller.place)
         while client.skipped:
-            began, found = client.skipped.popleft()
+            began, lookup = client.skipped.popleft()
             with suppress(NoInstanceError):
-                target = client.pool.begin_call(found, began, None, (), caller.plan.canary)
+                target = client.pool.begin_call(lookup, began, None, (), caller.plan.canary)
                 rtt = self._usual_rtt(zone, target.instance.zone or "")
                 client.take_connection(target, began)
                 client.keep_connection(target, began, Connection(rtt, rtt))
                 client.pool.give(target, began, rtt, True)
 
-    def _attempt(self, call: _Call, found: Lookup) -> None:
+    def _attempt(self, call: _Call, lookup: Lookup) -> None:
         world, caller, now = self._world, call.caller, self._world.now
-        if found.reasons or not found or caller.is_detached:
+        if lookup.reasons or not lookup or caller.is_detached:
             call.log.doubted.append(now)
-        target = self._choose(call, found)
+        target = self._choose(call, lookup)
         if target is None:
             self._explain(call)
             call.record(UNREACHED, now)
@@ -240,11 +240,11 @@ class Calls:
         self._applications.watch(provider, caller.place)
         attempt.start(caller.plan.timeout, call.deadline, connection)
 
-    def _choose(self, call: _Call, found: Lookup) -> Target | None:
+    def _choose(self, call: _Call, lookup: Lookup) -> Target | None:
         pool, caller, now = call.client.pool, call.caller, self._world.now
         try:
             return pool.begin_call(
-                found, now, None, call.tried, caller.plan.canary, caller.elsewhere
+                lookup, now, None, call.tried, caller.plan.canary, caller.elsewhere
             )
         except NoInstanceError:
             others = caller.elsewhere() if call.tried else ()

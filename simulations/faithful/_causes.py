@@ -47,9 +47,9 @@ class _Condition(Enum):
 _TIMED_OUT = Cause("timeout", "calls time out on a lossy or slow path to a running instance")
 
 
-def diagnose(world: World, caller: Caller, found: Lookup, tried: Provider | None) -> Cause:
+def diagnose(world: World, caller: Caller, lookup: Lookup, tried: Provider | None) -> Cause:
     """Return the cause of a call that found no instance, or whose attempt at `tried` fails."""
-    shown = {instance.id for instance in found}
+    shown = {instance.id for instance in lookup}
     mesh = world.reach.meshes[caller.peer]
     # It may have restarted since the attempt began.
     tried = tried and world.truth.latest(tried.service, tried.id)

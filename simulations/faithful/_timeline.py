@@ -449,7 +449,8 @@ class Timeline:
         of_programs = affects_hosts(entry.action)
         of_hosts = of_programs or isinstance(entry.action, SkewAction | DrainAction)
         named = groups
-        groups = [tuple(w for w in group if w not in world.layout.peerless) for group in named]
+        sites = world.layout.peerless
+        groups = [tuple(word for word in group if word not in sites) for group in named]
         drawn = iter(self._resolve(list(filter(None, groups)), current, whole_hosts=of_hosts))
         sides = [list(map(self._number, next(drawn))) if group else [] for group in groups]
         if of_hosts:

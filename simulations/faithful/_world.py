@@ -126,7 +126,7 @@ class World:
         meshes += [mesh_of.get(zone, turn % len(self._regions)) for turn, zone in later]
         names = [region.name for region in scenario.regions]
         for mesh, name in enumerate(names):
-            self.groups[name] = [n for n, each in enumerate(meshes) if each == mesh]
+            self.groups[name] = [peer for peer, region in enumerate(meshes) if region == mesh]
         return meshes + [names.index(host.region) for host in self.layout.peerless_hosts.values()]
 
     def _names_with_disks(self, scenario: Scenario) -> set[str]:

@@ -213,7 +213,7 @@ def test_a_hosts_file_that_gives_the_own_name_loopback_does_no_harm(
         two = other.peer("other")
         one = debian.peer("web", "--join", f"web-1:{PORT}", "--join", other.seed)
     everywhere([one, two], shows("web", debian.seed), 30)
-    everywhere([one, two], lambda peer: peer.is_calm(2), 5)  # the join may still be under way
+    everywhere([one, two], lambda peer: peer.is_calm(2), 5)  # the join may not be complete
     throughout(lambda: one.is_calm(2) and two.is_calm(2), 5)
 
 

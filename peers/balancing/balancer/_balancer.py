@@ -258,26 +258,26 @@ class Balancer:
                 target = remote
             return Attempt(pool, target, deadline, timeouts, frozen_by), now
 
-    def _warn_if_forked(self, found: Lookup) -> str:
+    def _warn_if_forked(self, lookup: Lookup) -> str:
         """Return why a fork has frozen a lookup, if it has; its addresses may still work."""
-        forked = next((reason for reason in found.reasons if reason.code == "forked"), None)
+        forked = next((reason for reason in lookup.reasons if reason.code == "forked"), None)
         if forked is None:
             return ""
         explanation = (
-            f"the addresses of {found.service!r} are no longer updated: {forked.text},"
+            f"the addresses of {lookup.service!r} are no longer updated: {forked.text},"
             " or use the handle of a web helper or of gossamer.client.attach"
         )
         self._results.warn_once(explanation)
         return explanation
 
-    def _with_suggestion(self, error: NoInstanceError, found: Lookup) -> NoInstanceError:
+    def _with_suggestion(self, error: NoInstanceError, lookup: Lookup) -> NoInstanceError:
         # In tests of users, the peer may be an object with `lookup` alone.
         knows = getattr(self._peer, "knows", None)
         if knows is None:
             return error
         # An attached program would begin to follow each name that is tried.
         knows = getattr(self._peer, "_knows_already", knows)
-        return name_slip(error, found, self._rules.filter, knows)
+        return name_slip(error, lookup, self._rules.filter, knows)
 
     def _find_in(self, **region: str) -> Lookup:
         # `Finder` has no `region`, so that the objects in tests of users still are one.
@@ -313,7 +313,7 @@ class Balancer:
         return barred
 
     def _other_regions(self, failover: tuple[str, ...]) -> Iterator[Lookup]:
-        yield self._find_in()  # the own region may be back, and held
+        yield self._find_in()  # the local region may be back, and held
         yield from by_region(self._find_in(region=ALL_REGIONS), failover)
 
     def end(self, target: Attempt, began: float, succeeded: bool | None) -> None:

@@ -26,7 +26,9 @@ _FIRST_CALLS = 3
 @lru_cache(256)
 def _round_timeouts(timeouts: tuple[float | None, ...]) -> tuple[int | None, ...]:
     """Return a value that is equal for timeouts within a factor of about 1.4."""
-    return tuple(round(2 * log2(x)) if x and 0 < x < inf else None for x in timeouts)
+    return tuple(
+        round(2 * log2(limit)) if limit and 0 < limit < inf else None for limit in timeouts
+    )
 
 
 class Deadline:

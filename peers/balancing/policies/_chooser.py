@@ -104,7 +104,7 @@ def nothing(found: Lookup, wished: Filter) -> NoInstanceError:
     remedy = "check the name, or wait for one to be UP"
     if forked := [reason for reason in found.reasons if reason.code == "forked"]:
         remedy = forked[0].text
-    elif found and not any(each.routed for each in found):
+    elif found and not any(instance.routed for instance in found):
         remedy = "none is routed; give them a region address, or their bridges --routed"
     elif unjoined := with_effect(found.reasons, Effect.NOT_JOINED | Effect.ALONE):
         remedy = unjoined[0].text

@@ -192,9 +192,15 @@ class Judge:
         """Return the record of a target; all pools get the same one for a registration."""
         record = target.records.get(self)
         if record is None:
-            it = target.instance
-            key = it.region, it.id, it.address, it.port, it.registered_at
-            record = target.records[self] = self._records.setdefault(key, Record(it))
+            instance = target.instance
+            key = (
+                instance.region,
+                instance.id,
+                instance.address,
+                instance.port,
+                instance.registered_at,
+            )
+            record = target.records[self] = self._records.setdefault(key, Record(instance))
         return record
 
     def begin(self, target: Judged, now: float) -> None:
@@ -359,7 +365,7 @@ class Judge:
         for other in others:
             other.counts.add(now, 0, 0)
         # Laplace's estimate: an instance with few calls is not the best one.
-        best = min(others, key=lambda x: (x.counts.failures + 1) / (x.counts.calls + 2))
+        best = min(others, key=lambda other: (other.counts.failures + 1) / (other.counts.calls + 2))
         if best.streak or not _is_worse(record.counts, best.counts, len(others)):
             return None
         # Its counts may be older than the bad requests that both instances get now.
@@ -424,7 +430,7 @@ class Judge:
         record.is_on_trial = record.awaits_success = False
         if record not in self.blocked:
             # Instances that were deregistered never get their trial.
-            for gone in [x for x in self.blocked if x.blocked_until < now - _LONGEST]:
+            for gone in [old for old in self.blocked if old.blocked_until < now - _LONGEST]:
                 gone.ejection = gone.comparison = None
                 self._unblock(gone)
             self.blocked[record] = None

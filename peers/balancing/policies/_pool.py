@@ -123,7 +123,9 @@ def _unblocked(targets: Iterable[Target], now: float, judges: Iterable[Judge]) -
     available = list(targets)
     for judge in judges:
         if judge.blocked:
-            available = [x for x in available if judge.record_of(x).blocked_until <= now]
+            available = [
+                target for target in available if judge.record_of(target).blocked_until <= now
+            ]
     return available
 
 
@@ -184,9 +186,8 @@ class Pool:
             self._update(found, canary, now)
         judges = health.judges_of(patiences)
         prepared = self._prepared.get(judges) or self._prepared.setdefault(judges, _Prepared())
-        if now >= (
-            prepared.stale_at if prepared.version == health.version else prepared.rests_until
-        ):
+        is_current = prepared.version == health.version
+        if now >= (prepared.stale_at if is_current else prepared.rests_until):
             self._prepare(prepared, now, failover, judges)
         if not prepared.pickers:
             raise nothing(found, self._rules.filter)
@@ -200,7 +201,7 @@ class Pool:
 
     def begin_elsewhere(
         self,
-        answers: Iterable[Lookup],
+        lookups: Iterable[Lookup],
         now: float,
         key: str | None,
         barred: Collection[str],
@@ -210,7 +211,7 @@ class Pool:
         judges = self.health.judges_of(patiences)
         regions = [
             untried
-            for targets in self._meet_regions(answers)
+            for targets in self._meet_regions(lookups)
             if (untried := [target for target in targets if target.name not in barred])
         ]
         if not regions:
@@ -243,7 +244,7 @@ class Pool:
             usual = self._usual_latency
             self._usual_latency = seconds if usual is None else usual + (seconds - usual) / 16
             return
-        # A fast failure must not look like a fast answer; a late failure counts as a slow one.
+        # A fast failure must not look like a fast response; a late failure counts as a slow one.
         if seconds > target.latency:
             target.measure(seconds, now)
         if succeeded is None:
@@ -292,7 +293,8 @@ class Pool:
 
     def _available(self, targets: Iterable[Target], now: float, judges: Judges) -> list[Target]:
         """Return the targets that are not blocked."""
-        return _unblocked(targets, now, [x for x in judges if not isinstance(x, Adviser)])
+        binding = [judge for judge in judges if not isinstance(judge, Adviser)]
+        return _unblocked(targets, now, binding)
 
     def _pick_other(
         self,
@@ -327,16 +329,16 @@ class Pool:
         near = targets if rules.distances is None else nearest(targets, rules.distances())
         return subset(near, rules.subset, rules.caller)
 
-    def _update(self, found: Lookup, canary: Canary | None, now: float) -> None:
+    def _update(self, lookup: Lookup, canary: Canary | None, now: float) -> None:
         self._canary = canary
-        if found is not self._found:
+        if lookup is not self._found:
             # Instances that come soon after the pool itself do not start slowly: else the first
             # one would get all the calls.
             if self._found is None:
                 self._began_at = now
             is_new = now - self._began_at <= self._rules.slow_start
-            self._targets = self._meet(found, -inf if is_new else now)
-            self._found = found
+            self._targets = self._meet(lookup, -inf if is_new else now)
+            self._found = lookup
         for prepared in self._prepared.values():
             prepared.stale_at = prepared.rests_until = -inf
 
@@ -354,7 +356,8 @@ class Pool:
         available = self._available(local, now, judges)
         if failover is not None and _best_rank(available) > _best_rank(local):
             regions += self._meet_regions(failover())
-            available = min((self._available(x, now, judges) for x in regions), key=_best_rank)
+            by_region = (self._available(targets, now, judges) for targets in regions)
+            available = min(by_region, key=_best_rank)
             changes.append(now + _REGIONS_LAST)
         if not available:
             for judge in judges:
@@ -394,9 +397,9 @@ class Pool:
             for each in spread(version, near)
         ]
 
-    def _meet(self, found: Lookup, since: float) -> dict[str, Target]:
+    def _meet(self, lookup: Lookup, since: float) -> dict[str, Target]:
         """Return the targets of a lookup; known ones keep their state."""
-        instances = self._rules.filter.select(tuple(found))
+        instances = self._rules.filter.select(tuple(lookup))
         find_home = self._rules.home
         home = find_home() if find_home and any(each.region for each in instances) else None
         targets = {}
@@ -412,8 +415,8 @@ class Pool:
             targets[name] = target
         return targets
 
-    def _meet_regions(self, answers: Iterable[Lookup]) -> list[list[Target]]:
-        regions = [self._meet(found, -inf) for found in answers]
+    def _meet_regions(self, lookups: Iterable[Lookup]) -> list[list[Target]]:
+        regions = [self._meet(lookup, -inf) for lookup in lookups]
         self._remote = {name: target for targets in regions for name, target in targets.items()}
         return [list(targets.values()) for targets in regions]
 

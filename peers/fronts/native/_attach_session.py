@@ -180,7 +180,7 @@ class Session:
         self._lacks_keys = self._is_new = False
         self._shared: list[str] = []
         self._wake = Wake()
-        self._rules = [sessions.subscribe_keys(each, self._rules_changed) for each in RULE_KEYS]
+        self._rules = [sessions.subscribe_keys(key, self._rules_changed) for key in RULE_KEYS]
 
     def add(self, text: str) -> None:
         self.drop(text)
@@ -218,7 +218,7 @@ class Session:
         self.drop(text)
         lately = trio.current_time() + _PAUSE_MOST - _PAUSE_USUAL
         if is_holder and any(
-            each.ends_at > lately for each in self._sessions.holders.get(text, ())
+            holder.ends_at > lately for holder in self._sessions.holders.get(text, ())
         ):
             self._shared.append(text)
 
@@ -368,14 +368,14 @@ class Session:
     def _key(self, topic: _Topic, key: str) -> KeyValue | None:
         """Return the value or the deletion of a key; None if the caller may not know of it."""
         try:
-            found = self._sessions.kv.get(key)
+            entry = self._sessions.kv.get(key)
         except HttpError:
-            found = None
+            entry = None
         if key.startswith(RULE_KEYS):
-            if found is None and key not in topic.keys:
+            if entry is None and key not in topic.keys:
                 return None
-            (topic.keys.discard if found is None else topic.keys.add)(key)
-        return found or KeyValue.deleted(key)
+            (topic.keys.discard if entry is None else topic.keys.add)(key)
+        return entry or KeyValue.deleted(key)
 
     def _all_keys(self, topic: _Topic) -> Iterator[_Line]:
         kv = self._sessions.kv

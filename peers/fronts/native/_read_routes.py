@@ -325,9 +325,9 @@ class ReadRoutes:
         return response
 
     def _look_up_again(self, key: LookupQuery, look_up: Callable[[], Lookup]) -> Response | None:
-        found = look_up()
-        answer = self._answers.at_once(key, found) if found else None
-        return None if answer is None else self._respond_lookup(found.service, answer)
+        lookup = look_up()
+        answer = self._answers.at_once(key, lookup) if lookup else None
+        return None if answer is None else self._respond_lookup(lookup.service, answer)
 
     def _respond_lookup(self, service: str, answer: EncodedLookup) -> Response:
         body = with_ejected(self._unguarded.ejected(service), answer.body)

@@ -26,10 +26,10 @@ def assign(
     """
     is_canary = name.endswith(CANARY)
     groups: dict[tuple[int, bool, bool], dict[str, list[Instance]]] = {}
-    for each, tier in zip(usable, serving_tiers(usable), strict=True):
-        is_other = canary is not None and canary.has(each) is not is_canary
-        group = tier, is_other, zone not in {"", each.zone}
-        groups.setdefault(group, {}).setdefault(each.zone or "", []).append(each)
+    for instance, tier in zip(usable, serving_tiers(usable), strict=True):
+        is_other = canary is not None and canary.has(instance) is not is_canary
+        group = tier, is_other, zone not in {"", instance.zone}
+        groups.setdefault(group, {}).setdefault(instance.zone or "", []).append(instance)
     assignment = ClusterLoadAssignment(cluster_name=name)
     # Clients refuse priorities with a gap.
     for priority, (_, by_zone) in enumerate(sorted(groups.items())):

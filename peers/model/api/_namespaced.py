@@ -97,7 +97,7 @@ class _NamespacedCatalog:
 
     def each_service(self, *, region: str | None = None) -> Iterator[ServiceSummary]:
         found = self._catalog.each_service(self._namespace, region=region)
-        return (each._replace(name=split_name(each.name)[1]) for each in found)
+        return (summary._replace(name=split_name(summary.name)[1]) for summary in found)
 
     def emptied(self) -> Sequence[str]:
         return [split_name(each)[1] for each in self._catalog.emptied(self._namespace)]

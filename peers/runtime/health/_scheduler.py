@@ -230,7 +230,9 @@ class CheckScheduler:
             definitions, plans, stored = read_stored(document, [c.name for c in instance.checks])
             checked_at: dict[str, float] = {}
             if subject not in self._wards:
-                checked_at = {p.name: stored.get(p.name, self._last_life_ended) for p in plans}
+                checked_at = {
+                    plan.name: stored.get(plan.name, self._last_life_ended) for plan in plans
+                }
             ages = {name: self._age(timestamp) for name, timestamp in checked_at.items()}
             self.start_checks(self._expire_results(instance, plans, ages), plans, ages=ages)
             ward = self._wards[subject]

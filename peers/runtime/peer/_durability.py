@@ -205,7 +205,7 @@ class Drains:
             instance = self._registry.deregister(
                 service, id, now, owner=owner, stamp=stamp, drain=seconds
             )
-        if owner in (None, self._gossip.name):  # else an own service with this id may go on
+        if owner in (None, self._gossip.name):  # else a local service with this id may remain
             self._checks.end(service, id)
         if self._registry.is_draining(service, id):
             self._life.run_drain(partial(self._finish, [(service, id)], seconds, self._end_early))

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import copy
 from dataclasses import replace
 from functools import cached_property, partial
+from operator import attrgetter
 from random import Random
 from time import time
 from typing import TYPE_CHECKING, Unpack
@@ -228,11 +229,14 @@ class Lookups(Reading):
             return []
         # An ejection ends with its registration.
         present = self.lookup(service, region=ALL_REGIONS) if self.region else self.lookup(service)
-        registered = {(x.region, x.id, x.registered_at) for x in present}
+        registration_of = attrgetter("region", "id", "registered_at")
+        registered = set(map(registration_of, present))
         documents = {
-            (x.region, x.id): EjectedJson(id=x.id, region=x.region, reason=error, cause=cause)
-            for x, cause, error in ejections
-            if (x.region, x.id, x.registered_at) in registered
+            (instance.region, instance.id): EjectedJson(
+                id=instance.id, region=instance.region, reason=error, cause=cause
+            )
+            for instance, cause, error in ejections
+            if registration_of(instance) in registered
         }
         return list(documents.values())
 

@@ -182,8 +182,8 @@ def _check_served(config: "PeerConfig") -> None:
             "dns_recursor",
             f"dns_recursor must be HOST or a list of them, not {show_value(config.dns_recursor)}",
         )
-    for each in config.dns_recursor:
-        read_recursor(each)
+    for recursor in config.dns_recursor:
+        read_recursor(recursor)
     if not isinstance(config.serve, Mapping):
         raise BadInput(
             "serve", f"serve must be a table of addresses, not {show_value(config.serve)}"

@@ -118,11 +118,11 @@ class Held(NamedTuple):
 
     offer: SourceInstance
     subject: Subject
-    said: tuple[object, ...]
+    registered_fields: tuple[object, ...]
 
     def matches(self, instance: Instance | None) -> bool:
         """Whether the registry has the instance as it was offered."""
-        if instance is None or _said(instance) != self.said:
+        if instance is None or _registered_fields(instance) != self.registered_fields:
             return False
         return self.offer.status in (None, instance.own_status)
 
@@ -300,7 +300,7 @@ class Reconciler:
             )
         if is_new:
             self._log("registered", instance)
-        return Held(offer, (instance.service, instance.id), _said(instance))
+        return Held(offer, (instance.service, instance.id), _registered_fields(instance))
 
     async def _end(self, instance: Instance, *, failed: bool = False) -> None:
         await self._take_turns(CHANGED)
@@ -347,6 +347,6 @@ def _reported_status(instance: Instance) -> InstanceStatus | None:
     return None if is_derived else instance.own_status
 
 
-def _said(instance: Instance) -> tuple[object, ...]:
+def _registered_fields(instance: Instance) -> tuple[object, ...]:
     """Return the registered fields of an instance, without its status."""
     return tuple(getattr(instance, name) for name in REGISTERED_FIELDS)

@@ -169,7 +169,7 @@ class RemoteReconciler(Reconciler):
                     return
             await self._take_turns(CHANGED)
             if self._lists != lists:
-                return  # the API has answered meanwhile
+                return  # the API has responded meanwhile
         self._read_version = self._registered_version = replica.version
         self._swept = None
 

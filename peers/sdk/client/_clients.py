@@ -245,11 +245,11 @@ class _Methods:
         # The generator of the module is seeded anew after a fork.
         return Chooser(cast(random.Random, random))
 
-    def _choose(self, found: Lookup, policy: PolicyName | Policy, region: str | None) -> Instance:
+    def _choose(self, lookup: Lookup, policy: PolicyName | Policy, region: str | None) -> Instance:
         if policy == "nearest":
             # Only the peer has distances: it has listed the nearest first.
-            return self._chooser.choose(found, itemgetter(0), region)
-        return self._chooser.choose(found, policy, region)
+            return self._chooser.choose(lookup, itemgetter(0), region)
+        return self._chooser.choose(lookup, policy, region)
 
     def _tls(self, access: Credentials) -> ssl.SSLContext:
         if all(each.scheme == "http" for each in self._peers.in_order()):
@@ -354,8 +354,8 @@ class Client(_Methods, Handle):
         """Look up a service, and return one instance that is `UP`, as `Peer.choose` does."""
         asked: dict[str, Any] = {**filters, "nearest": policy == "nearest"}
         region = asked.pop("region", None)
-        found = self._lookup_for_caller(service, region, **asked)
-        return self._choose(found, policy, region)
+        lookup = self._lookup_for_caller(service, region, **asked)
+        return self._choose(lookup, policy, region)
 
     def _lookup_for_caller(self, service: str, region: str | None, **filters: Any) -> Lookup:
         try:
@@ -480,8 +480,8 @@ class AsyncClient(_Methods, AsyncHandle):
         """Look up a service, and return one instance that is `UP`, as `Peer.choose` does."""
         asked: dict[str, Any] = {**filters, "nearest": policy == "nearest"}
         region = asked.pop("region", None)
-        found = await self._lookup_for_caller(service, region, **asked)
-        return self._choose(found, policy, region)
+        lookup = await self._lookup_for_caller(service, region, **asked)
+        return self._choose(lookup, policy, region)
 
     async def _lookup_for_caller(self, service: str, region: str | None, **filters: Any) -> Lookup:
         try:

@@ -182,9 +182,8 @@ class _Connector(aiohttp.TCPConnector):
         settings = self._ssl if req.ssl is True else req.ssl
         if settings is True and req.server_hostname is None:
             return None
-        return settings if isinstance(settings, bool) else weakref.ref(
-            settings
-        ), req.server_hostname
+        identity = settings if isinstance(settings, bool) else weakref.ref(settings)
+        return identity, req.server_hostname
 
     async def _connect_to(
         self,

@@ -2,7 +2,7 @@
 
 A request only adds itself to a set and a queue. Another thread reads them, and does all the rest.
 
-Only a response that shows a working application is a success. A broken one still answers probes,
+Only a response that shows a working application is a success. A broken one still passes probes,
 refuses requests with 4xx, and may respond after its caller has gone; none of these counts.
 
 A request has succeeded or failed as soon as its response begins, so a stream is never stuck.
@@ -208,7 +208,9 @@ class ResponseCounter:
 
     def take(self, now: float) -> Counts:
         """Return the counts since the last call."""
-        succeeded = [x for x in self._drain(self._succeeded) if not self._is_too_late(x)]
+        succeeded = [
+            request for request in self._drain(self._succeeded) if not self._is_too_late(request)
+        ]
         failed = list(self._drain(self._failed))
         self._follow_waits(now)
         for route in {request.route for request in succeeded}:
@@ -232,7 +234,7 @@ class ResponseCounter:
         path = request.path
         if path.startswith(self._options.ignore_paths) or _PROBE_PATHS.search(path):
             return True
-        # Browsers' preflights and HAProxy's default check, which frameworks answer themselves.
+        # Browsers' preflights and HAProxy's default check, which frameworks handle themselves.
         return request.method == "OPTIONS" or bool(
             _PROBE_AGENTS.match(request.header("user-agent"))
         )
@@ -285,8 +287,8 @@ class ResponseCounter:
         if self._loop is not None and not was_pending:
             self._is_ping_pending = True
             with suppress(RuntimeError):  # the loop has ended
-                self._loop.call_soon_threadsafe(self._answer_ping)
+                self._loop.call_soon_threadsafe(self._on_ping)
         return was_pending
 
-    def _answer_ping(self) -> None:
+    def _on_ping(self) -> None:
         self._is_ping_pending = False

@@ -170,7 +170,10 @@ class Attempts:
             return
         succeeded: bool | None = failure is None and not attempt.error
         if failure is not None and not attempt.error:
-            attempt.error = "timeout" if timed_out else type(error).__name__ if error else ""
+            if timed_out:
+                attempt.error = "timeout"
+            elif error:
+                attempt.error = type(error).__name__
             attempt.timed_out = timed_out
             if failure is FailureKind.CALLER:
                 succeeded = None
@@ -213,15 +216,15 @@ class _Service:
         self.name = name
         self.balancers = BoundedMap[Hashable, Balancer](_TLS_SETTINGS_LIMIT)
         self._peer = peer
-        self._found: Lookup | None = None
+        self._lookup: Lookup | None = None
         self._has_tls = False
 
     def has_tls(self) -> bool:
         """Return whether any of its instances asks for TLS."""
-        found = self._peer.lookup(self.name)
-        if found is not self._found:
-            self._has_tls = any(instance.scheme == "https" for instance in found)
-            self._found = found
+        lookup = self._peer.lookup(self.name)
+        if lookup is not self._lookup:
+            self._has_tls = any(instance.scheme == "https" for instance in lookup)
+            self._lookup = lookup
         return self._has_tls
 
 

@@ -168,13 +168,7 @@ def _sentence(change: InstanceChange, shown: Instance) -> str:
         if why == "deregistered":
             return f"{'was' if is_one else 'were'} deregistered at {change.by}"
         line = _ENDS[str(why)].format(owner=shown.owner)
-        return (
-            line
-            if is_one
-            else line.replace("has", "have", 1)
-            .replace("its", "their")
-            .replace(", and was", ", and were")
-        )
+        return line if is_one else _in_plural(line)
     if why == "overridden" and shown.override is not None:
         return f"was set to {shown.status} by {_decision(shown.override)}"
     if why == "reported":
@@ -190,6 +184,10 @@ def _sentence(change: InstanceChange, shown: Instance) -> str:
         names = ", ".join(name.replace("_", " ") for name in change.fields)
         return f"was registered again with other values: {names}"
     return _CHANGES[str(why)].format(owner=shown.owner, status=shown.status)
+
+
+def _in_plural(line: str) -> str:
+    return line.replace("has", "have", 1).replace("its", "their").replace(", and was", ", and were")
 
 
 def _decision(override: Override) -> str:

@@ -73,8 +73,8 @@ class EphemeralKeys:
         if not write.instance:
             return True
         service, _, name = write.instance.rpartition("/")
-        found = self._registry.find(service, name)
-        return found is not None and _ms(found.registered_at) <= write.written_ms
+        instance = self._registry.find(service, name)
+        return instance is not None and _ms(instance.registered_at) <= write.written_ms
 
     def has_ended(self, write: Write) -> bool:
         """Whether no peer's part has the instance that a write names."""

@@ -229,10 +229,10 @@ class KeyReplica:
         if known is not None and known.id >= write.id:
             return
         is_contested = any(
-            each.request not in (b"", write.request)
-            and not (each.replaces(write) or write.replaces(each))
-            and each.id not in write.kept_conflicts
-            for each in self.keyspace.history(key)
+            earlier.request not in (b"", write.request)
+            and not (earlier.replaces(write) or write.replaces(earlier))
+            and earlier.id not in write.kept_conflicts
+            for earlier in self.keyspace.history(key)
         )
         self.decided.keep(write.request, Decided(write.id, is_contested))
 

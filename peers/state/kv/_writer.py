@@ -132,18 +132,18 @@ class Writer:
         records: dict[str, bytes] = {}
         written: dict[str, str] = {}
         replaced = [
-            record_key(each.key, write.id)
-            for each in drafts
-            for write in self._keyspace.history(each.key)[:1]
+            record_key(draft.key, write.id)
+            for draft in drafts
+            for write in self._keyspace.history(draft.key)[:1]
         ]
-        for each in drafts:
-            write = self._make(each, by, digest, now, request)
+        for draft in drafts:
+            write = self._make(draft, by, digest, now, request)
             self.first_stamp = min(self.first_stamp, write.stamp)
-            records |= _records_of(each.key, write, each.value)
-            written[each.key] = write.id
+            records |= _records_of(draft.key, write, draft.value)
+            written[draft.key] = write.id
         if commit:
             records[chunk_key(digest)] = commit
-        grows = any(each.value is not None for each in drafts) and not self._are_drains(drafts)
+        grows = any(draft.value is not None for draft in drafts) and not self._are_drains(drafts)
         self._publish_all(records, now, replaced, grows=grows)
         found = [(key, self._keyspace.find(key, write_id)) for key, write_id in written.items()]
         return [

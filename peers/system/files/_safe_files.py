@@ -154,8 +154,8 @@ def _open_temporary(path: Path, mode: int) -> tuple[Path, int]:
 
 def _remove_abandoned(temporary: Path, file_type: int = stat.S_IFREG) -> bool:
     """Remove a temporary file or directory if it is this user's and no live process uses it."""
-    found, is_directory = temporary.lstat(), file_type == stat.S_IFDIR
-    if stat.S_IFMT(found.st_mode) != file_type or found.st_uid != os.geteuid():
+    status, is_directory = temporary.lstat(), file_type == stat.S_IFDIR
+    if stat.S_IFMT(status.st_mode) != file_type or status.st_uid != os.geteuid():
         return False
     access = os.O_RDONLY if is_directory else os.O_RDWR
     descriptor = os.open(temporary, access | os.O_CLOEXEC | os.O_NOFOLLOW)

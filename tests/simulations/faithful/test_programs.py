@@ -92,7 +92,7 @@ def test_a_leased_instance_on_another_members_host_dies_with_that_host():
 
 
 @pytest.mark.parametrize("fault", ['crash = "b1"', 'pause = "b1"'])
-def test_a_caller_goes_on_from_its_cache_without_its_peer(fault):
+def test_a_caller_uses_its_cache_without_its_peer(fault):
     report = run(AT_A1, f"at = 2, {fault}")
     assert report.reach[0].calls > 60
     assert report.expectations[0].met

@@ -101,10 +101,10 @@ class Engine:
         if "/images/" in target and (image := self.images.get(target.split("/")[3])):
             return Said(image)
         name = target.split("/")[-2].removesuffix("-id")
-        found = self.running.get(name) or self.exited.get(name)
-        if found is None or "State" not in found:
+        container = self.running.get(name) or self.exited.get(name)
+        if container is None or "State" not in container:
             return Said({"message": f"no such container {name}"}, 404)
-        return Said(found)
+        return Said(container)
 
 
 def _is_healthy(described: dict[str, Any]) -> bool:

@@ -88,11 +88,11 @@ class ControlPlane:
             answer = connection.getresponse()
             content = answer.read()
             is_json = answer.headers.get_content_type() == "application/json"
-            said = json.loads(content) if is_json else content
+            document = json.loads(content) if is_json else content
         finally:
             connection.close()
-        assert answer.status < 300, said
-        return said
+        assert answer.status < 300, document
+        return document
 
     def run_pod(
         self, name: str, number: int, app: str, namespace: str = "default", **ports: int
@@ -202,7 +202,7 @@ class ControlPlane:
                 return bool(self.ask("GET", "/api/v1/namespaces/default"))
             return False
 
-        eventually(answers, _START_LIMIT, pause=0.5, what="the API server answers")
+        eventually(answers, _START_LIMIT, pause=0.5, what="the API server responds")
 
     def _run(self, program: str, *flags: str) -> subprocess.Popen[bytes]:
         with (self.directory / f"{program}.log").open("ab") as log:

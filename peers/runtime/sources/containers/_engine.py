@@ -154,7 +154,7 @@ class ContainerSource(RemoteSource):
             container = known or await self._inspect(name)
             if container and not has_ended(container):
                 containers[name] = container
-        for owner in {owner for each in containers.values() if (owner := network_of(each))}:
+        for owner in set(filter(None, map(network_of, containers.values()))):
             await self._ask_if_keeper(owner)
         missing = self._find_missing(containers, reconciler)
         crashed = [name for name in missing if await self._exits.has_crashed(name)]
@@ -193,7 +193,9 @@ class ContainerSource(RemoteSource):
 
     def _offer_all(self, reconciler: RemoteReconciler) -> None:
         exited = {name for name, stop in self._stops.items() if stop.has_exited}
-        containers = {name: each for name, each in self._containers.items() if name not in exited}
+        containers = {
+            name: details for name, details in self._containers.items() if name not in exited
+        }
         keepers = [name for name, is_keeper in self._keeps.items() if is_keeper]
         ports, unclaimed = share_ports(containers, keepers)
         self._offers = {}
@@ -305,10 +307,10 @@ class ContainerSource(RemoteSource):
         """Only Podman's own API marks the container that keeps the network of a pod."""
         if name not in self._keeps:
             try:
-                said = await self._api.get(f"{PODMAN_API}/containers/{quote(name)}/json")
+                details = await self._api.get(f"{PODMAN_API}/containers/{quote(name)}/json")
             except ApiRefusal:
-                said = {}
-            self._keeps[name] = isinstance(said, dict) and said.get("IsInfra") is True
+                details = {}
+            self._keeps[name] = isinstance(details, dict) and details.get("IsInfra") is True
 
     async def _await_change(self, patience: float) -> None:
         """Return after a change, or when all details must be read again."""

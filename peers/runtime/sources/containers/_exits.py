@@ -152,7 +152,11 @@ class Exits:
                 while (document := await stream.next()) is not None:
                     events.append(Event.read(document))
             # Docker's filter also matches the beginning of another name.
-            return [e for e in events if e and name in (e.container, e.attributes.get("name"))]
+            return [
+                event
+                for event in filter(None, events)
+                if name in (event.container, event.attributes.get("name"))
+            ]
         return []
 
 

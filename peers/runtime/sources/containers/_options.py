@@ -61,9 +61,10 @@ def _read_options(query: str) -> EngineOptions:
                 except BadInput as error:
                     raise ConfigError("containers", f"containers: {error}") from None
             case _:
+                option = f"{name}={value}" if value else name
                 raise ConfigError(
                     "containers",
-                    f"containers has no option {name + '=' * bool(value) + value!r}: its URL takes"
+                    f"containers has no option {option!r}: its URL takes"
                     " explicit, no-env-metadata, network[=NAME] and address=HOST, joined by &",
                 )
     return options

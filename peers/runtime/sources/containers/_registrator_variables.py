@@ -271,7 +271,7 @@ def named_ports(container: Mapping[str, Any]) -> Iterator[int]:
 
 def published_ports(container: Mapping[str, Any]) -> Iterator[int]:
     """Yield the published ports, as the container has them."""
-    return (each.exposed for each in _ports(container, {}, DEFAULT_OPTIONS))
+    return (port.exposed for port in _ports(container, {}, DEFAULT_OPTIONS))
 
 
 def _addresses(container: Mapping[str, Any]) -> dict[str, str]:
@@ -317,7 +317,8 @@ def _ports(
     for text, bindings in (container["NetworkSettings"].get("Ports") or {}).items():
         if bindings:  # else only other containers reach it
             best = min(
-                bindings, key=lambda each: (is_loopback(each["HostIp"]), ":" in each["HostIp"])
+                bindings,
+                key=lambda binding: (is_loopback(binding["HostIp"]), ":" in binding["HostIp"]),
             )
             address = None if best["HostIp"] in _EVERYWHERE else best["HostIp"]
             number, _, protocol = text.partition("/")

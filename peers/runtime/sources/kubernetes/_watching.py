@@ -234,14 +234,16 @@ class KubernetesSource(RemoteSource):
         self._has_changed = False
         # In a fixed order, so that all peers choose the same of two slices with one pod.
         services = assemble_all(self._slices[name] for name in sorted(self._slices))
-        offers = merge(offer for each in services for offer in each.offers)
+        offers = merge(offer for service in services for offer in service.offers)
         reconciler.note_failed(self._pod_ends.take_failed(self._slices.values()))
         # Versions are revisions of the cluster's database, so they compare as numbers.
         is_number = self._version.isdecimal() and len(self._version) <= _MAX_DIGITS
         reconciler.want(offers, version=int(self._version) if is_number else 0)
-        self._lacking = {name: why for each in services for name, why in each.left_out.items()}
+        self._lacking = {
+            name: why for service in services for name, why in service.left_out.items()
+        }
         reconciler.leave_out(self._unlabelled | self._lacking)
-        guesses = {each.guess for each in services if each.guess}
+        guesses = {service.guess for service in services if service.guess}
         guesses |= name_clashes(self._slices.values())
         for guess in sorted(guesses - self._guesses):
             logger.warning("%s", guess, extra={"peer": self._peer, "topic": self.name})

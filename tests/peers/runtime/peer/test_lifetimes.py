@@ -160,7 +160,7 @@ async def test_a_drain_outlives_the_peer_that_acknowledged_it(autojump_clock, li
 
 
 @pytest.mark.parametrize("drain", [None, 2])
-async def test_a_drain_of_a_rival_leaves_the_own_checks_running(autojump_clock, drain):
+async def test_a_drain_of_a_rival_leaves_the_local_checks_running(autojump_clock, drain):
     is_healthy = True
 
     async def check():

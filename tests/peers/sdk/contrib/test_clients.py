@@ -340,14 +340,16 @@ def test_a_service_is_not_called_through_a_proxy_of_the_environment(
         monkeypatch.setenv("http_proxy", f"http://me:secret@127.0.0.1:{proxy.port}")
         client = open_client(own_transport=False)
         register("orders", ours)
-        said = client.ask("GET", "http://orders/go?/new").json()
-        assert (said["by"], said["path"], proxy.asked) == ("o1", "/new", [])
-        assert "proxy-authorization" not in said
-        said = client.ask("GET", f"http://127.0.0.1:{other.port}/").json()
-        assert said["by"] == "proxy"
+        document = client.ask("GET", "http://orders/go?/new").json()
+        assert (document["by"], document["path"], proxy.asked) == ("o1", "/new", [])
+        assert "proxy-authorization" not in document
+        document = client.ask("GET", f"http://127.0.0.1:{other.port}/").json()
+        assert document["by"] == "proxy"
         monkeypatch.setenv("no_proxy", "127.0.0.1")
-        said = open_client(own_transport=False).ask("GET", f"http://127.0.0.1:{other.port}/").json()
-        assert said["by"] == "other"
+        document = (
+            open_client(own_transport=False).ask("GET", f"http://127.0.0.1:{other.port}/").json()
+        )
+        assert document["by"] == "other"
 
 
 def test_a_certificate_is_of_the_service(

@@ -86,7 +86,7 @@ def pair(peer, register):
 
 
 def call(open_client, peer, times, *, deadline=None, request=None, **options):
-    """Make calls one after the other with a new client; return its statistics."""
+    """Make sequential calls with a new client; return its statistics."""
 
     async def main():
         async with open_client(peer, **{"policy": "round-robin", **options}) as get:

@@ -129,7 +129,10 @@ def test_instances_of_a_killed_owner_are_hidden_without_unpacking() -> None:
     mesh.kill("a")
     mesh.run(20)
     services = mesh["b"].registry.services()
-    assert [(each.name, each.instances) for each in services] == [("leased", 1), ("orders", 20)]
+    assert [(summary.name, summary.instances) for summary in services] == [
+        ("leased", 1),
+        ("orders", 20),
+    ]
     assert sorted(change.why for change in changes) == ["peer-died"] * 3 + ["unverified"]
     assert _packed(mesh["b"]) == 23
 

@@ -240,23 +240,9 @@ class InstanceActions:
         change.
         """
         entry = self._view.entry(subject)
-        theirs = None if entry is None else entry.records.get(shown.owner)
-        if (
-            theirs is None
-            or not theirs.has_same_values(record)
-            or shown.own_status != record.status
-        ):
+        if entry is None or not self._is_repeat(subject, record, shown, entry, is_edit=is_edit):
             return False
-        assert entry is not None
-        mine = self._own.get(subject)
-        if not is_edit and self._contests.is_superseded(entry, shown.owner):
-            return False  # it must get a later stamp than the other address
-        if not is_edit and (theirs.lives_with or (mine is not None and mine.lives_with)):
-            return False  # an edit's record ends with another peer, and a registration must not
-        if self._view.standby_graces.is_behind(subject):
-            return False  # lookups show later values than `theirs`
-        if [each[:2] for each in theirs.checks] != [each[:2] for each in record.checks]:
-            return False
+        theirs, mine = entry.records[shown.owner], self._own.get(subject)
         if is_edit and record.leased:
             self._tombstones.note_report(subject, record.place, record.status, shown.output, now)
             return True
@@ -291,6 +277,26 @@ class InstanceActions:
             self._own.publish(subject, standby, now)
         self._own.repeat(subject, stamp, now)
         return True
+
+    def _is_repeat(
+        self, subject: InstanceKey, record: Record, shown: Instance, entry: Entry, *, is_edit: bool
+    ) -> bool:
+        """Whether a registration or an edit needs no new record."""
+        theirs = entry.records.get(shown.owner)
+        if (
+            theirs is None
+            or not theirs.has_same_values(record)
+            or shown.own_status != record.status
+        ):
+            return False
+        mine = self._own.get(subject)
+        if not is_edit and self._contests.is_superseded(entry, shown.owner):
+            return False  # it must get a later stamp than the other address
+        if not is_edit and (theirs.lives_with or (mine is not None and mine.lives_with)):
+            return False  # an edit's record ends with another peer, and a registration must not
+        if self._view.standby_graces.is_behind(subject):
+            return False  # lookups show later values than `theirs`
+        return [check[:2] for check in theirs.checks] == [check[:2] for check in record.checks]
 
     def remove(
         self, subject: InstanceKey, manner: Manner, now: float, *, seen: bool = False

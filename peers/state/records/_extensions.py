@@ -36,7 +36,7 @@ from gossamer.peers.model import (
     check_text,
     check_whole,
 )
-from gossamer.peers.model.failing import read_failing_requests
+from gossamer.peers.model.failing import Mark, read_failing_requests
 
 # The outputs of all checks of a large instance.
 _OUTPUTS_BYTES = 4096
@@ -166,6 +166,11 @@ class RecordExtensions(NamedTuple):
     """The record's stamp and `Record.accepted_stamp`; void in a copy with another stamp."""
     failing_requests: Annotated[FailingRequests | Literal[""], _Codec(read_failing_requests)] = ""
     """How many requests fail, if they caused the mark of `failing_by`; see `Mark.is_failing`."""
+
+    @property
+    def mark(self) -> Mark:
+        """The mark of `failing_by`, if that is set."""
+        return Mark(self.failing_reason, self.failing_tentative, self.failing_requests or None)
 
 
 _CODECS: list[_Codec] = [hint.__metadata__[0] for hint in RecordExtensions.__annotations__.values()]

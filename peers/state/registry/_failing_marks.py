@@ -76,5 +76,5 @@ class FailingMarks:
         before = read_tail(record.tail)
         if mark is not None and mark.is_failing:
             self._notify(MarkChanged(*subject, reason), now)
-        elif before.failing_by and before.failing_requests != "most":
+        elif before.failing_by and before.mark.is_failing:
             self._notify(MarkChanged(*subject, None), now)

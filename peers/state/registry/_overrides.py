@@ -57,7 +57,7 @@ def show(
         stamp += f"-{decision.stamp:x}"
     registered_at, is_first = record.registered_ms / 1000, record.updated_ms == record.registered_ms
     is_marked = verified and tail.failing_by == owner  # an absent owner cannot clear its mark
-    failing = is_marked and tail.failing_requests != "most"
+    failing = is_marked and tail.mark.is_failing
     return Instance(
         service=one_name(subject[0]),
         id=one_name(subject[1]),

@@ -168,17 +168,17 @@ def services(
     ranks = serving_ranks(offers)
     distinct_ranks = sorted(set(ranks))
     first = 1 if HEALTHY in map(tier_of, offers) else 2
-    for each, rank in zip(offers, ranks, strict=True):
-        target, address = each.name, b""
-        if each.address is not None:
-            label = each.address.packed.hex().encode()
+    for offer, rank in zip(offers, ranks, strict=True):
+        target, address = offer.name, b""
+        if offer.address is not None:
+            label = offer.address.packed.hex().encode()
             owner = bytes((len(label),)) + label + b"\x04addr"
             target = owner + domain
-            address = of_address(owner + pointer, ttl, each.address).wire
-        weight = min(each.weight * scale, _WEIGHT_MOST)
+            address = of_address(owner + pointer, ttl, offer.address).wire
+        weight = min(offer.weight * scale, _WEIGHT_MOST)
         # Clients try the lowest number first; for nginx, weight 0 alone is a small share.
         priority = first + distinct_ranks.index(rank)
-        data = struct.pack("!HHH", priority, weight, each.port) + target
+        data = struct.pack("!HHH", priority, weight, offer.port) + target
         yield DnsRecord(encode(ASKED, dns.rdatatype.SRV, ttl, data), address)
 
 

@@ -23,7 +23,7 @@ def with_zone_of(record: Record, theirs: Record, owner: str) -> Record:
 
 
 class InheritedZones:
-    """Finds the own records whose supplier has another zone now."""
+    """Finds this peer's records whose supplier has another zone now."""
 
     def __init__(self, me: str, zone_of: Callable[[str], str | None]) -> None:
         """`zone_of` returns the zone of a peer: empty if it has none, and None if it is unknown."""

@@ -28,7 +28,7 @@ from ._suspects import Suspects
 
 
 class Listing:
-    """The instances of one service in the order of answers: by tier, then by id.
+    """The instances of one service in the order of lookups: by tier, then by id.
 
     Ids are unique, so the order needs no further criterion.
     The list stays sorted: a change costs a binary search and a shift, not a sort.

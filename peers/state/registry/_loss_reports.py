@@ -39,7 +39,7 @@ _PAGES = 64
 _MAX_BYTES = 60 * 1024
 # In seconds. One report serves the changes that come together.
 _DELAY = 1.0
-# In seconds: how long a former reporter goes on, and how long a returning peer adds its rows.
+# In seconds: how long a former reporter continues, and how long a returning peer adds its rows.
 _HANDOVER = 60.0
 # In seconds: how long a decision is published after it has refuted a loss.
 _CORRECT_FOR = 600.0

@@ -328,7 +328,7 @@ class OwnRecords:
             if mine is not None and mine.ip_at(self._mesh.name) != ip:
                 record = replace(located(mine, ip, self._mesh.name), updated_ms=time)
                 changed[subject] = encode_instance(subject, record)
-        # A record without room for the address must not cause a lookup at once, again and again.
+        # A record without room for the address must not cause an endless series of lookups.
         self.host_names.incomplete.add(name)
         self._write_all(changed, now)
         self.host_names.incomplete.discard(name)

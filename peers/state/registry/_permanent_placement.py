@@ -285,7 +285,7 @@ class PermanentInstances:
         record = with_override(theirs, entry.decision())
         with suppress(RecordTooLarge):  # else the report's writer keeps it
             record = with_report(record, entry.report(theirs.place, theirs) or theirs.report)
-        # The oldest copy wins, so the successor of a living holder must seem to be earlier.
+        # The oldest copy wins, so the successor of a live holder must seem to be earlier.
         since = theirs.held_since - 1 if self._is_holder(owner) else self._mesh.clock.time(now)
         record = on_trial(held_from(with_owner(record, owner, self._me), since), owner, theirs)
         try:

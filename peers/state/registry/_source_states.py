@@ -118,7 +118,7 @@ class Sources:
         return list(dict.fromkeys([*view.instances_of(replica), *self._own]))
 
     def copy(self, source: str, replica: str, subject: InstanceKey, now: float) -> bool:
-        """Make the own record of an instance a standby of a replica's, or withdraw it.
+        """Make this peer's record of an instance a standby of a replica's, or withdraw it.
 
         Returns False, with nothing changed, if the replica's list is gone, as after its restart.
         Raises `RecordTooLarge` or `Unavailable` if this peer is full.
@@ -158,17 +158,18 @@ class Sources:
         """
 
         def filtered(change: OwnChange, now: float) -> None:
-            if isinstance(change, Contested) and (
-                mine := self._own.get((change.service, change.id))
-            ):
-                group = self._states.get((self._mesh.name, mine.source), SourceState()).group
-                if any(
-                    replica.peer == change.by for replica in self.replicas(mine.source, group, now)
-                ):
-                    return
-            notify(change, now)
+            if not (isinstance(change, Contested) and self._is_between_replicas(change, now)):
+                notify(change, now)
 
         return filtered
+
+    def _is_between_replicas(self, conflict: Contested, now: float) -> bool:
+        mine = self._own.get((conflict.service, conflict.id))
+        if mine is None:
+            return False
+        group = self._states.get((self._mesh.name, mine.source), SourceState()).group
+        replicas = self.replicas(mine.source, group, now)
+        return any(replica.peer == conflict.by for replica in replicas)
 
     def _record(self, subject: InstanceKey, owner: str, source: str) -> Record | None:
         entry = self._view.entry(subject)

@@ -134,8 +134,7 @@ class InstanceMerger(NamedTuple):
             return "unchanged"
         if not dry_run:
             age = max(0, objects.mesh.clock.time(now) - removal.written_ms) / 1000
-            remote_ops, _ = objects.queues
-            remote_ops.resume(subject, entry.data, now, extra_days=whole_days(age))
+            objects.remote_ops.resume(subject, entry.data, now, extra_days=whole_days(age))
         return "deleted" if ends_shown else "remembered"
 
     def _shown(self, subject: InstanceKey) -> Record | None:

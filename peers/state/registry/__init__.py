@@ -14,6 +14,8 @@ From a received record to the lookup:
     _instance_chooser     chooses what lookups show for it, with the next two
     _conflict_resolution  says whether it has ended, and which of its owners wins
     _overrides            makes the instance from it, with an override or a maintenance
+    _drains               takes the instances of drained hosts, zones and members out of service
+    _suspects             marks the instances of owners that are in doubt
     _lookup_index         has the finished answers, as _snapshots
     _change_notifier      notifies subscribers and the history
 
@@ -25,6 +27,8 @@ From `register` to the wire:
     _write_api            decides what to publish, and with which stamp
     _own_records          publishes this peer's records within their quota, and renews _leases
     _address_contests     refuses heartbeats that might renew an outdated address
+    _failing_marks        sets and expires the mark `failing` on these records
+    _inherited_zones      keeps the zones that they have from a peer up to date
     _provenance           has what only this peer knows about these records
     _remote_op_queue      publishes changes for other owners' instances, until these adopt them
 
@@ -41,6 +45,9 @@ When other things change:
     _old_disk             drops what an old disk must not bring back
     _self_preservation    keeps the instances of lost peers after a mass loss; _mass_loss ends that
     _recovery             restores this peer's instances after a restart
+    _restart_grace        keeps the instances of a peer that has announced its restart
+    _lost_services        knows which services ended unasked; peers agree on them by _loss_reports
+    backups               reads the permanent instances of a snapshot, and merges them
     _readiness            says whether lookups show all records that have arrived
     _source_states        marks the instances of sources that are not current
     _tombstones           remembers removals, for other peers that restart with ended instances

@@ -198,7 +198,7 @@ class ChangeNotifier:
             after and not after.verified for group_of in groups.values() for _, after in group_of
         )
         ended = self._ended if has_unverified else ()
-        gone = {(each.service, each.id, each.owner) for _, each in ended}
+        gone = {(shown.service, shown.id, shown.owner) for _, shown in ended}
         for group_of in groups.values():
             apart = group_of if len(group_of) <= TOLD_APART else group_of[:1]
             number = 1 if apart is group_of else len(group_of)

@@ -14,7 +14,7 @@ from virtual.registries import Registries
 from gossamer.gossip import Status
 from gossamer.gossip.messages import encode_delta
 from gossamer.gossip.state import decode_member_update
-from gossamer.peers.state.records._record_format import instance_record_key
+from gossamer.peers.state.records import instance_record_key
 from gossamer.simulations import Mesh, SimulatedPeer
 
 PEERS = 6

@@ -2,7 +2,8 @@
 
 _replication     the core, as these users see it
 _families        which kinds of records there are, and what all of them have in common
-_record_format   the keys and bytes of an instance's record; _extensions has its later items
+_record_format   the bytes of an instance's record; _extensions has its later items
+_record_keys     the keys of instances, remote ops and reports
 _large           the limits of earlier versions, and the families for records beyond them
 _stamps          the timestamps by which the last writer wins
 _quota           how much of a peer's part each kind of record may use
@@ -89,18 +90,20 @@ from ._record_format import (
     fits_earlier_family as fits_earlier_family,
     flatten_override as flatten_override,
     held_from as held_from,
-    instance_key_in as instance_key_in,
-    instance_record_key as instance_record_key,
     located as located,
     may_be_permanent as may_be_permanent,
-    names_in as names_in,
-    parse_key as parse_key,
     read_override_items as read_override_items,
-    remote_op_record_key as remote_op_record_key,
     renewed as renewed,
-    report_key as report_key,
     with_accepted_stamp as with_accepted_stamp,
     with_standing as with_standing,
+)
+from ._record_keys import (
+    instance_key_in as instance_key_in,
+    instance_record_key as instance_record_key,
+    names_in as names_in,
+    parse_key as parse_key,
+    remote_op_record_key as remote_op_record_key,
+    report_key as report_key,
 )
 from ._replication_protocol import (
     MemberFromDisk as MemberFromDisk,

@@ -14,14 +14,8 @@ from ._families import (
     family_of,
 )
 from ._noop_decisions import NoopKind
-from ._record_format import (
-    ANY_PEER,
-    decode_record,
-    encode_instance,
-    may_be_permanent,
-    parse_key,
-    renewed,
-)
+from ._record_format import ANY_PEER, decode_record, encode_instance, may_be_permanent, renewed
+from ._record_keys import parse_key
 
 # Versions before 0.1.0 know none of these families, and those before 0.6.0 not the large ones.
 _LATER_FAMILIES = frozenset((*NAMESPACED.values(), PACKED, *LARGE.values()))

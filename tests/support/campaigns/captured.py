@@ -18,8 +18,8 @@ from gossamer.gossip import Address, Exchange, Gossip, GossipConfig, decode, enc
 from gossamer.gossip.envelope import ChecksumSeal, Refused
 from gossamer.gossip.messages import Packed
 from gossamer.peers.model import Override
-from gossamer.peers.state.records import instance_record_key
-from gossamer.peers.state.records._record_format import Record, encode_record, remote_op_record_key
+from gossamer.peers.state.records import instance_record_key, remote_op_record_key
+from gossamer.peers.state.records._record_format import Record, encode_record
 from gossamer.peers.state.registry._remote_op_format import (
     RemoteOp,
     RemoteOpKind,

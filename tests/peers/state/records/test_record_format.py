@@ -24,6 +24,8 @@ from gossamer.peers.state.records import (
     RecordUnknown,
     instance_record_key,
     parse_key,
+    remote_op_record_key,
+    report_key,
 )
 from gossamer.peers.state.records._extensions import (
     RecordExtensions,
@@ -31,13 +33,7 @@ from gossamer.peers.state.records._extensions import (
     read_tail,
     write_tail,
 )
-from gossamer.peers.state.records._record_format import (
-    Record,
-    decode_record,
-    encode_record,
-    remote_op_record_key,
-    report_key,
-)
+from gossamer.peers.state.records._record_format import Record, decode_record, encode_record
 from gossamer.peers.state.registry._remote_op_format import (
     RemoteOp,
     RemoteOpKind,

@@ -6,7 +6,8 @@ from itertools import product
 
 from gossamer.peers.model import BadInput, check_address, check_pair
 from gossamer.peers.state.records import RecordRefused, parse_key
-from gossamer.peers.state.records._record_format import _pairs, _parse_small_key
+from gossamer.peers.state.records._record_format import _pairs
+from gossamer.peers.state.records._record_keys import _parse_small_key
 
 TEXTS = (
     *(f"a{chr(code)}" for code in range(128)),

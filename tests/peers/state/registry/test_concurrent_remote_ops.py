@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given, strategies as st
 
 from gossamer.peers.model import ConfigError, Override, RegistryConfig
-from gossamer.peers.state.records import RecordRefused
-from gossamer.peers.state.records._record_format import (
+from gossamer.peers.state.records import (
     InstanceKey,
+    RecordRefused,
     remote_op_record_key,
     report_key,
 )

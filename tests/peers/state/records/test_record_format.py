@@ -249,6 +249,7 @@ def test_the_bytes_of_the_first_version_are_read_for_ever(recorded: dict[str, An
     assert seen.pop("tail") == ""
     if seen["override"] is not None:
         assert seen["override"].pop("tail") == ""
+        assert seen["override"].pop("hides") is None
     assert seen == recorded["reads"]
 
 

@@ -37,7 +37,6 @@ class Version:
 
     def __init__(self, commit: str | None) -> None:
         package = "gossamer" if commit is None else importable_version(commit)
-        self.is_release = commit is not None
         self.gossip = import_module(f"{package}.gossip")
         self.model = import_module(f"{package}.peers.model")
         self.assembly = import_module(f"{package}.peers.state.assembly")

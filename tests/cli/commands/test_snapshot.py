@@ -185,4 +185,4 @@ def test_a_killed_restore_can_be_repeated(saved, tmp_path):
     killed = [sys.executable, "-c", KILLED, "restore_snapshot", saved, data, "os.link", "peer.json"]
     assert subprocess.run(killed, check=False).returncode == 9
     assert [snapshot("restore", saved, path).code for path in (data, expected)] == [0, 0]
-    assert sorted(os.listdir(data)) == sorted(os.listdir(expected))  # noqa: PTH208
+    assert {path.name for path in data.iterdir()} == {path.name for path in expected.iterdir()}

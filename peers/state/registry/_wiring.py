@@ -356,6 +356,7 @@ def _inherit_losses(inside: RegistryObjects, lost: int, now: float) -> None:
         gone = [each for each in members if each.status is Status.DEAD]
         gone.sort(key=lambda each: each.since, reverse=True)
         inside.partition.inherit(lost, [each.name for each in gone], inside.mesh.clock.time(now))
+    inside.preservation.is_at(inside.zone, inside.mesh.address, now)
     for name in inside.preservation.inherit(members, now, is_cut_off=bool(lost)):
         inside.acceptances.lost(name, now)
 

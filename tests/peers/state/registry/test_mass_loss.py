@@ -1,7 +1,7 @@
 """Lookups when peers crash, leave, restart, are suspended or cut off."""
 
 import pytest
-from virtual.instant_mesh import InstantMesh
+from virtual.instant_mesh import UNIX, InstantMesh, InstantPeer
 
 from gossamer.gossip import Status
 from gossamer.peers.model import Registration, RegistryConfig
@@ -212,3 +212,16 @@ def test_a_newcomer_that_may_be_cut_off_preserves_what_its_seed_does(is_accepted
     assert mesh.start("d", seeds="a").ids() == ([] if is_accepted else ["one"])
     mesh.run(mesh["a"].gossip.members["b"].since + 202 - mesh.now)
     assert mesh["d"].ids() == []
+
+
+def test_a_newcomer_does_not_preserve_the_peer_whose_address_it_has_taken() -> None:
+    mesh = InstantMesh(*"abc")
+    mesh["b"].register()
+    mesh.kill("b", "c")
+    mesh.run(60.0)
+    assert mesh["a"].ids() == ["one"]
+    host = mesh.peers.pop("b").address[0]
+    newcomer = mesh.peers["d"] = InstantPeer(mesh, "d", host, int(UNIX * 1000) + 60_000)
+    newcomer.gossip.join([mesh["a"].address], mesh.now)
+    mesh.run(5.0)
+    assert mesh["a"].ids() == newcomer.ids() == []

@@ -14,6 +14,8 @@ Each update is sent a limited number of times (_rumors.py).
 The remaining sends happen in rounds, every `gossip_interval`, and in the free space of pings and
 acks.
 
+An occasional change of records in a small mesh needs neither tree nor rounds (_direct.py).
+
 In a mesh with zones, all of this stays inside the zone for the changes of records, and gateways
 carry them to the other zones (_gateways.py).
 This needs `Capability.ZONE_TREE` at all members, and `MemberFlags.PATH_FAULT` at none.
@@ -40,6 +42,7 @@ from gossamer.gossip.messages import (
 from gossamer.gossip.state import Address, Member, MemberFlags, read_tail
 from gossamer.gossip.util import PACKET_LEAST, BoundedMap, Metric, measured
 
+from ._direct import DirectDelivery
 from ._gateways import Gateways
 from ._rumors import (
     CLASSES,
@@ -155,6 +158,7 @@ class Broadcaster(Component):
         self._far_lanes = tuple(lane for lane in self._lanes if lane is not self._registry)
         self._zones = context.table.zones
         self._gateways = Gateways(context, self.send, self._split)
+        self._direct = DirectDelivery(context, self._send_all)
         # Accusations from a burst. They only get the space that the classes leave.
         self.accusations = RumorQueue(limit)
         self._queues = (*(lane.queue for lane in self._lanes), self.accusations)
@@ -166,6 +170,8 @@ class Broadcaster(Component):
         """From when on `Gossip.take_output` sends the new updates; infinity if there are none."""
         self.flushed_at = float("-inf")
         """When new updates were last sent."""
+        # When this peer last had an update to pass on.
+        self._updated_at = -inf
         self._pause = context.config.gather
         # The number of living members to which the limits of the lanes belong.
         self._adapted_to = 0
@@ -178,13 +184,19 @@ class Broadcaster(Component):
     @property
     def by_zones(self) -> bool:
         """Whether the changes of records stay in their zone, except at its gateways."""
-        return (
-            self._zones.have_tree
-            and self._config.eager
-            # Without a common version of IP, this peer may reach no gateway of a zone.
-            and not self._table.foreign
-            and MemberFlags.PATH_FAULT not in read_tail(self._me.tail).marks
-        )
+        return self._zones.have_tree and self._config.eager and self._reaches_all
+
+    @property
+    def _reaches_all(self) -> bool:
+        """Whether this peer shares a version of IP with all members, and has no path fault."""
+        marks = read_tail(self._me.tail).marks
+        return not self._table.foreign and MemberFlags.PATH_FAULT not in marks
+
+    def may_send_directly(self, now: float) -> bool:
+        """Whether an own change can go to all members; frequent ones are cheaper in batches."""
+        is_occasional = now >= self._updated_at + self._config.gossip_interval
+        has_zones = self._zones.have_tree
+        return is_occasional and self._direct.is_usable and not has_zones and self._reaches_all
 
     @property
     def has_storm(self) -> bool:
@@ -224,12 +236,14 @@ class Broadcaster(Component):
         *,
         urgent: bool = True,
         in_digest: bool = True,
+        is_direct: bool = False,
     ) -> None:
         """Pass on an update that is new to this peer.
 
         If it is not `urgent`, it spreads only in rounds, to one member each, and on other
         datagrams.
-        `in_digest` says whether the digest covers it.
+        `in_digest` says whether the digest covers it, and `is_direct` whether it is a delta that
+        its owner sends to all members.
         """
         if self._table.living < 2:
             return  # no other member; exchanges will bring the state later
@@ -241,8 +255,15 @@ class Broadcaster(Component):
         if self.muted and origin != self._me.name:
             return
         rumor = Rumor(key, payload, origin, received_from, now if in_digest else inf)
-        self._schedule_round(now)
+        self._updated_at = now
         lane = self._lane[kind]
+        if is_direct and self._direct.is_usable:
+            self._direct.deliver(rumor, now)
+            # It starts no round, but is still piggybacked: on a leave notice, for example.
+            lane.queue.add(rumor)
+            lane.queue.sent(rumor, self._config.tree_arity, self.sends(kind))
+            return
+        self._schedule_round(now)
         if not urgent:
             lane.queue.discard(key)
             self._fresh.pop(key, None)

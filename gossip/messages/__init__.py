@@ -14,8 +14,8 @@ The following is frozen, so that peers of different versions understand each oth
     frames     kinds 0 to 22, and the items of each (_frames.py)
     records    see peers/state/records/_record_format.py
 
-The items that may be missing behind those of the first version (in pings, acks, OPEN, HELLO and
-the refusal of an epoch, and in the tail of a member: state/_extensions.py) keep their places as
+The items that may be missing behind those of the first version (in pings, acks, deltas, OPEN, HELLO
+and the refusal of an epoch, and in the tail of a member: state/_extensions.py) keep their places as
 well.
 Append new items behind all of them, or give a new form a new kind; a kind is at most 255.
 A peer reads the items that it knows. It treats those behind them as follows:
@@ -110,6 +110,7 @@ from ._frames import (
     parse_frame as parse_frame,
 )
 from ._updates import (
+    DIRECT as DIRECT,
     PIECE_BYTES as PIECE_BYTES,
     Delta as Delta,
     Dropped as Dropped,

@@ -6,6 +6,7 @@
 
     [kind, origin, epoch, number, ...]              from kind 5 on: an update of a later version
 
+A delta may continue with `null, true` if its owner has sent it to all (dissemination/_direct.py).
 Each update is checked by itself: a bad one does not affect the others.
 A peer reads the items that it knows of each kind, and passes on all bytes of an update.
 Kinds 3 and 4 are entries of an exchange (below), not updates.
@@ -46,6 +47,8 @@ DELTA = 1
 HEAD = 2
 # The lowest kind that this version does not understand.
 LATER = 5
+DIRECT = (None, True)
+"""The further items of a delta that `is_direct`; the first is the place of the age in entries."""
 NUMBER_LIMIT = (1 << 64) - 1
 
 
@@ -59,6 +62,8 @@ class Delta:
     operations: list[Operation]
     age: int | None = None
     """From an exchange: the milliseconds since the process that wrote it is gone."""
+    is_direct: bool = False
+    """Whether its owner has sent it to all members."""
 
     @property
     def head(self) -> tuple[int, int]:
@@ -136,7 +141,8 @@ def parse_delta(items: list[object]) -> Delta:
         raise Malformed("a delta is empty")
     # The version after these operations must fit into a head.
     since = whole(since, VERSION_LIMIT - len(operations))
-    return Delta(owner_name(owner), whole(epoch, EPOCH_LIMIT), since, operations, _age(items[5:]))
+    age, is_direct = _age(items[5:]), len(items) > 6 and items[6] is True
+    return Delta(owner_name(owner), whole(epoch, EPOCH_LIMIT), since, operations, age, is_direct)
 
 
 def owner_name(value: object) -> str:

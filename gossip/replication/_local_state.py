@@ -17,7 +17,7 @@ from math import inf
 
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.dissemination import REGISTRY, Broadcaster
-from gossamer.gossip.messages import encode_delta, encode_head
+from gossamer.gossip.messages import DIRECT, encode_delta, encode_head
 from gossamer.gossip.state import (
     KEY_LIMIT,
     VALUE_LIMIT,
@@ -244,11 +244,15 @@ class LocalState(Component):
     def _broadcast_delta(
         self, part: OwnerState, since: int, batch: list[Operation], now: float
     ) -> None:
-        payload = encode_delta(part.owner, part.epoch, since, batch)
-        self._broadcast(("delta", part.owner, since), payload, now)
+        is_direct = self._broadcaster.may_send_directly(now)
+        payload = encode_delta(part.owner, part.epoch, since, batch, *(DIRECT if is_direct else ()))
+        self._broadcast(("delta", part.owner, since), payload, now, is_direct=is_direct)
 
-    def _broadcast(self, key: object, payload: bytes, now: float) -> None:
-        self._broadcaster.broadcast(REGISTRY, key, payload, self._me.name, "", now)
+    def _broadcast(
+        self, key: object, payload: bytes, now: float, *, is_direct: bool = False
+    ) -> None:
+        name = self._me.name
+        self._broadcaster.broadcast(REGISTRY, key, payload, name, "", now, is_direct=is_direct)
 
     # Reports of other peers
 

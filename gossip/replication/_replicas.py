@@ -87,7 +87,9 @@ class Replicas(Component):
             return self._gaps.wait(PendingDelta(delta, payload, source), now)
         if outcome is Outcome.CHANGED:
             key = ("delta", delta.owner, delta.since)
-            self._broadcast(key, payload, delta.owner, source, now)
+            self._broadcaster.broadcast(
+                REGISTRY, key, payload, delta.owner, source, now, is_direct=delta.is_direct
+            )
             self._resume(delta.owner, now)
         return outcome
 

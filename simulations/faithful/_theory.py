@@ -7,6 +7,7 @@ reference and not a target: its remark says how the model differs from this mesh
 from math import e, log, log2, log10
 
 from gossamer.gossip import GossipConfig
+from gossamer.gossip.dissemination import suits_direct_delivery
 from gossamer.simulations.report import Convergence, Detection, Theory, Traffic
 from gossamer.simulations.scenario import Latency, Scenario
 
@@ -28,6 +29,8 @@ def theory(
         return []
     hop = mean_latency(scenario.network.latency) + config.gather
     depth = tree_depth(n, config.tree_arity)
+    is_direct = suits_direct_delivery(config, n) and len(scenario.zones) < 2
+    shortcut = "; in a mesh this small, an occasional change takes one hop" if is_direct else ""
     found = [
         _spread(n, config, convergence),
         Theory(
@@ -36,7 +39,8 @@ def theory(
             measured=convergence.half.p50,
             unit="s",
             source=f"depth of a {config.tree_arity}-ary tree over the members",
-            remark="each hop takes one mean latency and one `gather`; half of the peers are leaves",
+            remark="each hop takes one mean latency and one `gather`; half of the peers are leaves"
+            + shortcut,
         ),
         Theory(
             quantity="change known to all peers",
@@ -45,7 +49,7 @@ def theory(
             unit="s",
             source=f"depth of a {config.tree_arity}-ary tree over the members",
             remark="without loss; a single change does not wait for `gather`, and rounds reach the "
-            "peers that the tree misses",
+            f"peers that the tree misses{shortcut}",
         ),
     ]
     if joins.changes:

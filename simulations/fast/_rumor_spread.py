@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from gossamer.gossip import GossipConfig
-from gossamer.gossip.dissemination import MEMBERSHIP, REGISTRY
+from gossamer.gossip.dissemination import MEMBERSHIP, REGISTRY, suits_direct_delivery
 from gossamer.simulations import RETRANSMIT, RETRANSMIT_LIMIT
 from gossamer.simulations.scenario import Latency, NetworkSettings
 
@@ -157,6 +157,8 @@ class RumorRule:
     rate: float
     """Other updates that a peer receives per second."""
     urgent: bool = True
+    direct: float = 0.0
+    """The share of rumors that the origin sends to all; rounds stand in for their repeats."""
     has_anti_entropy: bool = True
     """Whether peers without the update can find that out by the digests on acks."""
 
@@ -192,7 +194,9 @@ class RumorRule:
 
 def registry_rule(config: GossipConfig, n: int, rate: float) -> RumorRule:
     """Return the rule for a change of the registry among `n` peers."""
-    return _rule(config, REGISTRY.sends(config, n, False), rate, True)
+    rule = _rule(config, REGISTRY.sends(config, n, False), rate, True)
+    occasional = exp(-rate * config.gossip_interval)
+    return replace(rule, direct=occasional) if suits_direct_delivery(config, n) else rule
 
 
 def membership_rule(config: GossipConfig, n: int, *, urgent: bool = True) -> RumorRule:
@@ -309,6 +313,9 @@ def _eager_sends(
         targets = np.broadcast_to(np.arange(n, dtype=np.int64), (n, n)).copy()
         counts = np.full(n, max(0, n - 2))
         counts[origin] = n - 1
+    elif rule.direct and rng.random() < rule.direct:
+        targets = np.where(places == origin, places.T, places)
+        counts = (targets != places).sum(axis=1)
     elif rule.in_bursts:
         targets = rng.integers(0, n, (n, rule.arity + 1))
         counts = np.full(n, rule.arity + 1)

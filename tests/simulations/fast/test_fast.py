@@ -155,6 +155,12 @@ def test_without_loss_the_tree_alone_reaches_all() -> None:
     assert times.max() > 0.002
 
 
+def test_a_small_mesh_needs_one_hop_unless_changes_are_frequent() -> None:
+    network = NetworkSettings(latency=Latency(kind="constant", low_ms=10.0))
+    assert wave(8, network).times.max() == pytest.approx(0.01)
+    assert wave(8, network, rate=50.0).times.max() >= 0.02
+
+
 def test_the_dead_pass_nothing_on() -> None:
     """Below a dead peer in the tree, updates arrive later, but reach every living peer."""
     n, rng = 2000, np.random.default_rng(3)
@@ -408,6 +414,11 @@ def test_curves_are_those_of_the_protocol() -> None:
     rows = compare_spread(Case(name="", peers=128, changes=6, seeds=(1, 2)))
     assert len(rows) == 5
     assert apart(rows, 0.10) == []
+
+
+@pytest.mark.long
+def test_curves_of_a_small_mesh_are_those_of_the_protocol() -> None:
+    assert apart(compare_spread(Case(name="", peers=8)), 0.10) == []
 
 
 @outside_ci

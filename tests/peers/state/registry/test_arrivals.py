@@ -3,7 +3,7 @@
 from virtual.registries import Registries
 
 from gossamer.gossip import Distribution
-from gossamer.simulations import Mesh, SimulatedPeer
+from gossamer.simulations import ConstantLatency, Mesh, SimulatedPeer
 
 
 def _delays(registries: Registries, peer: SimulatedPeer) -> Distribution:
@@ -18,7 +18,8 @@ def _delays(registries: Registries, peer: SimulatedPeer) -> Distribution:
 
 def test_each_registration_is_measured_once_where_it_arrives() -> None:
     """Registrations of other peers are measured. A peer's own ones have no delay."""
-    mesh = Mesh(seed=1)
+    # Timestamps have whole milliseconds, so a faster hop may be measured as 0.
+    mesh = Mesh(seed=1, latency=ConstantLatency(0.01))
     peers = mesh.add_peers(8)
     registries = Registries(mesh)
     for peer in peers:

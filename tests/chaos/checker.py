@@ -13,7 +13,7 @@ of a TTL depend on how fast peers are. What the manual does not promise is excus
 
 - A request without a clear answer may count or not; a lost one may arrive until the round ends.
 - Writes at two peers within `SKEW` have no order. Nor have they while the mesh's time is being
-  set back, or in a partition until it has caught up.
+  set back, or in a partition or after an outage until it has caught up.
 - A write may end with a killed process or a lost disk, unless it was safe (`_is_safe`).
 - Two compare-and-sets with one stamp may succeed in a partition, or if several peers are killed.
 - A degraded answer may lack everything but the peer's own writes. So may a peer that started in a
@@ -34,7 +34,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from math import inf
 
-from .history import Answer, History, Request, Round, Subject
+from .history import Answer, History, Life, Request, Round, Subject
 
 SKEW = 1.0
 """By how many seconds the mesh's time may differ between peers on a busy machine."""
@@ -282,11 +282,14 @@ class _Case:
                 was_set_back = any(x.clock_step < 0 and x.start < end for x in self._rounds)
                 is_unordered = was_set_back and (during.cut or during.clock_step)
                 written = _Write(*write, during.end - each.end if is_unordered else SKEW)
-                # A peer that starts empty behind a partition does not know the earlier stamps.
-                life = self._lives[each.life]
-                is_blind = during.cut and life.began >= during.start and not life.from_disk
+                is_blind = self._may_lack_stamps(self._lives[each.life], during)
                 writes.append(_optional(written) if was_set_back and is_blind else written)
         return writes
+
+    @staticmethod
+    def _may_lack_stamps(life: Life, during: Round) -> bool:
+        """Whether a peer started without contact to those that have the latest writes."""
+        return life.began >= during.start and (during.outage or (during.cut and not life.from_disk))
 
     def _removal(self, removal: _Write) -> _Write:
         """Return a deregistration, which need not count if a heartbeat may have come after it."""

@@ -40,7 +40,7 @@ from gossamer.peers.state.records import (
 )
 
 from ._conflict_resolution import rank
-from ._entry import Entry, Owner, OwnerStatus, make_wait
+from ._entry import Decision, Entry, Owner, OwnerStatus, make_wait
 from ._packed import PackedInstance, PackedRecords
 from ._quarantine import QuarantinedRecords
 from ._remote_op_format import RemoteOp, RemoteOpKind, decode_remote_op
@@ -444,6 +444,7 @@ class RemoteOpRecords:
         self._unpack(subject)
         if value is None and owner != self._me:
             self._note_dropped(self._owners[owner], key, subject)
+            self._note_overtaken(self._owners[owner], subject, now)
         was_there = self._forget(owner, subject)
         try:
             remote_op = None if value is None else decode_remote_op(_checked(key, value))
@@ -473,6 +474,18 @@ class RemoteOpRecords:
         if remote_op := (entry.reports if self._reports else entry.remote_ops).get(writer.name):
             writer.dropped_ops = writer.dropped_ops or {}
             writer.dropped_ops[key] = subject, remote_op
+
+    def _note_overtaken(self, writer: Owner, subject: InstanceKey, now: float) -> None:
+        """Keep a withdrawn override whose adoption by a live owner has not arrived here yet."""
+        entry = self._entries.get(subject)
+        if entry is None or self._reports or writer.read_epoch != writer.epoch:
+            return
+        op = entry.remote_ops.get(writer.name)
+        if op is None or op.kind is RemoteOpKind.REMOVE:
+            return
+        record = entry.records.get(op.owner)
+        if record and record.override_stamp < op.stamp and self._owners[op.owner].is_verified:
+            self._tombstones.note_decision(subject, record, Decision(op.stamp, op.override), now)
 
     def _admit(self, subject: InstanceKey, writer: str, remote_op: RemoteOp) -> None:
         competing = self._of(self._entries.setdefault(subject, Entry()))

@@ -70,7 +70,7 @@ class Tombstones(NamedTuple):
     known: tuple[Tombstone, ...]
     kept_until: float
     decision: Decision = NO_DECISION
-    """The last decision on the override of a withdrawn record."""
+    """The last decision on the override of a withdrawn record, or in a withdrawn remote op."""
     registered_ms: int = 0
     """When the instance of that record was first registered."""
 
@@ -198,6 +198,16 @@ class InstanceTombstones:
         self._ended.keep(subject, endings)
         _forget_old(self._ended, now)
 
+    def note_decision(
+        self, subject: InstanceKey, record: Record, decision: Decision, now: float
+    ) -> None:
+        """Remember a decision on the override that a record does not have yet."""
+        before = self._ended.get(subject) or Tombstones((), now)
+        if decision.stamp > before.decision.stamp:
+            endings = Tombstones(before.known, now + self._kept_for, decision, record.registered_ms)
+            self._ended.keep(subject, endings)
+            _forget_old(self._ended, now)
+
     def note_life(self, subject: InstanceKey, owner: str, record: Record, now: float) -> None:
         """Remember the override in a record of its owner's earlier life."""
         if record.override_stamp:
@@ -297,7 +307,7 @@ class InstanceTombstones:
     def highest(self, subject: InstanceKey) -> int:
         """Return the highest stamp under which an instance has ended, or 0."""
         endings = self._ended.get(subject)
-        return 0 if endings is None else max(each.stamp for each in endings.known)
+        return 0 if endings is None else max((end.stamp for end in endings.known), default=0)
 
     def void_until(self, subject: InstanceKey) -> int:
         """Return the stamp up to which overrides were replaced, or ended with a removal; or 0."""

@@ -99,6 +99,16 @@ def test_a_replaced_override_is_never_published_as_cleared(mesh):
     assert mesh["c"].status() == "OUT_OF_SERVICE"
 
 
+def test_a_withdrawn_override_counts_until_the_owners_changes_arrive(mesh):
+    register(mesh, "a", "v1")
+    mesh.kill("a")  # so that nothing of it arrives
+    disable(mesh, "b")
+    [key] = mesh["b"].gossip.parts["b"].records
+    mesh["b"].gossip.withdraw(key, mesh.now)
+    mesh.spread()
+    assert mesh["c"].status() == "OUT_OF_SERVICE"
+
+
 def test_a_replaced_override_ends_with_its_instance(mesh):
     register(mesh, "a", "v1", ttl=2)
     disable(mesh, "b", "first")

@@ -58,8 +58,6 @@ class SimulatedHost:
         self._skew = 0.0
         self._guard: Guard | None = None
         self.address, self.zone = (f"10.0.0.{number + 1}", 7940), f"z{number // 2 + 1}"
-        # Newer peers would add this zone to their copies of a release's records that lacked it.
-        self._settings = self.version.assembly.StateSettings(zone=self.zone if release else None)
         self.is_up = self.is_paused = False
         self.weight = 1
 
@@ -100,7 +98,7 @@ class SimulatedHost:
 
     def _assemble(self, process: SimulatedPeer) -> None:
         assembly, disk = self.version.assembly, self._disks.mount(process)
-        settings, now = self._settings, process.now
+        settings, now = assembly.StateSettings(zone=self.zone), process.now
         self._state = assembly.PeerState(
             process.gossip, settings, assembly.SILENT, wall=process.wall, now=now, disk=disk
         )

@@ -55,10 +55,3 @@ def test_shrinking_keeps_only_what_a_failure_needs():
 
     plan = Plan(0, ((1, "split"), (2, "kill"), (3, "loss")), ("x", "y"), ())
     assert shrink(plan, "x", fails) == Plan(0, ((2, "kill"),), ("x",), (), needed)
-
-
-@pytest.mark.long
-def test_a_tie_break_does_not_overtake_the_next_stamp_of_an_earlier_release(monkeypatch):
-    """Peers up to 0.13.0 leave no room between stamps; this history sets the clocks back."""
-    monkeypatch.setattr("gossamer.peers.state.records._stamps._ROOM", 1)
-    assert main(["--seeds", "3096", "3097", "--no-shrink"]) == 0

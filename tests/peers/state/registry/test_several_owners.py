@@ -201,3 +201,13 @@ def test_a_spare_copy_does_not_relay_an_override(mesh):
     mesh.kill("b")
     mesh.run(30)
     assert {mesh[name].status() for name in "acde"} == {"OUT_OF_SERVICE"}
+
+
+def test_no_tie_is_broken_with_the_standby_of_a_later_registration(mesh, monkeypatch):
+    """A peer of 0.13.0 may give that the very next stamp, and its standby may arrive first."""
+    register(mesh, "c", "v1", ttl=60)
+    stamp = mesh["c"].registry.get(*INSTANCE).stamp
+    monkeypatch.setattr("gossamer.peers.state.records.Stamps.next", lambda _, known, now: known)
+    monkeypatch.setattr("gossamer.peers.state.registry._reconcile.should_copy", lambda *_: False)
+    register(mesh, "b", "v2", ttl=60)
+    assert mesh["c"].registry.get(*INSTANCE, "c").stamp == stamp

@@ -102,6 +102,12 @@ class Leases:
         """Return the mesh's time of the last heartbeat, or 0."""
         return self._renewed.get(subject, 0)
 
+    def follow_step(self, step_ms: int) -> None:
+        """Move the times of the last heartbeats with a step of the mesh's time."""
+        for subject, time_ms in self._renewed.items():
+            if time_ms:
+                self._renewed[subject] = max(time_ms + step_ms, 1)
+
     def remaining(self, subject: InstanceKey, now: float) -> float | None:
         """Return the seconds until a lease ends; None if there is none."""
         end = self._ends.get(subject)

@@ -355,6 +355,7 @@ class OwnRecords:
     def follow_step(self) -> None:
         """Handle a step of the mesh's time: after one back, old repeats must not beat new calls."""
         step_ms, self._stepped = self._mesh.clock.stepped - self._stepped, self._mesh.clock.stepped
+        self.leases.follow_step(step_ms)
         if step_ms >= 0:
             return
         for subject, known in list(self.provenance.items()):

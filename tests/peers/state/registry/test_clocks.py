@@ -266,3 +266,14 @@ def test_a_new_peer_can_register_what_ended_before_the_clocks_were_set_back(ttl)
     mesh.start("d", skew=-10 * MINUTE).register(ttl=ttl)
     mesh.run(5.0)
     assert [peer.ids() for peer in mesh.peers.values()] == [["one"]] * 4
+
+
+@pytest.mark.parametrize("step", [10 * MINUTE, -10 * MINUTE])
+def test_the_time_of_the_last_heartbeat_follows_a_step(step: float) -> None:
+    """It limits how long an edit's record waits for the heartbeats at another owner."""
+    mesh = InstantMesh("a", "b", "c")
+    mesh["a"].register(ttl=60)
+    for peer in mesh.peers.values():
+        peer.skew = step
+    mesh.run(20.0)
+    assert mesh["a"].registry.silence("orders", "one", mesh.now) == pytest.approx(20, abs=1)

@@ -120,7 +120,7 @@ class ClockSteps:
         due = now if step_ms > 0 else now + (settled_ms - time_ms) / 1000
         correction = _Correction(write.id, ends_ms)
         if not self._is_in_charge(key, write, now):
-            if not (is_pending or _predates(step_ms, self._keyspace.history(key), time_ms)):
+            if not (is_pending or _predates(step_ms, write, time_ms)):
                 return
             if step_ms > 0:
                 # This peer may only have caught up with the others, so it waits for a handover.
@@ -135,14 +135,16 @@ class ClockSteps:
         return self._placement.is_in_charge(record_key(key, write.id), now)
 
 
-def _predates(step_ms: int, history: Writes, time_ms: int) -> bool:
-    """Whether the stamp of the latest write is from the time before a step."""
-    written_ms = history[0].written_ms
-    if len(history) > 1 and history[1].written_ms == written_ms:
-        return False  # it may follow the earlier write's stamp, and not a clock
+def _predates(step_ms: int, write: Write, time_ms: int) -> bool:
+    """Whether a write has the time before a step, and had not expired by that time."""
+    if (write.ends_ms or 0) + step_ms <= time_ms:
+        return False
+    # Its stamp may follow an earlier write or an instance's registration, and not a clock.
+    if write.instance or write.base.startswith(f"{write.written_ms:012x}"):
+        return False
     if step_ms < 0:
-        return written_ms > time_ms + REACH_MS
-    return written_ms <= time_ms - step_ms + _SAME_STEP_MS
+        return write.written_ms > time_ms + REACH_MS
+    return write.written_ms <= time_ms - step_ms + _SAME_STEP_MS
 
 
 def _is_copy_for(step_ms: int, history: Writes) -> bool:

@@ -68,11 +68,13 @@ class Stamps:
 
     def next(self, known: int, now: float) -> int:
         """Return a stamp above `known`, the highest stamp of what is changed."""
-        return min(max(self._stamps.next(self._read(now)), known + _ROOM), STAMP_LIMIT)
+        time_ms = self._read(now)  # first, since it may replace the hybrid clock
+        return min(max(self._stamps.next(time_ms), known + _ROOM), STAMP_LIMIT)
 
     def observe(self, stamp: int, now: float) -> None:
         """Handle a stamp of another peer: later stamps are above it, within `REACH_MS`."""
-        self._stamps.observe(stamp, self._read(now))
+        time_ms = self._read(now)
+        self._stamps.observe(stamp, time_ms)
 
     def _read(self, now: float) -> int:
         time = self._clock.time(now)

@@ -147,3 +147,14 @@ def test_a_lifetime_is_corrected_although_the_writer_crashes(step, ttl):
     assert all(mesh[name].kv.get("key") for name in "bcd")
     mesh.run(2)
     assert not any(mesh[name].kv.get("key") for name in "bcd")
+
+
+def test_the_first_stamp_after_a_step_back_has_the_new_time():
+    """A peer that makes the step later would take the write for an earlier one, and correct it."""
+    mesh = InstantMesh("a", "b", "c")
+    mesh["a"].kv.put("earlier", "1", now=mesh.now)
+    for peer in mesh.peers.values():
+        peer.skew = -HOUR
+    mesh.run(20)
+    written = mesh["a"].kv.put("key", "1", ttl=60, now=mesh.now)
+    assert written.written_at == pytest.approx(mesh["a"].wall(), abs=1)

@@ -199,6 +199,7 @@ class OwnRecordReconciler:
             case Action.OBEY_REMOVAL if subject in self._view.draining:
                 pass  # lookups show the record until the drain is over
             case Action.OBEY_REMOVAL:
+                self._pass_override_on(subject, entry, mine, now)
                 self._own.withdraw(subject, now)
                 if writer != self._me or removal is None or removal.is_expiry:
                     self._notify(Withdrawn(*subject, by=writer), now)
@@ -213,6 +214,29 @@ class OwnRecordReconciler:
                 self._contests.review(subject, entry, now)
                 if not facts.is_standby and len(entry.records) > 1:
                     self._end_outgrown(subject, entry, now)
+
+    def _pass_override_on(
+        self, subject: InstanceKey, entry: Entry, mine: Record, now: float
+    ) -> None:
+        """Send on a decision that was made here after the service had registered anew elsewhere."""
+        if mine.override_stamp <= entry.decision().stamp or not entry.is_deregistered(mine):
+            return
+        for name, record in entry.records.items():
+            is_successor = record.place == mine.place and not entry.has_ended(record)
+            if is_successor and name != self._me and record.stamp < mine.override_stamp:
+                self._send_decision(
+                    subject, Decision(mine.override_stamp, mine.override), name, now
+                )
+                return
+
+    def _send_decision(
+        self, subject: InstanceKey, decision: Decision, owner: str, now: float
+    ) -> None:
+        kind = RemoteOpKind.STATUS if decision.override else RemoteOpKind.CLEAR
+        try:
+            self._remote_ops.write(subject, kind, decision.stamp, decision.override, owner, now)
+        except RecordTooLarge:
+            self._own.unpublished += 1
 
     def _removal_of(
         self, subject: InstanceKey, entry: Entry, mine: Record
@@ -364,11 +388,7 @@ class OwnRecordReconciler:
                 continue
             if record.registered_ms <= written_at(last.stamp) < member.born:
                 self._own.provenance.set(subject, lapsed=None)
-                kind = RemoteOpKind.STATUS if last.override else RemoteOpKind.CLEAR
-                try:
-                    self._remote_ops.write(subject, kind, last.stamp, last.override, name, now)
-                except RecordTooLarge:
-                    self._own.unpublished += 1
+                self._send_decision(subject, last, name, now)
                 return
 
     def _amend(self, subject: InstanceKey, record: Record, now: float) -> bool:

@@ -211,3 +211,15 @@ def test_no_tie_is_broken_with_the_standby_of_a_later_registration(mesh, monkeyp
     monkeypatch.setattr("gossamer.peers.state.registry._reconcile.should_copy", lambda *_: False)
     register(mesh, "b", "v2", ttl=60)
     assert mesh["c"].registry.get(*INSTANCE, "c").stamp == stamp
+
+
+def test_an_override_outlives_its_record_if_that_was_deregistered_earlier(mesh):
+    register(mesh, "a", "v1")
+    mesh.cut("a", "bcde")
+    mesh["b"].registry.deregister(*INSTANCE, mesh.now)
+    mesh.run(0.5)
+    register(mesh, "b", "v2")
+    mesh.run(0.5)
+    disable(mesh, "a")
+    heal(mesh)
+    assert {peer.status() for peer in mesh.peers.values()} == {"OUT_OF_SERVICE"}

@@ -483,6 +483,8 @@ class RemoteOpRecords:
         op = entry.remote_ops.get(writer.name)
         if op is None or op.kind is RemoteOpKind.REMOVE:
             return
+        if (subject, False) in self._queues:
+            return  # a waiting override takes its place
         record = entry.records.get(op.owner)
         if record and record.override_stamp < op.stamp and self._owners[op.owner].is_verified:
             self._tombstones.note_decision(subject, record, Decision(op.stamp, op.override), now)

@@ -16,7 +16,7 @@ import trio
 from releases.versions import extract
 from virtual.whole_peers import until
 
-from gossamer import PeerConfig, open_peer
+from gossamer import PeerConfig, TcpCheck, open_peer
 
 pytestmark = pytest.mark.sockets
 
@@ -48,8 +48,14 @@ def _get(address: tuple[str, int], path: str) -> str:
     return text
 
 
-async def test_every_interface_answers_as_before(tmp_path: Path) -> None:
+async def test_every_interface_answers_as_before(tmp_path: Path, monkeypatch) -> None:
     """Instances, checks, overrides, keys, rules and configurations are there, in each namespace."""
+
+    async def accept(_check, _target):
+        return ""
+
+    # A stored TCP check names 10.0.0.6, which is no server of this test.
+    monkeypatch.setattr(TcpCheck, "run", accept)
     with tarfile.open(Path(__file__).parent / "stored" / "b654ab5f.tar.xz") as archive:
         extract(archive, tmp_path)
     stored = json.loads((tmp_path / "answers.json").read_text())

@@ -230,13 +230,18 @@ class Record:
     def accepted_stamp(self) -> int:
         """The stamp of the last registration that its owner has accepted from the service.
 
-        It is lower than `stamp` in a standby that has copied later values, and higher after a
-        registration that changed nothing.
+        It is lower than `stamp` after an edit, or in a standby that has copied later values. It is
+        higher after a registration that changed nothing.
         """
         match read_tail(self.tail).accepted:
             case [self.stamp, accepted] if 0 <= accepted <= STAMP_LIMIT:
                 return accepted
         return self.stamp
+
+    @property
+    def lifetime_stamp(self) -> int:
+        """The stamp that a deregistration must exceed; later values alone do not raise it."""
+        return min(self.stamp, self.accepted_stamp)
 
     @property
     def ports(self) -> tuple[tuple[str, int], ...]:

@@ -187,7 +187,7 @@ class OwnRecordReconciler:
         self._reminders.instance_changed(subject, now)
 
     def _settle_record(self, subject: InstanceKey, entry: Entry, mine: Record, now: float) -> None:
-        writer, removal = self._removal_of(subject, entry, mine) or ("", None)
+        writer, removal = entry.removal_of(mine) or ("", None)
         report = entry.report(mine.place, mine) or mine.report
         facts = self._facts(subject, entry, removal, report)
         match decide(facts):
@@ -237,21 +237,6 @@ class OwnRecordReconciler:
             self._remote_ops.write(subject, kind, decision.stamp, decision.override, owner, now)
         except RecordTooLarge:
             self._own.unpublished += 1
-
-    def _removal_of(
-        self, subject: InstanceKey, entry: Entry, mine: Record
-    ) -> tuple[str, RemoteOp] | None:
-        """Return the removal that ends an own record, with its writer.
-
-        A standby may copy a later registration before its own deregistration arrives. Without a
-        lease, nothing else would end it.
-        """
-        accepted = self._own.accepted_stamp(subject, mine)
-        if accepted < mine.stamp and not mine.leased:
-            missed = entry.removal_of(replace(mine, stamp=accepted))
-            if missed is not None and not missed[1].is_expiry:
-                return missed
-        return entry.removal_of(mine)
 
     def _facts(
         self, subject: InstanceKey, entry: Entry, removal: RemoteOp | None, report: StatusReport
@@ -324,10 +309,13 @@ class OwnRecordReconciler:
         theirs = entry.records[owner]
         # Permanent records at other places are earlier registrations of the same service.
         tail = b"" if theirs.permanent and mine.permanent else removal_tail(mine.place)
+        # The removal must end neither this record nor its override.
+        survivor = with_accepted_stamp(mine, max(mine.stamp, mine.accepted_stamp))
+        if mine.override is not None and mine.override_stamp <= mine.stamp:
+            survivor = replace(survivor, override_stamp=surviving_override_stamp(mine.stamp))
         try:
-            if mine.override is not None and mine.override_stamp <= mine.stamp:
-                stamp = surviving_override_stamp(mine.stamp)
-                self._own.amend(subject, replace(mine, override_stamp=stamp), now)
+            if survivor is not mine:
+                self._own.amend(subject, survivor, now)
             owner = ANY_PEER if theirs.permanent else owner
             self._remote_ops.write(subject, RemoteOpKind.REMOVE, mine.stamp, None, owner, now, tail)
         except RecordTooLarge:
@@ -364,7 +352,8 @@ class OwnRecordReconciler:
         tail = mine.tail
         if 0 < read_tail(tail).report_stamp < stamp:  # a registration counts as a report
             tail = write_tail(tail, report_stamp=0)
-        self._amend(subject, replace(mine, stamp=stamp, tail=tail), now)
+        record = replace(mine, stamp=max(stamp, mine.stamp), tail=tail)
+        self._amend(subject, with_accepted_stamp(record, stamp), now)
 
     # An override that was set while this peer was away applies when the instance registers again.
     def _keep_override(self, subject: InstanceKey, entry: Entry) -> None:

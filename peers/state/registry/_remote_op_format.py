@@ -107,9 +107,9 @@ class RemoteOp:
 
     def ends(self, record: Record) -> bool:
         """Whether it is a removal that ends this registration."""
-        if self.kind is not RemoteOpKind.REMOVE or record.stamp >= self.stamp:
+        if self.kind is not RemoteOpKind.REMOVE or self.place not in (None, record.place):
             return False
-        return self.place in (None, record.place)
+        return self.stamp > (record.stamp if self.is_expiry else record.lifetime_stamp)
 
 
 def removal_tail(place: Place, *, lapsed_ms: int | None = None) -> bytes:

@@ -60,8 +60,11 @@ class Tombstone(NamedTuple):
 
     def covers(self, record: Record) -> bool:
         """Whether a record belongs to that service, and is not later."""
-        latest = last_superseded(self.stamp) if self.is_decision else self.stamp
-        return record.stamp <= latest and self.place in (None, record.place)
+        if self.place not in (None, record.place):
+            return False
+        if self.is_decision:
+            return record.lifetime_stamp <= last_superseded(self.stamp)
+        return record.stamp <= self.stamp
 
 
 class Tombstones(NamedTuple):

@@ -40,6 +40,7 @@ from gossamer.peers.state.records import (
     standby_stamp,
     surviving_override_stamp,
     takeover_stamp,
+    with_accepted_stamp,
     with_standing,
     write_tail,
 )
@@ -120,6 +121,8 @@ class InstanceActions:
         if entry is None or edited is None or edited.owner not in entry.records:
             self._contests.publish(subject, record, now)
         else:
+            if replaced is None:  # else the removal below would end it too
+                record = self._keep_accepted_stamp(subject, record)
             self._publish_edit(subject, record, entry, edited.owner, now)
             self._contests.note_rivals(subject, record, now)
         if replaced is not None:
@@ -127,6 +130,18 @@ class InstanceActions:
             with suppress(RecordTooLarge):
                 kind = RemoteOpKind.REMOVE
                 self._remote_ops.write(subject, kind, stamp, None, ANY_PEER, now, replaced)
+
+    def _keep_accepted_stamp(self, subject: InstanceKey, edit: Record) -> Record:
+        """Return an edit that ends with the registration that this peer has accepted, if any.
+
+        Leases and permanent instances change owners, so no peer knows their last registration.
+        """
+        mine = self._own.get(subject)
+        if mine is None or not self._has_registered(subject, mine.place):
+            return edit
+        if any(record.leased or record.permanent or record.lives_with for record in (mine, edit)):
+            return edit
+        return with_accepted_stamp(edit, self._own.accepted_stamp(subject, mine))
 
     def _publish_edit(
         self, subject: InstanceKey, record: Record, entry: Entry, owner: str, now: float

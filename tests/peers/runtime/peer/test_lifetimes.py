@@ -199,6 +199,10 @@ class Partitioned:
         self.registries.act(peer, lambda registry, now: registry.register(wanted, now))
         self.mesh.run_for(1)
 
+    def edit(self, peer):
+        edited = self.registries[peer].get("orders", "x").change(metadata={"v": "edited"})
+        self.registries.act(peer, lambda registry, now: registry.register(edited, now))
+
     def stop(self, peer):
         self.registries.act(peer, lambda registry, now: registry.prepare_leave(now))
         peer.leave()
@@ -248,8 +252,29 @@ def test_an_unchanged_registration_wins_over_an_earlier_deregistration(restart):
 @pytest.mark.parametrize("restart", [False, True])
 def test_an_edit_behind_a_partition_reaches_the_owner(restart):
     site = Partitioned()
-    edited = site.registries[site.c].get("orders", "x").change(metadata={"v": "edited"})
-    site.registries.act(site.c, lambda registry, now: registry.register(edited, now))
+    site.edit(site.c)
     site.heal(restart=site.c if restart else None)
     site.stop(site.c)
     assert site.registries[site.b].get("orders", "x").metadata == {"v": "edited"}
+
+
+@pytest.mark.parametrize("restart", [False, True])
+def test_an_edit_at_the_owner_does_not_undo_a_deregistration(restart):
+    site = Partitioned()
+    site.deregister_at_c()
+    site.edit(site.a)
+    site.heal(restart=site.a if restart else None)
+    assert not any(site.registries.ids(peer, "orders") for peer in (site.a, site.b, site.c))
+
+
+@pytest.mark.parametrize("calls", [("first", "edit"), ("edit", "edited")])
+def test_an_unchanged_registration_undoes_a_deregistration_despite_an_edit(calls):
+    site = Partitioned()
+    site.deregister_at_c()
+    for call in calls:
+        if call == "edit":
+            site.edit(site.a)
+        else:
+            site.register(site.a, call)
+    site.heal(restart=None)
+    assert site.registries[site.c].get("orders", "x").metadata == {"v": "edited"}

@@ -169,6 +169,16 @@ def test_an_earlier_peer_loses_its_record_of_an_instance_that_has_grown() -> Non
 
 
 @pytest.mark.usefixtures("a_is_earlier")
+def test_an_edit_survives_the_removal_of_an_earlier_peers_record() -> None:
+    mesh = InstantMesh("a", "b")
+    for name in "ab":
+        register(mesh, name, replace(SMALL, ttl=None, tags=[name]))
+    mesh["a"].stopped = True
+    register(mesh, "b", shown(mesh, "b")[0].change(metadata=LARGE.metadata))
+    assert [instance.metadata for instance in shown(mesh, "b")] == [LARGE.metadata]
+
+
+@pytest.mark.usefixtures("a_is_earlier")
 def test_a_change_cannot_make_the_instance_of_an_earlier_peer_large() -> None:
     mesh = InstantMesh("a", "b")
     register(mesh, "a", replace(SMALL, ttl=None))

@@ -12,14 +12,16 @@ If another peer ends an instance of this one, the log reports it, since the serv
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from math import inf
+from math import ceil, inf
 
 from gossamer.gossip import Quarantine, RecordTooLarge
 from gossamer.peers.state.records import (
     ANY_PEER,
+    Deadlines,
     InstanceKey,
     Record,
     Replication,
+    StateFromDisk,
     StatusReport,
     TailTooLarge,
     instance_record_key,
@@ -51,6 +53,9 @@ from ._standbys import is_replaced_permanent, should_copy, with_values_of
 from ._tombstones import InstanceTombstones
 from ._view import RegistryView
 from ._write_api import with_override
+
+# In seconds after an edit. A peer that had not restarted would keep the owner's part that long.
+_AWAIT_OWNER = 3600.0
 
 
 class OwnRecordReconciler:
@@ -87,12 +92,18 @@ class OwnRecordReconciler:
         self._contests = contests
         # Own edits, and instances with an override, that the mesh has not confirmed yet.
         self._unconfirmed: dict[InstanceKey, None] = {}
+        self._edit_expiries = Deadlines[InstanceKey]()
         self.adopted = 0
 
     @property
     def deadline(self) -> float:
         """The time at which `expire` must be called next."""
-        return min(self._remote_ops.deadline, self._reports.deadline, self._reminders.deadline)
+        return min(
+            self._remote_ops.deadline,
+            self._reports.deadline,
+            self._reminders.deadline,
+            self._edit_expiries.next,
+        )
 
     def correct(self, ms: int, now: float) -> None:
         """Move the times of all own records by `ms`, after a correction of the clock."""
@@ -109,7 +120,8 @@ class OwnRecordReconciler:
         self._unconfirmed.clear()
 
     def expire(self, now: float) -> None:
-        """Drop the remote ops that are not needed any more, and send the reminders that are due."""
+        """Drop the remote ops and edits that are no longer needed, and send due reminders."""
+        self._view.touched.update(dict.fromkeys(self._edit_expiries.pop_due(now)))
         self._remote_ops.expire(now)
         self._reports.expire(now)
         self._own.unpublished += self._reminders.expire(now)
@@ -163,6 +175,7 @@ class OwnRecordReconciler:
         }
 
     def _reconcile_instance(self, subject: InstanceKey, now: float) -> None:
+        self._edit_expiries.discard(subject)
         entry = self._view.entry(subject)
         alone = None if entry is None else entry.alone
         mine = None if entry is None else entry.records.get(self._me)
@@ -203,10 +216,8 @@ class OwnRecordReconciler:
                 self._own.withdraw(subject, now)
                 if writer != self._me or removal is None or removal.is_expiry:
                     self._notify(Withdrawn(*subject, by=writer), now)
-            case Action.END_WITH_PROCESS if not self._mesh.joined:
-                self._unconfirmed[subject] = None  # it is from the disk, and its owner is unknown
             case Action.END_WITH_PROCESS:
-                self._own.withdraw(subject, now)
+                self._end_edit(subject, mine, now)
             case Action.BREAK_TIE:
                 self._break_tie(subject, entry, now)
             case Action.MERGE:
@@ -214,6 +225,21 @@ class OwnRecordReconciler:
                 self._contests.review(subject, entry, now)
                 if not facts.is_standby and len(entry.records) > 1:
                     self._end_outgrown(subject, entry, now)
+
+    def _end_edit(self, subject: InstanceKey, edit: Record, now: float) -> None:
+        """Withdraw an edit whose instance is missing, unless the owner's part may still arrive.
+
+        Lookups hide the edit meanwhile.
+        """
+        part = self._mesh.parts.get(edit.lives_with)
+        age = (self._mesh.clock.time(now) - written_at(edit.stamp)) / 1000
+        if not self._mesh.joined or edit.lives_with in self._view.backlog:
+            self._unconfirmed[subject] = None
+        elif (part is None or isinstance(part, StateFromDisk)) and age < _AWAIT_OWNER:
+            self._unconfirmed[subject] = None
+            self._edit_expiries.set(subject, now + ceil(_AWAIT_OWNER - age))
+        else:
+            self._own.withdraw(subject, now)
 
     def _pass_override_on(
         self, subject: InstanceKey, entry: Entry, mine: Record, now: float

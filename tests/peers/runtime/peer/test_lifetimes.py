@@ -278,3 +278,36 @@ def test_an_unchanged_registration_undoes_a_deregistration_despite_an_edit(calls
             site.register(site.a, call)
     site.heal(restart=None)
     assert site.registries[site.c].get("orders", "x").metadata == {"v": "edited"}
+
+
+def restart_editor_without_the_owners_records(site):
+    """Edit at `c`, which then restarts alone, and drops its disk's copy of the part of `a`."""
+    site.edit(site.c)
+    site.stop(site.c)
+    site.c.start()
+    site.mesh.run_until(lambda: site.c.gossip.joined, 90)
+    site.registries.peer_state(site.c).restored.drop(site.c.now)
+    site.c.drain()
+
+
+@pytest.mark.parametrize("other_instances", [0, 300])  # many are read in slices
+def test_an_edit_waits_for_the_records_of_its_owner(other_instances):
+    site = Partitioned()
+    site.registries.act(site.a, lambda registry, now: registry.withdraw("orders", "x", now))
+    for number in range(other_instances):
+        site.registries.register(site.a, "billing", str(number))
+    site.register(site.a, "first")  # last, so that it is in the last slice
+    restart_editor_without_the_owners_records(site)
+    site.heal(restart=None)
+    assert site.registries[site.c].statistics()["instances_owned"] == 1
+    assert site.registries[site.b].get("orders", "x").metadata == {"v": "edited"}
+
+
+def test_an_edit_ends_if_its_owner_never_returns(monkeypatch):
+    monkeypatch.setattr("gossamer.peers.state.registry._reconcile._AWAIT_OWNER", 120.0)
+    site = Partitioned()
+    restart_editor_without_the_owners_records(site)
+    editor = site.registries[site.c]
+    assert (editor.find("orders", "x"), editor.statistics()["instances_owned"]) == (None, 1)
+    site.mesh.run_for(120)
+    assert editor.statistics()["instances_owned"] == 0

@@ -119,7 +119,7 @@ def shown_until(owner: Owner, record: Record) -> float:
         return inf
     if record.ttl_ms is None:
         # It returns from the owner's disk, or from its source.
-        if owner.grace and record.source != "process" and record.source not in owner.ended_sources:
+        if record.source != "process" and owner.grace_for(record.source):
             return owner.gone_at + owner.grace
         return 0.0  # it ended with the owner's process
     # The service has one TTL in which to send its heartbeats to another peer. An owner that leaves

@@ -78,6 +78,10 @@ class Owner:
             self.gone_at = min(member.since, now) if member is not None and judged else now
         return before != (self.status, self.gone_at, self.is_remembered)
 
+    def grace_for(self, source: str) -> float:
+        """Return the restart grace of the instances from a source, or 0."""
+        return 0.0 if source in self.ended_sources else self.grace
+
     def offers_here(self, record: Record) -> bool:
         """Whether a record is valid at this peer: a container's loopback port is for its host."""
         if self.is_on_this_host or not record.address.startswith(("127.", "::")):

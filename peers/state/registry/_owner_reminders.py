@@ -102,8 +102,7 @@ class OwnerReminders:
         known = entry.decision()
         last = self._tombstones.last_decision(subject, entry.records[owner], known, now)
         if last is not known:
-            kind = RemoteOpKind.CLEAR if last.override is None else RemoteOpKind.STATUS
-            yield kind, last.stamp, last.override, owner, b""
+            yield RemoteOpKind.for_override(last.override), last.stamp, last.override, owner, b""
         if report := self._tombstones.later_report(subject, entry, entry.records[owner], now):
             tail = report_tail(report.status, report.output)
             yield RemoteOpKind.REPORT, report.stamp, None, owner, tail
@@ -148,13 +147,7 @@ class OwnerReminders:
         stamp, override = known.decision.stamp, known.decision.override
         if not self._view.is_here(known.owner) or stamp <= entry.decision().stamp:
             return None
-        return (
-            RemoteOpKind.CLEAR if override is None else RemoteOpKind.STATUS,
-            stamp,
-            override,
-            known.owner,
-            b"",
-        )
+        return RemoteOpKind.for_override(override), stamp, override, known.owner, b""
 
 
 def _jitter(*names: str) -> float:

@@ -258,7 +258,7 @@ class OwnRecordReconciler:
     def _send_decision(
         self, subject: InstanceKey, decision: Decision, owner: str, now: float
     ) -> None:
-        kind = RemoteOpKind.STATUS if decision.override else RemoteOpKind.CLEAR
+        kind = RemoteOpKind.for_override(decision.override)
         try:
             self._remote_ops.write(subject, kind, decision.stamp, decision.override, owner, now)
         except RecordTooLarge:

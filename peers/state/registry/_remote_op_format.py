@@ -50,6 +50,11 @@ class RemoteOpKind(StrEnum):
     CLEAR = "clear"
     REPORT = "report"
 
+    @classmethod
+    def for_override(cls, override: Override | None) -> "RemoteOpKind":
+        """Return the kind that sets an override, or clears it."""
+        return cls.CLEAR if override is None else cls.STATUS
+
 
 @frozen
 class RemoteOp:

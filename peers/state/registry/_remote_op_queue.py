@@ -222,7 +222,7 @@ class RemoteOpQueue:
             for owner, record in entry.records.items()
         ):
             return
-        kind = RemoteOpKind.CLEAR if latest.override is None else RemoteOpKind.STATUS
+        kind = RemoteOpKind.for_override(latest.override)
         updated = replace(status, kind=kind, stamp=latest.stamp, override=latest.override)
         with suppress(RecordTooLarge):  # the next change of the instance retries it
             self._replace(subject, updated, now)

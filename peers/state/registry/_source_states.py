@@ -105,7 +105,7 @@ class Sources:
             if (its_source, state.group) != (source, group) or name == self._mesh.name or not owner:
                 continue
             is_live = owner.status is OwnerStatus.HERE
-            grace = 0.0 if source in owner.ended_sources else owner.grace
+            grace = owner.grace_for(source)
             is_listed = owner.status is not OwnerStatus.GONE or now < owner.gone_at + grace
             replicas.append(
                 SourceReplica(name, state.version, state.is_current, is_live, is_listed)

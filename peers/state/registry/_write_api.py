@@ -436,7 +436,7 @@ class InstanceActions:
         stamp = self._stamp(subject, now)
         mine = self._own.get(subject)
         if mine is None or owner != self._me:
-            kind = RemoteOpKind.CLEAR if override is None else RemoteOpKind.STATUS
+            kind = RemoteOpKind.for_override(override)
             self._remote_ops.write(subject, kind, stamp, override, owner, now)
         else:
             self._own.amend(subject, with_override(mine, Decision(stamp, override)), now)

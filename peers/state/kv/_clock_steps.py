@@ -38,6 +38,8 @@ _SAME_STEP_MS = 1000
 _ARRIVALS_LIMIT = 4096
 # In seconds: the extra delay of each further peer that stands in.
 _STAND_IN_DELAY = 0.5
+# In seconds after a step forward: well before the postponed end, a new peer in charge corrects it.
+_HANDOVER_WAIT = _SPREAD_MS / 1000 / 2
 
 
 class _Correction(NamedTuple):
@@ -124,7 +126,7 @@ class ClockSteps:
                 return
             if step_ms > 0:
                 # This peer may only have caught up with the others, so it waits for a handover.
-                due += _SPREAD_MS / 2000
+                due += _HANDOVER_WAIT
                 correction = correction._replace(only_if_in_charge=True)
             else:
                 due += _STAND_IN_DELAY * (1 + self._placement.place(record_key(key, write.id), now))

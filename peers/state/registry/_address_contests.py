@@ -145,13 +145,9 @@ class AddressContests:
         if same := [other.registered_ms for other in running if other.place == record.place]:
             return min(same)
         expired = self._tombstones.withdrawal(subject, record.place)
-        if expired is not None and running and self._is_latest_marked(entry):
+        if expired is not None and running and _is_latest_outdated(entry):
             return expired.registered_ms  # it was a standby, and is asked for its address
         return max([record.registered_ms, *(rival.registered_ms + 1 for rival in running)])
-
-    def _is_latest_marked(self, entry: Entry) -> bool:
-        owner = max(entry.records, key=lambda name: entry.records[name].stamp)
-        return entry.records[owner].standing_at(owner) is Standing.OUTDATED
 
     def _may_hide_newer(self, entry: Entry, record: Record) -> bool:
         """Whether a registration replaces the last trace of a newer process that may still run."""
@@ -254,6 +250,11 @@ def _later_rivals(entry: Entry, place: Place, stamp: int) -> Iterator[Record]:
         is_rival = record.leased and record.place != place and record.stamp > stamp
         if is_rival and not entry.is_deregistered(record):
             yield record
+
+
+def _is_latest_outdated(entry: Entry) -> bool:
+    owner = max(entry.records, key=lambda name: entry.records[name].stamp)
+    return entry.records[owner].standing_at(owner) is Standing.OUTDATED
 
 
 def _is_older(record: Record, other: Record) -> bool:

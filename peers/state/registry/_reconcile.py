@@ -247,12 +247,11 @@ class OwnRecordReconciler:
         """Send on a decision that was made here after the service had registered anew elsewhere."""
         if mine.override_stamp <= entry.decision().stamp or not entry.is_deregistered(mine):
             return
+        decision = Decision(mine.override_stamp, mine.override)
         for name, record in entry.records.items():
             is_successor = record.place == mine.place and not entry.has_ended(record)
-            if is_successor and name != self._me and record.stamp < mine.override_stamp:
-                self._send_decision(
-                    subject, Decision(mine.override_stamp, mine.override), name, now
-                )
+            if is_successor and record.stamp < decision.stamp:
+                self._send_decision(subject, decision, name, now)
                 return
 
     def _send_decision(

@@ -198,8 +198,8 @@ class SelfPreservation:
             "departed": len(self._departed),
         }
 
-    def is_at(self, zone: str, address: Address | None, now: float) -> None:
-        """This peer itself has this zone and address."""
+    def place_self(self, zone: str, address: Address | None, now: float) -> None:
+        """Note this peer's own zone and address."""
         self._note_event(now)
         self._place("", zone, address)  # no other peer has the empty name
 

@@ -162,7 +162,9 @@ class InstanceTombstones:
         clock = self._mesh.clock
         ended_ms = clock.time(endings.kept_until - self._kept_for)
         future_ms = clock.time(now) + REACH_MS
-        if ended_ms < written_at(record.stamp) <= future_ms < written_at(self.highest(subject)):
+        ends_in_future = written_at(self.highest(subject)) > future_ms
+        is_written_since = ended_ms < written_at(record.stamp) <= future_ms
+        if ends_in_future and is_written_since:
             del self._ended[subject]
             self._last.pop(subject, None)
 

@@ -338,7 +338,7 @@ def _member_of(event: Event) -> str | None:
 
 def _update_losses(inside: RegistryObjects, event: Event, name: str, now: float) -> None:
     if type(event) is MemberFailed:
-        inside.preservation.is_at(inside.zone, inside.mesh.address, now)
+        inside.preservation.place_self(inside.zone, inside.mesh.address, now)
     _update_preservation(event, inside.preservation, now)
     _update_partition(event, inside, now)
     inside.view.reader.read_own(inside.acceptances.handle(event, name, now), now)
@@ -356,7 +356,7 @@ def _inherit_losses(inside: RegistryObjects, lost: int, now: float) -> None:
         gone = [each for each in members if each.status is Status.DEAD]
         gone.sort(key=lambda each: each.since, reverse=True)
         inside.partition.inherit(lost, [each.name for each in gone], inside.mesh.clock.time(now))
-    inside.preservation.is_at(inside.zone, inside.mesh.address, now)
+    inside.preservation.place_self(inside.zone, inside.mesh.address, now)
     for name in inside.preservation.inherit(members, now, is_cut_off=bool(lost)):
         inside.acceptances.lost(name, now)
 

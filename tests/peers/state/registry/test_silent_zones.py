@@ -19,7 +19,7 @@ def address(name: str) -> tuple[str, int]:
 def mesh(zone: str = "edge", own_zone: str = "main") -> SelfPreservation:
     """Return a mesh of 24 peers, of which three are in `zone`."""
     found = SelfPreservation(CONFIG)
-    found.is_at(own_zone, address("me"), 0.0)
+    found.place_self(own_zone, address("me"), 0.0)
     for number in range(20):
         found.lived(f"main-{number}", 0.0, "main", address(f"main-{number}"))
     for name in EDGE:

@@ -324,15 +324,15 @@ def test_a_bad_update_is_malformed(items: list[object]) -> None:
         decode_update(encode(items))
 
 
-@given(_names, _epochs, _versions, _operations, _further)
+@given(_names, _epochs, _versions, _operations, st.booleans(), _further)
 def test_an_update_is_read_by_the_items_that_are_known(
-    owner: str, epoch: int, number: int, operations: list[Operation], further: list[object]
-) -> None:
+    owner, epoch, number, operations, is_direct, further
+):
     """Items that a later version adds to deltas and heads are ignored."""
     delta, head = encode_delta(owner, epoch, number, operations), encode_head(owner, epoch, number)
-    age = 7  # the last known item of a delta
+    optional = (7, is_direct)  # the age, and the last known item of a delta
     for items, expected in (
-        ([*array(decode(delta)), age], Delta(owner, epoch, number, operations, age)),
+        ([*array(decode(delta)), *optional], Delta(owner, epoch, number, operations, *optional)),
         (array(decode(head)), Head(owner, epoch, number)),
     ):
         assert decode_update(encode([*items, *further])) == expected

@@ -22,7 +22,7 @@ LIMIT = 60.0
 
 def test_a_test_without_a_loop_has_the_same_mesh() -> None:
     """Calls that wait block the test. Crashes, pauses and cuts are the same calls."""
-    before = threading.active_count()
+    before = set(threading.enumerate())  # idle workers of earlier tests may exit meanwhile
     with memory_mesh(3, profile="local") as mesh:
         one, other, third = mesh.peers
         instance = one.register("orders", port=8080)
@@ -47,7 +47,7 @@ def test_a_test_without_a_loop_has_the_same_mesh() -> None:
         mesh.heal()
         mesh.peers[3].close()
         assert not mesh.peers[3].is_running
-    assert threading.active_count() == before
+    assert set(threading.enumerate()) <= before
     assert not third.is_running
 
 

@@ -68,7 +68,10 @@ def test_a_peer_with_few_descriptors_serves_on(
         log = peer.log.read_text()
     assert f"{descriptors} file descriptors" in log
     assert "ulimit -n" in log
-    assert len(log.splitlines()) < 10, log
+    # Two warnings take turns, up to the log's limit of four lines for one topic.
+    warnings = log.count("file descriptors")
+    assert warnings <= 4, log
+    assert len(log.splitlines()) - warnings < 9, log
 
 
 def test_too_few_descriptors_for_a_peer_end_it_with_the_remedy(tmp_path: Path) -> None:

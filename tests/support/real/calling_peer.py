@@ -63,7 +63,7 @@ class Made:
 
 
 class Calls:
-    """Calls one service as `docs/guides/embed/balance.md` says, and records the calls."""
+    """Calls one service, retries by the rules of the HTTP clients, and records the calls."""
 
     def __init__(self, peer: Peer, zone: str, caller: ServiceCaller) -> None:
         self._peer = peer
@@ -93,14 +93,16 @@ class Calls:
             try:
                 with self._balancer.call(exclude=tried) as instance:
                     tried.append(instance)
-                    with trio.fail_after(self._caller.timeout):
-                        await fetch(instance.address, instance.port)
+                    await fetch(instance, self._caller.timeout)
                 is_first = len(tried) == 1 and time.monotonic() < made.began + TCP_REPEATS
                 made.outcome = "first" if is_first else "retried"
                 break
-            except NoInstanceError:
+            except (NoInstanceError, trio.TooSlowError):
                 break
-            except (OSError, trio.TooSlowError):
+            except NotConnected:
+                if len(tried) > self._caller.retries:
+                    break
+            except (OSError, trio.BrokenResourceError):
                 if len(tried) > self._caller.retries or not self._balancer.may_retry():
                     break
         made.ended = time.monotonic()
@@ -114,11 +116,21 @@ class Calls:
         }
 
 
-async def fetch(address: str, port: int) -> None:
-    """Connect to an instance, and wait for its response."""
-    async with await trio.open_tcp_stream(address, port) as stream:
-        if await stream.receive_some(1) != b"!":
-            raise ConnectionError("the instance sent no response")
+class NotConnected(ConnectionError):
+    """The request was not sent, so a retry needs no budget."""
+
+
+async def fetch(instance: Instance, seconds: float) -> None:
+    """Connect to an instance, and wait for its response; each may take `seconds`."""
+    try:
+        with trio.fail_after(seconds):
+            stream = await trio.open_tcp_stream(instance.address, instance.port)
+    except (OSError, trio.TooSlowError) as error:
+        raise NotConnected from error
+    async with stream:
+        with trio.fail_after(seconds):
+            if await stream.receive_some(1) != b"!":
+                raise ConnectionError("the instance sent no response")
 
 
 def start_instance(host: str) -> int:

@@ -9,17 +9,15 @@ pytestmark = [*needs_namespaces(), pytest.mark.long]
 
 @only_lab
 def test_evidence_gives_a_minority_no_quorum(lab):
-    hosts = lab.hosts(3)
+    """The minority has two members, since evidence needs a relay as a witness."""
+    hosts = lab.hosts(5)
     peers = [host.peer(f"p{n}", "--join", hosts[0].seed) for n, host in enumerate(hosts)]
-    everywhere(peers, lambda peer: peer.is_calm(3), 60)
-    throughout(lambda: all(len(peer.members("alive")) == 3 for peer in peers), 3)
-    for other in hosts[1:]:
-        for transport in ("udp", "tcp"):
-            lab.drop(hosts[0], other, transport=transport, refuse=True)
-            lab.drop(other, hosts[0], transport=transport, refuse=True)
-    eventually(lambda: len(peers[0].members("dead")) == 2, 60)
+    everywhere(peers, lambda peer: peer.is_calm(5), 60)
+    throughout(lambda: all(len(peer.members("alive")) == 5 for peer in peers), 3)
+    lab.cut(hosts[:2], hosts[2:], refuse=True)
+    eventually(lambda: len(peers[0].members("dead")) == 3, 60)
     assert peers[0].logged("dead on evidence")
-    eventually(lambda: peers[1].ask("PUT", "/v1/kv/leader?cas=0", {})[0] == 201, 60)
+    eventually(lambda: peers[2].ask("PUT", "/v1/kv/leader?cas=0", {})[0] == 201, 60)
     throughout(lambda: peers[0].ask("PUT", "/v1/kv/leader?cas=0", {})[0] == 503, 10)
     lab.heal()
     eventually(lambda: peers[0].ask("PUT", "/v1/kv/leader?cas=0", {})[0] == 412, 60)

@@ -1,7 +1,7 @@
 """Deliberate faults of a router: it drops, refuses and translates packets (nftables)."""
 
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Literal, Protocol, Self
@@ -111,6 +111,11 @@ class Firewall:
         self._faults.append(fault)
         self.apply()
         return fault
+
+    def add_all(self, faults: Iterable[Fault]) -> None:
+        """Add faults, and apply them in one step."""
+        self._faults += faults
+        self.apply()
 
     def forget(self, fault: Fault) -> None:
         """Remove a fault; it may have ended already."""

@@ -293,11 +293,17 @@ class NetworkLab:
             Fault(self.firewall, source, target, transport, above, refuse, share)
         )
 
-    def cut(self, *groups: list[Host]) -> None:
-        """Drop all packets between hosts of different groups, until `heal`."""
-        for one, other in itertools.permutations(groups, 2):
-            for source, target in itertools.product(one, other):
-                self.drop(source, target)
+    def cut(self, *groups: list[Host], refuse: bool = False) -> None:
+        """Drop all packets between hosts of different groups, until `heal`; `refuse` as in `drop`.
+
+        All links fail together. One by one, they would make a series of different partitions.
+        """
+        self.firewall.add_all(
+            Fault(self.firewall, source, target, transport, None, refuse, 1.0)
+            for one, other in itertools.permutations(groups, 2)
+            for source, target in itertools.product(one, other)
+            for transport in (("udp", "tcp") if refuse else (None,))
+        )
 
     def heal(self) -> None:
         """End all faults."""

@@ -58,8 +58,7 @@ class Target:
         if instance.registered_at != self.instance.registered_at:
             self.records.clear()
         self.instance = instance
-        # Instances without a weight get calls only if none has one, and then equal shares.
-        self.weight = self.warmth * (instance.weight or 1)
+        self.set_warmth(self.warmth)
 
     @property
     def zone(self) -> str | None:
@@ -76,15 +75,19 @@ class Target:
         """Whether it is ejected for any calls."""
         return any(record.is_ejected(now) for record in self.records.values())
 
-    def warm_up(self, now: float, lasts: float) -> bool:
-        """Set how warm it is; return whether it is still warming up."""
+    def warmth_at(self, now: float, lasts: float) -> float:
+        """Return the part of its share that it has reached, if warming up `lasts` so long."""
         passed = now - self.since
         for record in self.records.values():
             passed = min(passed, now - record.warms_from)
         is_warm = not lasts or passed >= lasts
-        self.warmth = 1.0 if is_warm else max(_COLD, passed / lasts)
-        self.weight = self.warmth * (self.instance.weight or 1)
-        return not is_warm
+        return 1.0 if is_warm else max(_COLD, passed / lasts)
+
+    def set_warmth(self, warmth: float) -> None:
+        """Set the part of its share that it gets."""
+        self.warmth = warmth
+        # Instances without a weight get calls only if none has one, and then equal shares.
+        self.weight = warmth * (self.instance.weight or 1)
 
     def measure(self, seconds: float, now: float) -> None:
         """Record a latency: a higher one counts immediately, a lower one gradually."""
@@ -98,6 +101,18 @@ class Target:
     def expected(self, now: float) -> float:
         """Return the expected latency; it decays without calls, so that new calls follow."""
         return self.latency * exp((self.measured_at - now) / _DECAY)
+
+
+def warm_up(targets: Sequence[Target], now: float, lasts: float) -> bool:
+    """Set the warmth of the candidates for calls; return whether any is still warming up.
+
+    The warmest counts as warm, since no other one could take the calls that it passes on.
+    """
+    warmths = [target.warmth_at(now, lasts) for target in targets]
+    warmest = max(warmths, default=1.0)
+    for target, warmth in zip(targets, warmths, strict=True):
+        target.set_warmth(warmth / warmest)
+    return min(warmths, default=1.0) < 1.0
 
 
 class Picker(ABC):

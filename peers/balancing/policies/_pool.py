@@ -37,7 +37,7 @@ from gossamer.peers.model import (
 from ._chooser import ZoneGroup, nearest, nothing, spread
 from ._ejection import Adviser, Judge, Judges, ServiceHealth
 from ._latencies import LatencyHistogram
-from ._picker import Picker, Target, WeightedDraw, name_of
+from ._picker import Picker, Target, WeightedDraw, name_of, warm_up
 from ._policies import BITS, PickerMaker, hash_of
 from ._retries import RetryBudget
 
@@ -364,7 +364,7 @@ class Pool:
                 judge.retry_soon([target for targets in regions for target in targets], now)
         best = keep_best(available, _rank) or keep_best(local, _rank_without_mark)
         best = _unblocked(best, now, judges) or best
-        if [target for target in best if target.warm_up(now, rules.slow_start)]:
+        if warm_up(best, now, rules.slow_start):
             changes.append(now + rules.slow_start / _STEPS)
         changes += [judge.next_return(now) for judge in judges]
 

@@ -141,7 +141,7 @@ def test_a_key_comes_to_a_new_instance_once() -> None:
         keys = [str(number) for number in range(300)]
         earlier = set[str]()
         for passed in range(11):
-            members[0].warm_up(float(passed), 10.0)
+            members[0].set_warmth(members[0].warmth_at(float(passed), 10.0))
             picker = PICKERS[policy](members, random.Random(1))
             later = {key for key in keys if picker.pick(0.0, key) is members[0]}
             assert earlier <= later

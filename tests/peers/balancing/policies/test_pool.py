@@ -103,6 +103,22 @@ def test_a_new_instance_begins_slowly(policy: str) -> None:
     assert 0.15 < share[2] < 0.35
 
 
+@pytest.mark.parametrize("policy", ["round-robin", "ring", "maglev"])
+@given(st.integers(2, 6), st.floats(0.0, 10.0))
+@settings(max_examples=10)
+def test_instances_that_are_all_new_are_chosen_as_if_warm(policy, count, age):
+    """None is warmer and could take their calls, so turns and keys must not be passed on."""
+    replacements = lookup(*map(instance, range(2, 2 + count)))
+    ports = []
+    for slow_start in (10.0, 0.0):
+        balanced = pool(policy, slow_start=slow_start)
+        shares(balanced, lookup(instance(1)), calls=1)
+        balanced.give(balanced.begin_call(replacements, 100.0, "key"), 100.0, 0.01, True)
+        targets = [balanced.begin_call(replacements, 100.0 + age, key) for key in "abcdefghijkl"]
+        ports.append([target.instance.port for target in targets])
+    assert ports[0] == ports[1]
+
+
 def test_what_appears_while_a_pool_is_new_gets_its_share_at_once() -> None:
     """A program that starts together with its mesh finds one instance first.
 

@@ -206,6 +206,8 @@ class KeptService:
             counts = add_counts(taken[worker] for worker in serving)
         if serving:
             self._had_worker_at = now
+        elif self._is_loaded:  # the worker may have died before this saw it serve
+            self._had_worker_at = min(self._had_worker_at, now)
         mark = self._rule.update(now, counts, has_worker=now - self._had_worker_at < _WORKER_GAP)
         self.reconciler.set_mark(mark if self.hello.mark_failing else None)
 

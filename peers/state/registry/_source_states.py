@@ -29,7 +29,7 @@ from ._own_changes import Contested, Notify, OwnChange
 from ._own_records import OwnRecords
 from ._record_builder import with_report
 from ._view import RegistryView
-from ._write_api import with_owner
+from ._write_api import keep_own_override, with_owner
 
 _MAX_VERSION = 2**63 - 1
 
@@ -134,6 +134,7 @@ class Sources:
                 self._own.withdraw(subject, now)
         elif mine is None or not mine.has_same_values(theirs):
             self._own.check_capacity(subject)
+            theirs = keep_own_override(theirs, mine, self._view.entry(subject))
             standby = replace(with_report(theirs, theirs.report), stamp=standby_stamp(theirs.stamp))
             self._own.publish(subject, with_owner(standby, replica, self._mesh.name), now)
         return True

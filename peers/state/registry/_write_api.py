@@ -280,6 +280,7 @@ class InstanceActions:
         # The copy may be published under the stamp of this call, so it needs the shown status.
         report = self._tombstones.later_report(subject, entry, theirs, now)
         report = report or entry.report(theirs.place, theirs) or theirs.report
+        theirs = keep_own_override(theirs, mine, entry)
         if theirs.permanent:
             if mine is None or mine.stamp != theirs.stamp:
                 copy = theirs if report == theirs.report else with_report(theirs, report)
@@ -555,6 +556,15 @@ def with_owner(record: Record, owner: str, me: str) -> Record:
     if owner != me:
         record = with_zone_of(record, record, owner)
     return record if record.given_ip else located(record, record.ip_at(owner), me)
+
+
+def keep_own_override(copy: Record, mine: Record | None, entry: Entry | None) -> Record:
+    """Return a copy that may replace the own record, which may be the only one with an override."""
+    if mine is None or entry is None:
+        return copy
+    decision = entry.decision()
+    is_mine_later = mine.override_stamp == decision.stamp > copy.override_stamp
+    return with_override(copy, decision) if is_mine_later else copy
 
 
 def with_override(record: Record, decision: Decision) -> Record:

@@ -311,3 +311,25 @@ def test_an_edit_ends_if_its_owner_never_returns(monkeypatch):
     assert (editor.find("orders", "x"), editor.statistics()["instances_owned"]) == (None, 1)
     site.mesh.run_for(120)
     assert editor.statistics()["instances_owned"] == 0
+
+
+@pytest.mark.parametrize("lifetime", [{}, {"ttl": 60}, {"permanent": True}], ids=str)
+@pytest.mark.parametrize("values", ["111", "112", "121", "122", "123"])
+async def test_no_registration_drops_an_override_that_the_later_owner_lacks(
+    autojump_clock, lifetime, values
+):
+    """`a` hears `b`, but not the reverse, so only the record of `a` has the override."""
+    async with open_town() as town:
+        a, b = peers = await town.start_many(2)
+        first, second, third = ({**SERVICE, **lifetime, "metadata": {"v": v}} for v in values)
+        cut = town.network.fabric.cut_one_way([a.address[0]], [b.address[0]])
+        a.register("orders", **first)
+        a.set_status("orders", "x", "OUT_OF_SERVICE")
+        await trio.sleep(0.1)
+        b.register("orders", **second)
+        await until(lambda: a.find("orders", "x").owner == b.name, 10)
+        a.register("orders", **third)
+        assert a.find("orders", "x").status == "OUT_OF_SERVICE"
+        cut.remove()
+        await trio.sleep(20)
+        assert {peer.find("orders", "x").status for peer in peers} == {"OUT_OF_SERVICE"}

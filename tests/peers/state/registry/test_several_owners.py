@@ -3,6 +3,7 @@
 import pytest
 
 from gossamer.peers import Registration
+from gossamer.peers.model import SourceState
 
 INSTANCE = "orders", "one"
 
@@ -223,3 +224,19 @@ def test_an_override_outlives_its_record_if_that_was_deregistered_earlier(mesh):
     disable(mesh, "a")
     heal(mesh)
     assert {peer.status() for peer in mesh.peers.values()} == {"OUT_OF_SERVICE"}
+
+
+def test_a_replicas_copy_keeps_an_override_that_only_its_own_record_has(mesh):
+    for name, address in (("b", "10.1.0.2"), ("a", "10.1.0.1")):
+        registry = mesh[name].registry
+        registry.publish_source("kubernetes", SourceState("cluster", 1, True), mesh.now)
+        pod = Registration(
+            service="orders", id="one", address=address, port=80, source="kubernetes"
+        )
+        registry.register(pod, mesh.now)
+        mesh.run(1)
+    mesh["b"].stopped = True
+    disable(mesh, "a")
+    assert mesh["a"].registry.copy_from_replica("kubernetes", "b", INSTANCE, mesh.now)
+    instance = mesh["a"].registry.find(*INSTANCE)
+    assert (instance.address, instance.status) == ("10.1.0.2", "OUT_OF_SERVICE")

@@ -76,7 +76,7 @@ class Target:
         return any(record.is_ejected(now) for record in self.records.values())
 
     def warmth_at(self, now: float, lasts: float) -> float:
-        """Return the part of its share that it has reached, if warming up `lasts` so long."""
+        """Return the fraction of its share that it has reached; a warm-up takes `lasts` seconds."""
         passed = now - self.since
         for record in self.records.values():
             passed = min(passed, now - record.warms_from)
@@ -84,7 +84,7 @@ class Target:
         return 1.0 if is_warm else max(_COLD, passed / lasts)
 
     def set_warmth(self, warmth: float) -> None:
-        """Set the part of its share that it gets."""
+        """Set the fraction of its share that it gets."""
         self.warmth = warmth
         # Instances without a weight get calls only if none has one, and then equal shares.
         self.weight = warmth * (self.instance.weight or 1)

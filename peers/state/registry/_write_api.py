@@ -559,7 +559,7 @@ def with_owner(record: Record, owner: str, me: str) -> Record:
 
 
 def keep_own_override(copy: Record, mine: Record | None, entry: Entry | None) -> Record:
-    """Return a copy that may replace the own record, which may be the only one with an override."""
+    """Return `copy` with this peer's override if that is later; it may exist nowhere else."""
     if mine is None or entry is None:
         return copy
     decision = entry.decision()

@@ -46,7 +46,7 @@ from ._own_records import OwnRecords
 from ._owner_reminders import OwnerReminders
 from ._reconcile_decision import Action, Facts, decide
 from ._record_builder import with_report
-from ._remote_op_format import RemoteOp, RemoteOpKind, removal_tail
+from ._remote_op_format import RemoteOp, RemoteOpKind, removal_tail, report_tail
 from ._remote_op_queue import RemoteOpQueue
 from ._rivals import Rivals
 from ._standbys import is_replaced_permanent, should_copy, with_values_of
@@ -212,7 +212,7 @@ class OwnRecordReconciler:
             case Action.OBEY_REMOVAL if subject in self._view.draining:
                 pass  # lookups show the record until the drain is over
             case Action.OBEY_REMOVAL:
-                self._pass_override_on(subject, entry, mine, now)
+                self._pass_on(subject, entry, mine, now)
                 self._own.withdraw(subject, now)
                 if writer != self._me or removal is None or removal.is_expiry:
                     self._notify(Withdrawn(*subject, by=writer), now)
@@ -241,18 +241,31 @@ class OwnRecordReconciler:
         else:
             self._own.withdraw(subject, now)
 
-    def _pass_override_on(
-        self, subject: InstanceKey, entry: Entry, mine: Record, now: float
-    ) -> None:
-        """Send on a decision that was made here after the service had registered anew elsewhere."""
-        if mine.override_stamp <= entry.decision().stamp or not entry.is_deregistered(mine):
+    def _pass_on(self, subject: InstanceKey, entry: Entry, mine: Record, now: float) -> None:
+        """Send on a decision or report made here after the service registered anew elsewhere."""
+        if not entry.is_deregistered(mine):
             return
-        decision = Decision(mine.override_stamp, mine.override)
-        for name, record in entry.records.items():
-            is_successor = record.place == mine.place and not entry.has_ended(record)
-            if is_successor and record.stamp < decision.stamp:
-                self._send_decision(subject, decision, name, now)
-                return
+        successors = [
+            (record.stamp, name)
+            for name, record in entry.records.items()
+            if record.place == mine.place and not entry.has_ended(record)
+        ]
+        if not successors:
+            return
+        registered, owner = min(successors)
+        if mine.override_stamp > max(registered, entry.decision().stamp):
+            self._send_decision(subject, Decision(mine.override_stamp, mine.override), owner, now)
+        report, latest = mine.report, entry.report(mine.place)
+        # The status of a registration and the results of checks end with their record.
+        is_reported = read_tail(mine.tail).report_stamp and not mine.checks
+        if is_reported and latest is not None and report.stamp > latest.stamp:
+            tail = report_tail(report.status, report.output)
+            try:
+                self._reports.write(
+                    subject, RemoteOpKind.REPORT, report.stamp, None, owner, now, tail
+                )
+            except RecordTooLarge:
+                self._own.unpublished += 1
 
     def _send_decision(
         self, subject: InstanceKey, decision: Decision, owner: str, now: float

@@ -214,16 +214,30 @@ def test_no_tie_is_broken_with_the_standby_of_a_later_registration(mesh, monkeyp
     assert mesh["c"].registry.get(*INSTANCE, "c").stamp == stamp
 
 
-def test_an_override_outlives_its_record_if_that_was_deregistered_earlier(mesh):
+def report_down(mesh, name):
+    mesh[name].registry.report(*INSTANCE, "DOWN", now=mesh.now)
+    mesh.spread()
+
+
+@pytest.mark.parametrize("remover", "bce")
+@pytest.mark.parametrize("successor", "bce")
+@pytest.mark.parametrize("is_latest", [True, False])
+@pytest.mark.parametrize(("change", "status"), [(disable, "OUT_OF_SERVICE"), (report_down, "DOWN")])
+def test_a_status_outlives_its_record_if_that_was_deregistered_earlier(
+    mesh, change, status, is_latest, successor, remover
+):
     register(mesh, "a", "v1")
     mesh.cut("a", "bcde")
-    mesh["b"].registry.deregister(*INSTANCE, mesh.now)
+    if not is_latest:
+        change(mesh, "a")
+    mesh[remover].registry.deregister(*INSTANCE, mesh.now)
     mesh.run(0.5)
-    register(mesh, "b", "v2")
+    register(mesh, successor, "v2")
     mesh.run(0.5)
-    disable(mesh, "a")
+    if is_latest:
+        change(mesh, "a")
     heal(mesh)
-    assert {peer.status() for peer in mesh.peers.values()} == {"OUT_OF_SERVICE"}
+    assert {peer.status() for peer in mesh.peers.values()} == {status if is_latest else "UP"}
 
 
 def test_a_replicas_copy_keeps_an_override_that_only_its_own_record_has(mesh):

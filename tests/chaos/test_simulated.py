@@ -28,6 +28,12 @@ def test_no_peer_corrects_its_time_so_late_that_it_shows_an_expired_key(seed):
     assert main([*options_of(seed), "--no-shrink"]) == 0
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [7424, 7688])
+def test_histories_that_once_broke_a_promise(seed):
+    assert main([*options_of(seed), "--no-shrink"]) == 0
+
+
 def test_these_seeds_bring_every_fault_and_every_client():
     plans = [make_plan(seed, read_options(options_of(seed))) for seed in SEEDS]
     assert {kind for plan in plans for _, kind in plan.rounds} == {*KINDS, "split", "partial"}

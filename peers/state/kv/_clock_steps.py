@@ -7,11 +7,16 @@ Peers make a step within seconds of each other, and a key must not expire at any
 
 - After a step forward, the copy is written at once. Until it arrives, a peer keeps the key.
 - After a step back, the copy waits for the other peers' steps, unless the key expires first.
-  A peer that has not made the step takes such a copy, or a new write, for expired. It shows them
-  after its own step.
+
+A copy or a new write from a peer that made the step earlier needs no correction; its writer's time
+tells it apart. Before its own step back, a peer takes such a write for expired, so it applies the
+write again afterwards.
+
+After a step back, each peer also ends the writes from before it, at their corrected time.
+Their stamps are ahead: a peer that kept one longer than the others would hide their next writes.
 
 The peer in charge may stop before it has written the copy, so the others stand in for it. They
-correct only writes whose stamps are from the time before the step; if they err, a key lasts longer.
+correct only writes that are surely from the time before the step.
 
 The first step of a peer that was alone corrects only its new writes: those from its disk have the
 mesh's time already.
@@ -19,7 +24,6 @@ mesh's time already.
 
 from collections.abc import Callable
 from contextlib import suppress
-from math import inf
 from typing import NamedTuple
 
 from gossamer.gossip import BoundedMap
@@ -27,7 +31,6 @@ from gossamer.peers.model import Unavailable
 from gossamer.peers.state.records import REACH_MS, Deadlines, SharedClock
 
 from ._keyspace import Keyspace
-from ._last_writer_wins import Writes
 from ._placement import SLICE, Placement
 from ._record_format import Write, record_key
 
@@ -48,8 +51,14 @@ class _Correction(NamedTuple):
     only_if_in_charge: bool = False
 
 
+class _Arrival(NamedTuple):
+    key: str
+    write: Write
+    at: float
+
+
 class ClockSteps:
-    """Follows the steps of the mesh's time; `move_end` replaces a write."""
+    """Follows the steps of the mesh's time; `move_end` replaces a write, `apply` adds one."""
 
     def __init__(
         self,
@@ -57,44 +66,77 @@ class ClockSteps:
         keyspace: Keyspace,
         placement: Placement,
         move_end: Callable[[str, Write, int, float], object],
+        apply: Callable[[str, Write, float], object],
     ) -> None:
         self._clock = clock
         self._keyspace = keyspace
         self._placement = placement
         self._move_end = move_end
+        self._apply = apply
         self._stepped = clock.stepped
+        self._last_step_ms = 0
         self._corrections: dict[str, _Correction] = {}
         self._due: Deadlines[str] = Deadlines()
+        # By key and id: when the writes from before a step back expire.
+        self._ends: Deadlines[tuple[str, str]] = Deadlines()
+        # By key and id: writes from before a step back that this peer has not made.
+        self._ahead = set[tuple[str, str]]()
         # The ids of the writes with a time to live that were restored while this peer was alone.
         self._restored = set[str]()
-        self._expired_on_arrival = BoundedMap[str, float](_ARRIVALS_LIMIT)
+        # By id: writes that were old on arrival, so that their writers may have stepped back.
+        self._late = BoundedMap[str, _Arrival](_ARRIVALS_LIMIT)
 
     @property
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
-        return self._due.next if self._stepped == self._clock.stepped else 0.0
+        return min(self._due.next, self._ends.next) if self._stepped == self._clock.stepped else 0.0
 
-    def note_received(self, write: Write, now: float) -> None:
+    def note_received(self, key: str, write: Write, now: float) -> None:
         """Note a write from another peer, or from an earlier life of this one."""
-        if write.ends_ms is None:
+        self.follow(now)
+        if write.ends_ms is None or write.is_deletion:
             return
+        time_ms = self._clock.time(now)
+        age_ms = time_ms - write.made_ms
         if self._clock.is_alone:
             self._restored.add(write.id)
-        elif write.ends_ms <= self._clock.time(now):
-            self._expired_on_arrival.keep(write.id, now)
+        elif age_ms > _SAME_STEP_MS:
+            self._late.keep(write.id, _Arrival(key, write, now))
+        elif self._last_step_ms < 0 and abs(age_ms - self._last_step_ms) < _SPREAD_MS:
+            # Its writer has yet to make this peer's last step back.
+            self._schedule_end(key, write, self._last_step_ms, now)
+        elif _is_ahead(write, time_ms):
+            self._ahead.add((key, write.id))
+
+    def note_withdrawn(self, key: str, write_id: str, now: float) -> None:
+        """Note a write that no part has any more.
+
+        A peer that joined after a step back learns only from this that the write has expired.
+        """
+        if (key, write_id) in self._ahead:
+            self._ahead.remove((key, write_id))
+            self._ends.set((key, write_id), now)
 
     def follow(self, now: float) -> None:
         """Handle a step, if there was one; call it before keys are written or expire."""
         step_ms, self._stepped = self._clock.stepped - self._stepped, self._clock.stepped
         if step_ms:
+            self._last_step_ms = step_ms
+            self._ahead.clear()
             for key, write in self._keyspace.expiring():
-                if write.id not in self._restored:
+                if write.id in self._restored:
+                    continue
+                if step_ms < 0:
+                    self._schedule_end(key, write, step_ms, now)
+                if write == self._keyspace.history(key)[0]:
                     self._shift(key, write, step_ms, now)
+        if step_ms < 0:
+            self._revive(step_ms, now)
         if self._restored and not self._clock.is_alone:
             self._restored.clear()
 
     def tick(self, now: float) -> None:
-        """Replace the writes whose correction is due, at most `SLICE` in one call."""
+        """Replace or end the writes that are due, at most `SLICE` of each in one call."""
         self.follow(now)
         for key in self._due.pop_due(now, SLICE):
             correction = self._corrections.pop(key)
@@ -104,25 +146,41 @@ class ClockSteps:
                 if not correction.only_if_in_charge or self._is_in_charge(key, write, now):
                     with suppress(Unavailable):
                         self._move_end(key, write, correction.ends_ms, now)
+        for key, write_id in self._ends.pop_due(now, SLICE):
+            self._end(key, write_id, now)
+
+    def _end(self, key: str, write_id: str, now: float) -> None:
+        # A joining peer would read it in an absent peer's part, so the later writes must stay.
+        if self._placement.has_absent_holder(record_key(key, write_id)):
+            return
+        if self._keyspace.find(key, write_id) is not None:
+            time_ms = self._clock.time(now)
+            self._keyspace.set_end(key, write_id, time_ms + 1, time_ms)
+
+    def _schedule_end(self, key: str, write: Write, step_ms: int, now: float) -> None:
+        assert write.ends_ms is not None
+        time_ms = self._clock.time(now)
+        if (key, write.id) not in self._ends and _is_ahead(write, time_ms):
+            self._ends.set((key, write.id), now + (write.ends_ms + step_ms - time_ms) / 1000)
 
     def _shift(self, key: str, write: Write, step_ms: int, now: float) -> None:
         assert write.ends_ms is not None
         time_ms, pending = self._clock.time(now), self._corrections.get(key)
         is_pending = pending is not None and pending.write_id == write.id
+        if not is_pending and self._has_new_time(write, step_ms, now):
+            self._keyspace.set_end(key, write.id, write.ends_ms, time_ms)  # it may be hidden
+            return
         ends_ms = (pending.ends_ms if pending and is_pending else write.ends_ms) + step_ms
-        is_copy = _is_copy_for(step_ms, self._keyspace.history(key))
-        is_recent = now < self._expired_on_arrival.get(write.id, -inf) + _SPREAD_MS / 1000
-        if step_ms < 0 and (is_copy or is_recent) and time_ms < write.ends_ms:
-            self._keyspace.postpone(key, write.ends_ms, time_ms)
         if max(ends_ms, write.ends_ms) <= time_ms and not is_pending:
             return  # it has expired, with or without the step
         settled_ms = min(ends_ms, time_ms + _SPREAD_MS)
-        if write.ends_ms < settled_ms and not is_copy:
-            self._keyspace.postpone(key, settled_ms, time_ms)
+        if write.ends_ms < settled_ms:
+            self._keyspace.set_end(key, write.id, settled_ms, time_ms)
         due = now if step_ms > 0 else now + (settled_ms - time_ms) / 1000
         correction = _Correction(write.id, ends_ms)
         if not self._is_in_charge(key, write, now):
-            if not (is_pending or _predates(step_ms, write, time_ms)):
+            is_old = _has_writers_time(write) if step_ms > 0 else _is_ahead(write, time_ms)
+            if not is_pending and (not is_old or ends_ms <= time_ms):
                 return
             if step_ms > 0:
                 # This peer may only have caught up with the others, so it waits for a handover.
@@ -133,24 +191,33 @@ class ClockSteps:
         self._corrections[key] = correction
         self._due.set(key, due)
 
+    def _has_new_time(self, write: Write, step_ms: int, now: float) -> bool:
+        """Whether the writer had made this step already."""
+        time_ms = self._clock.time(now)
+        if step_ms > 0:
+            return write.made_ms > time_ms - step_ms + _SAME_STEP_MS
+        # An older write can have such a time too, but it did not arrive with it just now.
+        arrival = self._late.get(write.id)
+        is_recent = arrival is not None and now < arrival.at + _SPREAD_MS / 1000
+        return is_recent and time_ms - _SPREAD_MS <= write.made_ms <= time_ms + _SAME_STEP_MS
+
+    def _revive(self, step_ms: int, now: float) -> None:
+        """Apply the writes again that expired here only because this peer stepped back later."""
+        for key, write, _ in list(self._late.values()):
+            is_held = self._placement.has_holder(record_key(key, write.id))
+            if is_held and self._has_new_time(write, step_ms, now):
+                self._apply(key, write, now)
+
     def _is_in_charge(self, key: str, write: Write, now: float) -> bool:
         return self._placement.is_in_charge(record_key(key, write.id), now)
 
 
-def _predates(step_ms: int, write: Write, time_ms: int) -> bool:
-    """Whether a write has the time before a step, and had not expired by that time."""
-    if (write.ends_ms or 0) + step_ms <= time_ms:
-        return False
-    # Its stamp may follow an earlier write or an instance's registration, and not a clock.
-    if write.instance or write.base.startswith(f"{write.written_ms:012x}"):
-        return False
-    if step_ms < 0:
-        return write.written_ms > time_ms + REACH_MS
-    return write.written_ms <= time_ms - step_ms + _SAME_STEP_MS
+def _has_writers_time(write: Write) -> bool:
+    """Whether `made_ms` is from a clock; earlier versions send only the stamp, which may not be."""
+    follows_stamp = write.instance or write.base.startswith(f"{write.written_ms:012x}")
+    return bool(write.writer_ms) or not follows_stamp
 
 
-def _is_copy_for(step_ms: int, history: Writes) -> bool:
-    """Whether the latest write is the copy of a peer that made this step earlier."""
-    if len(history) < 2 or history[0].stamp != history[1].stamp + 1:
-        return False
-    return abs((history[0].ends_ms or 0) - (history[1].ends_ms or 0) - step_ms) <= _SAME_STEP_MS
+def _is_ahead(write: Write, time_ms: int) -> bool:
+    """Whether a write is surely from before a step back."""
+    return _has_writers_time(write) and write.made_ms > time_ms + REACH_MS

@@ -97,6 +97,10 @@ class Placement:
         """Whether any peer has a record in its part, or the peer `by`."""
         return record in self._holders if by is None else by in self._holders.get(record, ())
 
+    def has_absent_holder(self, record: str) -> bool:
+        """Whether a record is in the part of a peer that is not alive, and cannot withdraw it."""
+        return not all(map(self._is_living, self._holders.get(record, ())))
+
     def is_unshared(self, record: str) -> bool:
         """Whether a record is needed, and in no part that the mesh has."""
         if self._keyspace.wanted(record) is None:

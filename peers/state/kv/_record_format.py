@@ -11,7 +11,7 @@ The six items are frozen; a later version adds items behind them, and peers repl
 unchanged.
 A value above 4 KiB has the form 2: instead of its bytes, the record has their number and the
 concatenated digests of its chunks; see `_chunks.py`.
-The tail has six items; null items at its end are omitted:
+The tail has seven items; null items at its end are omitted:
 
 - the digest of a commit marker. Writes that were made together share a marker, which is a chunk
   that is published after them, and none of them counts before it arrives;
@@ -20,7 +20,8 @@ The tail has six items; null items at its end are omitted:
 - the instance that the key ends with, as SERVICE/ID, see `_ephemeral.py`;
 - the id of the request, if a compare-and-set made the write, see `_decider.py`;
 - the milliseconds by which it expires before its time to live says: after the mesh's time was set
-  back, a write can expire before the time of its stamp. See `_clock_steps.py`.
+  back, a write can expire before the time of its stamp. See `_clock_steps.py`;
+- for a value with a time to live, the mesh's time at its writer, unless the stamp has that time.
 
 A deletion may have a time to live too. Its stamp is just above the write that it ends, and the key
 counts as deleted at the end of the time to live.
@@ -190,6 +191,8 @@ class Write:
     """The instance that the key ends with, as SERVICE/ID."""
     request: bytes = field(compare=False, default=b"", repr=False)
     """The id of the compare-and-set that made it; empty for a plain write."""
+    writer_ms: int = field(compare=False, default=0)
+    """What the record says of `made_ms`; 0 if it has only the stamp."""
     by: str = field(compare=False, default="")
     content_type: str = field(compare=False, default="")
     value_start: int = field(compare=False, default=0)
@@ -200,6 +203,11 @@ class Write:
     def written_ms(self) -> int:
         """The time of the write, in Unix milliseconds of the mesh's time."""
         return written_at(self.stamp)
+
+    @property
+    def made_ms(self) -> int:
+        """The mesh's time at its writer, from which the time to live was counted."""
+        return self.writer_ms or self.written_ms
 
     @property
     def stamp(self) -> int:
@@ -264,6 +272,7 @@ def make_write(
     kept_conflicts: Iterable[str] = (),
     instance: str = "",
     request: bytes = b"",
+    writer_ms: int = 0,
 ) -> Write:
     """Return a new write; without a value it is a deletion.
 
@@ -276,8 +285,8 @@ def make_write(
     shown: object = value
     if value is not None and len(value) > INLINE_BYTES:
         form, shown = _LARGE_FORM, [len(value), bytes.fromhex("".join(digests(value)))]
-    given = bytes.fromhex(commit), context, _joined(kept_conflicts), instance, request, early_ms
-    tail = [each or None for each in given]
+    given = bytes.fromhex(commit), context, _joined(kept_conflicts), instance, request
+    tail = [item or None for item in (*given, early_ms, writer_ms)]
     while tail and tail[-1] is None:
         del tail[-1]
     data = encode([form, bytes.fromhex(base), by, content_type, shown, ttl_ms, *tail])
@@ -334,6 +343,7 @@ def read_write(id: str, data: bytes) -> Write:
         kept_conflicts=tuple(_split(items.kept_conflicts.hex(), 2 * _ID_BYTES)),
         instance=items.instance,
         request=items.request,
+        writer_ms=items.writer_ms,
         by=_shared(items.by),
         content_type=_shared(items.content_type),
         value_start=start,
@@ -395,6 +405,7 @@ class _Items(NamedTuple):
     instance: str
     request: bytes
     early_ms: int
+    writer_ms: int
 
 
 def _items(data: bytes) -> _Items:
@@ -425,13 +436,15 @@ def _items(data: bytes) -> _Items:
     except BadInput as error:
         raise RecordRefused(str(error)) from None
     tail = items[_ITEMS:]
-    return _Items(base, by, content_type, value, ttl_ms, *_tail(tail), _early_ms(tail))
+    early_ms, writer_ms = _milliseconds(tail[5:]), _milliseconds(tail[6:])
+    return _Items(base, by, content_type, value, ttl_ms, *_tail(tail), early_ms, writer_ms)
 
 
-def _early_ms(tail: list[object]) -> int:
-    match tail:
-        case [_, _, _, _, _, int(early_ms), *_] if 0 < early_ms <= MOMENT_MOST:
-            return early_ms
+def _milliseconds(items: list[object]) -> int:
+    """Return the first item if it is a valid number of milliseconds, else 0."""
+    match items:
+        case [int(milliseconds), *_] if 0 < milliseconds <= MOMENT_MOST:
+            return milliseconds
         case _:
             return 0  # earlier versions accept any item here, and all must keep the same writes
 

@@ -36,6 +36,7 @@ from ._noop_deletions import NoopDeletions
 from ._packed_tombstones import PACKED
 from ._placement import Placement
 from ._record_format import (
+    FAMILY,
     Write,
     read_write,
     record_key,
@@ -89,7 +90,9 @@ class KeyReplica:
         self.writer = Writer(
             mesh, self.keyspace, self.placement, self.ephemeral, config, self.apply
         )
-        self._steps = ClockSteps(mesh.clock, self.keyspace, self.placement, self.writer.move_end)
+        self._steps = ClockSteps(
+            mesh.clock, self.keyspace, self.placement, self.writer.move_end, self._apply_write
+        )
         self._notices = DiskNotices(mesh, self.placement.doubts, now)
         self.recovery = WriteRecovery(
             mesh,
@@ -120,6 +123,8 @@ class KeyReplica:
                 self.keyspace.discard_incomplete(key)
                 self.keyspace.discard_expired(key)
                 self._forget_chunk(key)
+                if family_of(key) == FAMILY:
+                    self._steps.note_withdrawn(*split_record_key(key), now)
             return
         is_new = False
         if family_of(key) == CHUNKS:
@@ -136,7 +141,7 @@ class KeyReplica:
             if known is None or known.data != value:
                 write, is_unknown = read_write(write_id, value), not self.keyspace.history(name)
                 if owner != self._mesh.name:
-                    self._steps.note_received(write, now)
+                    self._steps.note_received(name, write, now)
                 self._apply_write(name, write, now)
                 if is_unknown and self._may_be_deleted(owner, write):
                     self._returned.set(name, now + _RETURNED_FOR + self.placement.place(key, now))
@@ -202,7 +207,7 @@ class KeyReplica:
                     self.writer.end(key, history[0], now, is_conflict=True)
 
     def _restore_write(self, key: str, write: Write, now: float) -> None:
-        self._steps.note_received(write, now)
+        self._steps.note_received(key, write, now)
         self._apply_write(key, write, now)
 
     def _apply_write(self, key: str, write: Write, now: float) -> None:

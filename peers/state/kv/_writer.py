@@ -29,7 +29,7 @@ from ._chunks import CHUNK_BYTES, chunk_key, split_into_chunks
 from ._ephemeral import EphemeralKeys
 from ._eviction import Core, spread
 from ._keyspace import Keyspace
-from ._last_writer_wins import Writes
+from ._last_writer_wins import Writes, merge
 from ._placement import Placement
 from ._record_format import (
     Draft,
@@ -201,7 +201,8 @@ class Writer:
     ) -> Write:
         """Return a copy of a write, with a stamp just above that of `after`."""
         history, stamp = self._keyspace.history(key), min(after.stamp + 1, STAMP_LIMIT)
-        conflicts = self._keyspace.open_conflicts(key, self._mesh.clock.time(now))
+        time_ms = self._mesh.clock.time(now)
+        conflicts = self._keyspace.open_conflicts(key, time_ms)
         return make_write(
             stamp,
             base=write.id,
@@ -212,6 +213,7 @@ class Writer:
             context=make_context(self._mesh.name, ((old.context, old.stamp) for old in history)),
             kept_conflicts=[conflict for conflict in conflicts if conflict != write.id],
             instance=write.instance,
+            writer_ms=0 if ends_ms is None else time_ms,
         )
 
     def unpublished(self, deletion: Draft, by: str | None, now: float) -> Write:
@@ -220,13 +222,15 @@ class Writer:
 
     def _make(self, draft: Draft, by: str, commit: str, now: float, request: bytes = b"") -> Write:
         history = self._keyspace.history(draft.key)
+        if (expired := self._keyspace.expired(draft.key)) is not None:
+            history = merge(history, (expired,))  # after a step back, its stamp is ahead
         known = history[0].stamp if history else 0
         if draft.instance:
             known = max(known, self._ephemeral.registered_ms(draft.instance) << 16)
         stamp, time_ms = self.stamps.next(known, now), self._mesh.clock.time(now)
-        ttl_ms, ahead_ms = draft.ttl_ms, written_at(stamp) - time_ms
+        ttl_ms, ahead_ms, writer_ms = draft.ttl_ms, written_at(stamp) - time_ms, 0
         if ttl_ms is not None and ahead_ms > _AHEAD_MS:
-            ttl_ms -= ahead_ms
+            ttl_ms, writer_ms = ttl_ms - ahead_ms, time_ms
         return make_write(
             stamp,
             base=_base(draft, history),
@@ -239,6 +243,7 @@ class Writer:
             kept_conflicts=self._keyspace.open_conflicts(draft.key, time_ms),
             instance=draft.instance,
             request=request,
+            writer_ms=writer_ms,
         )
 
     def _publish_all(

@@ -158,3 +158,37 @@ def test_the_first_stamp_after_a_step_back_has_the_new_time():
     mesh.run(20)
     written = mesh["a"].kv.put("key", "1", ttl=60, now=mesh.now)
     assert written.written_at == pytest.approx(mesh["a"].wall(), abs=1)
+
+
+def is_near(now, times):
+    """Whether peers may still differ on a write or an expiry at one of these times."""
+    return any(abs(now - time) < 0.7 for time in times)
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_keys_that_are_written_or_expire_during_a_correction_keep_their_ttl(seed):
+    """The peers, and one that joins, are judged once all of them have made the step."""
+    rng = random.Random(seed)
+    mesh = InstantMesh(*"abcde")
+    step = rng.choice([30, 600, HOUR]) * rng.choice([1, -1])
+    set_at = {peer: mesh.now + 5 + rng.uniform(0, 3) for peer in mesh.peers.values()}
+    stepped_before = {peer: peer.gossip.clock.stepped for peer in set_at}
+    joins_at, writes_until, end = mesh.now + rng.uniform(9, 12), mesh.now + 18, mesh.now + 45
+    lifetimes = {}
+    while mesh.now < end:
+        for peer, time in set_at.items():
+            peer.skew = step if time <= mesh.now else 0
+        if "f" not in mesh.peers and mesh.now >= joins_at:
+            mesh.start("f", skew=step)
+        key, ttl = f"key-{rng.randrange(60)}", rng.uniform(1, 10)
+        # Concurrent changes have no order during a correction.
+        if mesh.now < writes_until and not is_near(mesh.now, lifetimes.get(key, ())):
+            rng.choice(list(mesh.peers.values())).kv.put(key, "1", ttl=ttl, now=mesh.now)
+            lifetimes[key] = mesh.now, mesh.now + ttl
+        all_stepped = all(peer.gossip.clock.stepped != stepped_before[peer] for peer in set_at)
+        mesh.run(0.1)
+        for key, (written_at, ends_at) in lifetimes.items():
+            if all_stepped and not is_near(mesh.now, (written_at, ends_at)):
+                showing = {name for name, peer in mesh.peers.items() if peer.kv.get(key)}
+                assert showing == set(mesh.peers if mesh.now < ends_at else ()), key
+    assert all_stepped

@@ -192,3 +192,43 @@ def test_keys_that_are_written_or_expire_during_a_correction_keep_their_ttl(seed
                 showing = {name for name, peer in mesh.peers.items() if peer.kv.get(key)}
                 assert showing == set(mesh.peers if mesh.now < ends_at else ()), key
     assert all_stepped
+
+
+def set_clocks(mesh, skew):
+    for peer in mesh.peers.values():
+        peer.skew = skew
+
+
+def test_keys_of_a_crashed_writer_stay_expired_and_can_be_written_again():
+    """Some keys expire between the steps of two peers, so that only one of them keeps the write."""
+    mesh = InstantMesh(*"abcde")
+    keys = {f"{name}-{tenths}": tenths / 10 for name in "bcde" for tenths in range(161, 201)}
+    for key, ttl in keys.items():
+        mesh["a"].kv.put(key, "1", ttl=ttl, now=mesh.now)
+    mesh.run(1)
+    mesh.kill("a")
+    mesh.run(15)
+    set_clocks(mesh, -HOUR)
+    mesh.run(30)
+    assert not any(mesh[name].kv.get(key) for name in "bcde" for key in keys)
+    joiner = mesh.start("f", skew=-HOUR)
+    mesh.run(5)
+    assert not joiner.kv.get("b-200")
+    for key in keys:
+        mesh[key[0]].kv.put(key, "2", ttl=60, now=mesh.now)
+    mesh.run(5)
+    assert not [(name, key) for name in "bcde" for key in keys if not mesh[name].kv.get(key)]
+
+
+def test_no_key_changes_when_its_writer_restarts_after_a_step_forward():
+    """Peers that made the step later had received the write with a time that was ahead."""
+    mesh = InstantMesh(*"abcde")
+    set_clocks(mesh, HOUR)
+    for number in range(100):
+        mesh["b"].kv.put(f"key-{number}", "1", ttl=600, now=mesh.now)
+        mesh.run(0.1)
+    indexes = {name: mesh[name].kv.index for name in "acde"}
+    mesh.kill("b")
+    mesh.start("b", skew=HOUR)
+    mesh.run(15)
+    assert {name: mesh[name].kv.index for name in "acde"} == indexes

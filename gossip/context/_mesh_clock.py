@@ -157,7 +157,8 @@ class MeshClock:
         """
         if len(self._clocks) + 1 < _LEAST and time_ms > self.time(now) + _STEP:
             self.adopt(name, wall_ms, time_ms, now)
-        else:
+        elif self._moved <= _STEP or name not in self._clocks:
+            # Otherwise an ack must come first: only acks tell a set clock from this host's sleep.
             self.record(name, wall_ms, now, between=(now - _GREETING_DELAY, now))
 
     def record(

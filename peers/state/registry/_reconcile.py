@@ -259,13 +259,16 @@ class OwnRecordReconciler:
         # The status of a registration and the results of checks end with their record.
         is_reported = read_tail(mine.tail).report_stamp and not mine.checks
         if is_reported and latest is not None and report.stamp > latest.stamp:
-            tail = report_tail(report.status, report.output)
-            try:
-                self._reports.write(
-                    subject, RemoteOpKind.REPORT, report.stamp, None, owner, now, tail
-                )
-            except RecordTooLarge:
-                self._own.unpublished += 1
+            self._send_report(subject, report, owner, now)
+
+    def _send_report(
+        self, subject: InstanceKey, report: StatusReport, owner: str, now: float
+    ) -> None:
+        tail = report_tail(report.status, report.output)
+        try:
+            self._reports.write(subject, RemoteOpKind.REPORT, report.stamp, None, owner, now, tail)
+        except RecordTooLarge:
+            self._own.unpublished += 1
 
     def _send_decision(
         self, subject: InstanceKey, decision: Decision, owner: str, now: float

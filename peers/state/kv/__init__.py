@@ -14,6 +14,7 @@ From `put` to the wire, and from a received record to `get`:
     _last_writer_wins   which writes of a key are kept, the same at all peers
     _ephemeral          keys that end with an instance
     _clock_steps        keeps times to live when the mesh's time is corrected
+    _outdated_ends      ends keys with tombstones after that time was set back
     _noop_deletions     deletions of keys that had no value
     _placement          which peer has which record in its part
     _recovery           the writes of an earlier life, and of this peer's disk

@@ -12,9 +12,6 @@ A copy or a new write from a peer that made the step earlier needs no correction
 tells it apart. Before its own step back, a peer takes such a write for expired, so it applies the
 write again afterwards.
 
-After a step back, each peer also ends the writes from before it, at their corrected time.
-Their stamps are ahead: a peer that kept one longer than the others would hide their next writes.
-
 The peer in charge may stop before it has written the copy, so the others stand in for it. They
 correct only writes that are surely from the time before the step.
 
@@ -31,6 +28,7 @@ from gossamer.peers.model import Unavailable
 from gossamer.peers.state.records import REACH_MS, Deadlines, SharedClock
 
 from ._keyspace import Keyspace
+from ._outdated_ends import OutdatedEnds
 from ._placement import SLICE, Placement
 from ._record_format import Write, record_key
 
@@ -39,8 +37,6 @@ _SPREAD_MS = 60_000
 # In milliseconds: the same step differs this much between peers.
 _SAME_STEP_MS = 1000
 _ARRIVALS_LIMIT = 4096
-# In seconds: the extra delay of each further peer that stands in.
-_STAND_IN_DELAY = 0.5
 # In seconds after a step forward: well before the postponed end, a new peer in charge corrects it.
 _HANDOVER_WAIT = _SPREAD_MS / 1000 / 2
 
@@ -65,22 +61,19 @@ class ClockSteps:
         clock: SharedClock,
         keyspace: Keyspace,
         placement: Placement,
+        ends: OutdatedEnds,
         move_end: Callable[[str, Write, int, float], object],
         apply: Callable[[str, Write, float], object],
     ) -> None:
         self._clock = clock
         self._keyspace = keyspace
         self._placement = placement
+        self._ends = ends
         self._move_end = move_end
         self._apply = apply
         self._stepped = clock.stepped
-        self._last_step_ms = 0
         self._corrections: dict[str, _Correction] = {}
         self._due: Deadlines[str] = Deadlines()
-        # By key and id: when the writes from before a step back expire.
-        self._ends: Deadlines[tuple[str, str]] = Deadlines()
-        # By key and id: writes from before a step back that this peer has not made.
-        self._ahead = set[tuple[str, str]]()
         # The ids of the writes with a time to live that were restored while this peer was alone.
         self._restored = set[str]()
         # By id: writes that were old on arrival, so that their writers may have stepped back.
@@ -89,46 +82,28 @@ class ClockSteps:
     @property
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
-        return min(self._due.next, self._ends.next) if self._stepped == self._clock.stepped else 0.0
+        return (
+            min(self._due.next, self._ends.deadline)
+            if self._stepped == self._clock.stepped
+            else 0.0
+        )
 
     def note_received(self, key: str, write: Write, now: float) -> None:
         """Note a write from another peer, or from an earlier life of this one."""
         self.follow(now)
-        if write.ends_ms is None or write.is_deletion:
+        if not write.expires:
             return
-        time_ms = self._clock.time(now)
-        age_ms = time_ms - write.made_ms
         if self._clock.is_alone:
             self._restored.add(write.id)
-        elif age_ms > _SAME_STEP_MS:
+        elif write.made_ms < self._clock.time(now) - _SAME_STEP_MS:
             self._late.keep(write.id, _Arrival(key, write, now))
-        elif self._last_step_ms < 0 and abs(age_ms - self._last_step_ms) < _SPREAD_MS:
-            # Its writer has yet to make this peer's last step back.
-            self._schedule_end(key, write, self._last_step_ms, now)
-        elif _is_ahead(write, time_ms):
-            self._ahead.add((key, write.id))
-
-    def note_withdrawn(self, key: str, write_id: str, now: float) -> None:
-        """Note a write that no part has any more.
-
-        A peer that joined after a step back learns only from this that the write has expired.
-        """
-        if (key, write_id) in self._ahead:
-            self._ahead.remove((key, write_id))
-            self._ends.set((key, write_id), now)
 
     def follow(self, now: float) -> None:
         """Handle a step, if there was one; call it before keys are written or expire."""
         step_ms, self._stepped = self._clock.stepped - self._stepped, self._clock.stepped
         if step_ms:
-            self._last_step_ms = step_ms
-            self._ahead.clear()
             for key, write in self._keyspace.expiring():
-                if write.id in self._restored:
-                    continue
-                if step_ms < 0:
-                    self._schedule_end(key, write, step_ms, now)
-                if write == self._keyspace.history(key)[0]:
+                if write.id not in self._restored:
                     self._shift(key, write, step_ms, now)
         if step_ms < 0:
             self._revive(step_ms, now)
@@ -136,8 +111,9 @@ class ClockSteps:
             self._restored.clear()
 
     def tick(self, now: float) -> None:
-        """Replace or end the writes that are due, at most `SLICE` of each in one call."""
+        """Replace the writes whose correction is due, at most `SLICE` in one call."""
         self.follow(now)
+        self._ends.tick(now)  # first, since an ended key needs no copy
         for key in self._due.pop_due(now, SLICE):
             correction = self._corrections.pop(key)
             for write in self._keyspace.history(key)[:1]:
@@ -146,40 +122,26 @@ class ClockSteps:
                 if not correction.only_if_in_charge or self._is_in_charge(key, write, now):
                     with suppress(Unavailable):
                         self._move_end(key, write, correction.ends_ms, now)
-        for key, write_id in self._ends.pop_due(now, SLICE):
-            self._end(key, write_id, now)
-
-    def _end(self, key: str, write_id: str, now: float) -> None:
-        # A joining peer would read it in an absent peer's part, so the later writes must stay.
-        if self._placement.has_absent_holder(record_key(key, write_id)):
-            return
-        if self._keyspace.find(key, write_id) is not None:
-            time_ms = self._clock.time(now)
-            self._keyspace.set_end(key, write_id, time_ms + 1, time_ms)
-
-    def _schedule_end(self, key: str, write: Write, step_ms: int, now: float) -> None:
-        assert write.ends_ms is not None
-        time_ms = self._clock.time(now)
-        if (key, write.id) not in self._ends and _is_ahead(write, time_ms):
-            self._ends.set((key, write.id), now + (write.ends_ms + step_ms - time_ms) / 1000)
 
     def _shift(self, key: str, write: Write, step_ms: int, now: float) -> None:
         assert write.ends_ms is not None
         time_ms, pending = self._clock.time(now), self._corrections.get(key)
         is_pending = pending is not None and pending.write_id == write.id
         if not is_pending and self._has_new_time(write, step_ms, now):
-            self._keyspace.set_end(key, write.id, write.ends_ms, time_ms)  # it may be hidden
+            self._keyspace.postpone(key, write.ends_ms, time_ms)  # it may be hidden
+            self._ends.watch(key, now)
             return
         ends_ms = (pending.ends_ms if pending and is_pending else write.ends_ms) + step_ms
+        is_old = _predates(step_ms, write, time_ms)
+        self._ends.watch(key, now, left_ms=ends_ms - time_ms if is_old else None)
         if max(ends_ms, write.ends_ms) <= time_ms and not is_pending:
             return  # it has expired, with or without the step
         settled_ms = min(ends_ms, time_ms + _SPREAD_MS)
         if write.ends_ms < settled_ms:
-            self._keyspace.set_end(key, write.id, settled_ms, time_ms)
+            self._keyspace.postpone(key, settled_ms, time_ms)
         due = now if step_ms > 0 else now + (settled_ms - time_ms) / 1000
         correction = _Correction(write.id, ends_ms)
         if not self._is_in_charge(key, write, now):
-            is_old = _has_writers_time(write) if step_ms > 0 else _is_ahead(write, time_ms)
             if not is_pending and (not is_old or ends_ms <= time_ms):
                 return
             if step_ms > 0:
@@ -187,7 +149,7 @@ class ClockSteps:
                 due += _HANDOVER_WAIT
                 correction = correction._replace(only_if_in_charge=True)
             else:
-                due += _STAND_IN_DELAY * (1 + self._placement.place(record_key(key, write.id), now))
+                due += self._placement.stand_in_delay(record_key(key, write.id), now)
         self._corrections[key] = correction
         self._due.set(key, due)
 
@@ -212,12 +174,10 @@ class ClockSteps:
         return self._placement.is_in_charge(record_key(key, write.id), now)
 
 
-def _has_writers_time(write: Write) -> bool:
-    """Whether `made_ms` is from a clock; earlier versions send only the stamp, which may not be."""
+def _predates(step_ms: int, write: Write, time_ms: int) -> bool:
+    """Whether a write without the new time surely has the old one."""
+    # Earlier versions send no `writer_ms`, even if the stamp follows another one and not a clock.
     follows_stamp = write.instance or write.base.startswith(f"{write.written_ms:012x}")
-    return bool(write.writer_ms) or not follows_stamp
-
-
-def _is_ahead(write: Write, time_ms: int) -> bool:
-    """Whether a write is surely from before a step back."""
-    return _has_writers_time(write) and write.made_ms > time_ms + REACH_MS
+    if follows_stamp and not write.writer_ms:
+        return False
+    return step_ms > 0 or write.made_ms > time_ms + REACH_MS

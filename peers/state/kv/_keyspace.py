@@ -313,20 +313,14 @@ class Keyspace:
                 yield record_key(key, write.id)
 
     def expiring(self) -> list[tuple[str, Write]]:
-        """Return all writes that are values with a time to live, each with its key."""
-        return [
-            (key, write)
-            for key, writes in self._writes.items()
-            for write in writes
-            if write.ends_ms and not write.is_deletion
-        ]
+        """Return the keys whose latest write is a value with a time to live, with that write."""
+        latest = ((key, writes[0]) for key, writes in self._writes.items())
+        return [(key, write) for key, write in latest if write.expires]
 
-    def set_end(self, key: str, write_id: str, ends_ms: int, time_ms: int) -> None:
-        """Let a write expire at another time, at this peer only."""
-        writes = tuple(
-            replace(write, ends_ms=ends_ms) if write.id == write_id else write
-            for write in self._writes[key]
-        )
+    def postpone(self, key: str, ends_ms: int, time_ms: int) -> None:
+        """Let a key's latest write expire later, at this peer only."""
+        latest, *earlier = self._writes[key]
+        writes = (replace(latest, ends_ms=ends_ms), *earlier)
         self._put(key, writes, writes, time_ms)  # no write comes or goes
 
     def update(self, key: str, time_ms: int) -> None:

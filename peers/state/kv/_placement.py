@@ -44,6 +44,8 @@ LEFT_FOR = 0.5
 RETURN_FOR = 5.0
 # In seconds: the extra delay of each further peer.
 STEP = 5.0
+# In seconds: the extra delay of each further peer that stands in for the one in charge.
+_STAND_IN_DELAY = 0.5
 # In seconds: how long a spare copy stays. A joining peer reads the parts one after another, and
 # would miss a record that moves from a part it has yet to read into one that it has read.
 OVERLAP = 15.0
@@ -96,10 +98,6 @@ class Placement:
     def has_holder(self, record: str, by: str | None = None) -> bool:
         """Whether any peer has a record in its part, or the peer `by`."""
         return record in self._holders if by is None else by in self._holders.get(record, ())
-
-    def has_absent_holder(self, record: str) -> bool:
-        """Whether a record is in the part of a peer that is not alive, and cannot withdraw it."""
-        return not all(map(self._is_living, self._holders.get(record, ())))
 
     def is_unshared(self, record: str) -> bool:
         """Whether a record is needed, and in no part that the mesh has."""
@@ -413,6 +411,12 @@ class Placement:
         living = filter(self._is_living, self._holders.get(record, ()))
         first = min(living, default=None)
         return self.place(record, now) == 0 if first is None else first == self._mesh.name
+
+    def stand_in_delay(self, record: str, now: float) -> float:
+        """Return the seconds for which this peer leaves a task for a record to other peers."""
+        if self.is_in_charge(record, now):
+            return 0.0
+        return _STAND_IN_DELAY * (1 + self.place(record, now))
 
     def place(self, record: str, now: float) -> int:
         """Return this peer's position among the living ones for a record, from 0."""

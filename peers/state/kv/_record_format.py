@@ -21,7 +21,7 @@ The tail has seven items; null items at its end are omitted:
 - the id of the request, if a compare-and-set made the write, see `_decider.py`;
 - the milliseconds by which it expires before its time to live says: after the mesh's time was set
   back, a write can expire before the time of its stamp. See `_clock_steps.py`;
-- for a value with a time to live, the mesh's time at its writer, unless the stamp has that time.
+- for a value with a time to live, the mesh's time at its writer, if the stamp may not have it.
 
 A deletion may have a time to live too. Its stamp is just above the write that it ends, and the key
 counts as deleted at the end of the time to live.
@@ -208,6 +208,11 @@ class Write:
     def made_ms(self) -> int:
         """The mesh's time at its writer, from which the time to live was counted."""
         return self.writer_ms or self.written_ms
+
+    @property
+    def expires(self) -> bool:
+        """Whether it is a value with a time to live."""
+        return self.ends_ms is not None and not self.is_deletion
 
     @property
     def stamp(self) -> int:

@@ -33,10 +33,10 @@ from ._ephemeral import EphemeralKeys, InstanceRegistry
 from ._eviction import Core, QuotaWarnings
 from ._keyspace import Keyspace
 from ._noop_deletions import NoopDeletions
+from ._outdated_ends import OutdatedEnds
 from ._packed_tombstones import PACKED
 from ._placement import Placement
 from ._record_format import (
-    FAMILY,
     Write,
     read_write,
     record_key,
@@ -90,8 +90,14 @@ class KeyReplica:
         self.writer = Writer(
             mesh, self.keyspace, self.placement, self.ephemeral, config, self.apply
         )
+        self._ends = OutdatedEnds(mesh.clock, self.keyspace, self.placement, self.writer.expire)
         self._steps = ClockSteps(
-            mesh.clock, self.keyspace, self.placement, self.writer.move_end, self._apply_write
+            mesh.clock,
+            self.keyspace,
+            self.placement,
+            self._ends,
+            self.writer.move_end,
+            self._apply_write,
         )
         self._notices = DiskNotices(mesh, self.placement.doubts, now)
         self.recovery = WriteRecovery(
@@ -123,8 +129,6 @@ class KeyReplica:
                 self.keyspace.discard_incomplete(key)
                 self.keyspace.discard_expired(key)
                 self._forget_chunk(key)
-                if family_of(key) == FAMILY:
-                    self._steps.note_withdrawn(*split_record_key(key), now)
             return
         is_new = False
         if family_of(key) == CHUNKS:
@@ -228,6 +232,7 @@ class KeyReplica:
             self._drop(gone, now)
         if expired is not None:  # it may need a holder now that the key has another write
             self.placement.check_soon(record_key(key, expired.id), now)
+        self._ends.watch(key, now)
 
     def _note_decided(self, key: str, write: Write) -> None:
         known = self.decided.get(write.request)

@@ -172,6 +172,22 @@ class Writer:
         )
         self._publish_all({record_key(key, deletion.id): deletion.data}, now)
 
+    def expire(self, key: str, write: Write, now: float) -> None:
+        """Delete an expired value in its writer's name; peers that do so write the same record.
+
+        Raises `Unavailable` if this peer is full.
+        """
+        deletion = make_write(
+            min(write.stamp + 1, STAMP_LIMIT),
+            base=write.id,
+            by=write.by,
+            content_type=DEFAULT_TYPE,
+            value=None,
+            context=write.context,
+            kept_conflicts=write.kept_conflicts,
+        )
+        self._publish_all({record_key(key, deletion.id): deletion.data}, now)
+
     def move_end(self, key: str, write: Write, ends_ms: int, now: float) -> None:
         """Replace a value with a copy that expires at another time; any later write beats the copy.
 

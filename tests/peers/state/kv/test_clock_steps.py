@@ -2,6 +2,7 @@
 
 import random
 from contextlib import AsyncExitStack, asynccontextmanager
+from math import inf
 
 import pytest
 import trio
@@ -160,9 +161,11 @@ def test_the_first_stamp_after_a_step_back_has_the_new_time():
     assert written.written_at == pytest.approx(mesh["a"].wall(), abs=1)
 
 
-def is_near(now, times):
-    """Whether peers may still differ on a write or an expiry at one of these times."""
-    return any(abs(now - time) < 0.7 for time in times)
+def is_settled(now, written_at, ends_at, stepped_at):
+    """Whether all peers must agree on a key; concurrent changes have no order in a correction."""
+    # If a key expires at its writer before that peer's step, the last of six stands in after 3 s.
+    delay = 3.5 if ends_at < stepped_at else 0.7
+    return now > written_at + 0.7 and not ends_at - 0.7 < now < ends_at + delay
 
 
 @pytest.mark.parametrize("seed", range(40))
@@ -174,24 +177,25 @@ def test_keys_that_are_written_or_expire_during_a_correction_keep_their_ttl(seed
     set_at = {peer: mesh.now + 5 + rng.uniform(0, 3) for peer in mesh.peers.values()}
     stepped_before = {peer: peer.gossip.clock.stepped for peer in set_at}
     joins_at, writes_until, end = mesh.now + rng.uniform(9, 12), mesh.now + 18, mesh.now + 45
-    lifetimes = {}
+    lifetimes, stepped_at = {}, inf
     while mesh.now < end:
         for peer, time in set_at.items():
             peer.skew = step if time <= mesh.now else 0
         if "f" not in mesh.peers and mesh.now >= joins_at:
             mesh.start("f", skew=step)
         key, ttl = f"key-{rng.randrange(60)}", rng.uniform(1, 10)
-        # Concurrent changes have no order during a correction.
-        if mesh.now < writes_until and not is_near(mesh.now, lifetimes.get(key, ())):
+        is_free = key not in lifetimes or is_settled(mesh.now, *lifetimes[key], stepped_at)
+        if is_free and mesh.now < writes_until:
             rng.choice(list(mesh.peers.values())).kv.put(key, "1", ttl=ttl, now=mesh.now)
             lifetimes[key] = mesh.now, mesh.now + ttl
-        all_stepped = all(peer.gossip.clock.stepped != stepped_before[peer] for peer in set_at)
+        if all(peer.gossip.clock.stepped != stepped_before[peer] for peer in set_at):
+            stepped_at = min(stepped_at, mesh.now)
         mesh.run(0.1)
         for key, (written_at, ends_at) in lifetimes.items():
-            if all_stepped and not is_near(mesh.now, (written_at, ends_at)):
+            if stepped_at < mesh.now and is_settled(mesh.now, written_at, ends_at, stepped_at):
                 showing = {name for name, peer in mesh.peers.items() if peer.kv.get(key)}
                 assert showing == set(mesh.peers if mesh.now < ends_at else ()), key
-    assert all_stepped
+    assert stepped_at < end
 
 
 def set_clocks(mesh, skew):
@@ -220,15 +224,41 @@ def test_keys_of_a_crashed_writer_stay_expired_and_can_be_written_again():
     assert not [(name, key) for name in "bcde" for key in keys if not mesh[name].kv.get(key)]
 
 
-def test_no_key_changes_when_its_writer_restarts_after_a_step_forward():
-    """Peers that made the step later had received the write with a time that was ahead."""
-    mesh = InstantMesh(*"abcde")
-    set_clocks(mesh, HOUR)
-    for number in range(100):
-        mesh["b"].kv.put(f"key-{number}", "1", ttl=600, now=mesh.now)
-        mesh.run(0.1)
-    indexes = {name: mesh[name].kv.index for name in "acde"}
-    mesh.kill("b")
-    mesh.start("b", skew=HOUR)
+@pytest.mark.parametrize("is_paused", [True, False])
+def test_a_peer_that_missed_the_expiry_does_not_undo_the_next_write(is_paused):
+    mesh = InstantMesh(*"abc")
+    mesh["a"].kv.put("key", "1", ttl=30, now=mesh.now)
+    mesh.run(1)
+    set_clocks(mesh, -600)
     mesh.run(15)
-    assert {name: mesh[name].kv.index for name in "acde"} == indexes
+    joiner = mesh.start("d", skew=-600)
+    joiner.stopped = is_paused
+    mesh.cut("d", "abc")
+    mesh.run(40)
+    mesh["b"].kv.put("key", "2", now=mesh.now)
+    joiner.stopped = False
+    mesh.cuts.clear()
+    mesh.run(60)
+    assert [peer.kv.get("key").value for peer in mesh.peers.values()] == [b"2"] * 4
+    assert not mesh["b"].kv.conflicts("", mesh.now)
+
+
+@pytest.mark.parametrize(
+    ("first", "pause", "second"),
+    [(0, 0, 600), (-50, 900, 10), (-600, 20, 600), (-600, 20, -600), (600, 10, -1200)],
+)
+def test_two_steps_change_no_lifetime(first, pause, second):
+    """The copies of large values open streams, whose greetings must not pass for a suspend."""
+    mesh = InstantMesh(*"abcde")
+    ends_at = mesh.now + pause + 80
+    for name, peer in mesh.peers.items():
+        peer.kv.put(name, name * 20_000, ttl=pause + 80, now=mesh.now)
+    mesh.run(1)
+    set_clocks(mesh, first)
+    mesh.run(pause)
+    set_clocks(mesh, first + second)
+    while mesh.now < ends_at - 1:
+        assert all(peer.kv.get(key) for peer in mesh.peers.values() for key in "abcde")
+        mesh.run(0.5)
+    mesh.run(2)
+    assert not any(peer.kv.get(key) for peer in mesh.peers.values() for key in "abcde")

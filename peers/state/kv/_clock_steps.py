@@ -82,11 +82,9 @@ class ClockSteps:
     @property
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
-        return (
-            min(self._due.next, self._ends.deadline)
-            if self._stepped == self._clock.stepped
-            else 0.0
-        )
+        if self._stepped != self._clock.stepped:
+            return 0.0
+        return min(self._due.next, self._ends.deadline)
 
     def note_received(self, key: str, write: Write, now: float) -> None:
         """Note a write from another peer, or from an earlier life of this one."""
@@ -129,7 +127,6 @@ class ClockSteps:
         is_pending = pending is not None and pending.write_id == write.id
         if not is_pending and self._has_new_time(write, step_ms, now):
             self._keyspace.postpone(key, write.ends_ms, time_ms)  # it may be hidden
-            self._ends.watch(key, now)
             return
         ends_ms = (pending.ends_ms if pending and is_pending else write.ends_ms) + step_ms
         is_old = _predates(step_ms, write, time_ms)

@@ -29,7 +29,7 @@ from ._chunks import CHUNK_BYTES, chunk_key, split_into_chunks
 from ._ephemeral import EphemeralKeys
 from ._eviction import Core, spread
 from ._keyspace import Keyspace
-from ._last_writer_wins import Writes, merge
+from ._last_writer_wins import Writes
 from ._placement import Placement
 from ._record_format import (
     Draft,
@@ -238,8 +238,6 @@ class Writer:
 
     def _make(self, draft: Draft, by: str, commit: str, now: float, request: bytes = b"") -> Write:
         history = self._keyspace.history(draft.key)
-        if (expired := self._keyspace.expired(draft.key)) is not None:
-            history = merge(history, (expired,))  # after a step back, its stamp is ahead
         known = history[0].stamp if history else 0
         if draft.instance:
             known = max(known, self._ephemeral.registered_ms(draft.instance) << 16)

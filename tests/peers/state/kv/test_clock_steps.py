@@ -224,6 +224,20 @@ def test_keys_of_a_crashed_writer_stay_expired_and_can_be_written_again():
     assert not [(name, key) for name in "bcde" for key in keys if not mesh[name].kv.get(key)]
 
 
+def test_a_key_that_expires_before_its_writers_step_ends_at_the_other_peers(monkeypatch):
+    mesh = InstantMesh(*"abcde")
+    with monkeypatch.context() as patch:
+        patch.setattr(mesh["e"].gossip.clock, "_correct", lambda: None)  # it steps last
+        set_clocks(mesh, -HOUR)
+        mesh.run(10)
+        mesh["e"].kv.put("key", "1", ttl=2, now=mesh.now)
+        mesh.run(1)
+        assert all(peer.kv.get("key") for peer in mesh.peers.values())
+        mesh.run(2)
+    mesh.run(2)
+    assert not any(peer.kv.get("key") for peer in mesh.peers.values())
+
+
 @pytest.mark.parametrize("is_paused", [True, False])
 def test_a_peer_that_missed_the_expiry_does_not_undo_the_next_write(is_paused):
     mesh = InstantMesh(*"abc")

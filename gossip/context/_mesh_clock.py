@@ -155,10 +155,11 @@ class MeshClock:
         Two peers that join through each other at the same moment receive each other's time. The
         later time wins, because stamps cannot go back.
         """
+        # Only an ack tells whether a clock was set or this host has slept, so it should come first.
+        awaits_ack = self._moved > _STEP and name in self._clocks and self.is_settling(now)
         if len(self._clocks) + 1 < _LEAST and time_ms > self.time(now) + _STEP:
             self.adopt(name, wall_ms, time_ms, now)
-        elif self._moved <= _STEP or name not in self._clocks:
-            # Otherwise an ack must come first: only acks tell a set clock from this host's sleep.
+        elif not awaits_ack:
             self.record(name, wall_ms, now, between=(now - _GREETING_DELAY, now))
 
     def record(

@@ -108,6 +108,18 @@ def test_a_machine_that_slept_has_the_time_with_the_first_clock_it_hears(others:
     assert {clock.offset_of(str(number)) for number in range(others)} == {0}
 
 
+def test_a_greeting_proves_a_sleep_only_if_no_ack_arrives() -> None:
+    clock = MeshClock(EPOCH, NOW)
+    for name in "ab":
+        clock.record(name, EPOCH, NOW)
+    clock.read((EPOCH + HOUR) / 1000, NOW)
+    clock.compare("a", EPOCH + HOUR, EPOCH + HOUR, NOW)
+    assert clock.time(NOW) == EPOCH
+    later = EPOCH + HOUR + 30_000
+    clock.compare("a", later, later, NOW + 30)
+    assert (clock.time(NOW + 30), clock.stepped) == (later, 0)
+
+
 def test_the_clock_of_a_forgotten_member_no_longer_counts() -> None:
     """After a member is forgotten, the time continues from where it was."""
     clock = MeshClock(EPOCH + HOUR, NOW)

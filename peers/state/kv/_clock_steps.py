@@ -13,7 +13,7 @@ tells it apart. Before its own step back, a peer takes such a write for expired,
 write again afterwards.
 
 The peer in charge may stop before it has written the copy, so the others stand in for it. They
-correct only writes that are surely from the time before the step.
+correct only writes that have their own time from before the step; in doubt, a key lasts longer.
 
 The first step of a peer that was alone corrects only its new writes: those from its disk have the
 mesh's time already.
@@ -23,7 +23,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 
-from gossamer.gossip import BoundedMap
 from gossamer.peers.model import Unavailable
 from gossamer.peers.state.records import REACH_MS, Deadlines, SharedClock
 
@@ -36,7 +35,6 @@ from ._record_format import Write, record_key
 _SPREAD_MS = 60_000
 # In milliseconds: the same step differs this much between peers.
 _SAME_STEP_MS = 1000
-_ARRIVALS_LIMIT = 4096
 # In seconds after a step forward: well before the postponed end, a new peer in charge corrects it.
 _HANDOVER_WAIT = _SPREAD_MS / 1000 / 2
 
@@ -76,8 +74,8 @@ class ClockSteps:
         self._due: Deadlines[str] = Deadlines()
         # The ids of the writes with a time to live that were restored while this peer was alone.
         self._restored = set[str]()
-        # By id: writes that were old on arrival, so that their writers may have stepped back.
-        self._late = BoundedMap[str, _Arrival](_ARRIVALS_LIMIT)
+        # By record key: writes that were old on arrival, so their writers may have stepped back.
+        self._late: dict[str, _Arrival] = {}
 
     @property
     def deadline(self) -> float:
@@ -94,7 +92,11 @@ class ClockSteps:
         if self._clock.is_alone:
             self._restored.add(write.id)
         elif write.made_ms < self._clock.time(now) - _SAME_STEP_MS:
-            self._late.keep(write.id, _Arrival(key, write, now))
+            self._late[record_key(key, write.id)] = _Arrival(key, write, now)
+
+    def note_withdrawn(self, record: str) -> None:
+        """Note a record that no part has any more."""
+        self._late.pop(record, None)
 
     def follow(self, now: float) -> None:
         """Handle a step, if there was one; call it before keys are written or expire."""
@@ -124,57 +126,69 @@ class ClockSteps:
     def _shift(self, key: str, write: Write, step_ms: int, now: float) -> None:
         assert write.ends_ms is not None
         time_ms, pending = self._clock.time(now), self._corrections.get(key)
-        is_pending = pending is not None and pending.write_id == write.id
-        if not is_pending and self._has_new_time(write, step_ms, now):
+        if pending is not None and pending.write_id == write.id:
+            self._plan(key, write, pending.ends_ms + step_ms, step_ms, now)
+            return
+        if self._has_new_time(key, write, step_ms, now):
             self._keyspace.postpone(key, write.ends_ms, time_ms)  # it may be hidden
             return
-        ends_ms = (pending.ends_ms if pending and is_pending else write.ends_ms) + step_ms
-        is_old = _predates(step_ms, write, time_ms)
+        ends_ms, is_old = write.ends_ms + step_ms, self._has_old_time(key, write, step_ms, now)
         self._ends.watch(key, now, left_ms=ends_ms - time_ms if is_old else None)
-        if max(ends_ms, write.ends_ms) <= time_ms and not is_pending:
+        if max(ends_ms, write.ends_ms) <= time_ms:
             return  # it has expired, with or without the step
+        if (is_old and ends_ms > time_ms) or self._is_in_charge(key, write, now):
+            self._plan(key, write, ends_ms, step_ms, now)
+        else:
+            self._keep_for_copy(key, write, ends_ms, now)
+
+    def _plan(self, key: str, write: Write, ends_ms: int, step_ms: int, now: float) -> None:
+        """Plan the copy of a write, as the peer in charge or as one that stands in."""
+        kept_for = self._keep_for_copy(key, write, ends_ms, now)
+        # After a step forward, this peer may only have caught up, so it waits for a handover.
+        awaits_handover = step_ms > 0 and not self._is_in_charge(key, write, now)
+        if step_ms > 0:
+            delay = _HANDOVER_WAIT if awaits_handover else 0.0
+        else:
+            delay = kept_for + self._placement.stand_in_delay(record_key(key, write.id), now)
+        self._corrections[key] = _Correction(write.id, ends_ms, awaits_handover)
+        self._due.set(key, now + delay)
+
+    def _keep_for_copy(self, key: str, write: Write, ends_ms: int, now: float) -> float:
+        """Keep a key until all peers have stepped or it has expired; return these seconds."""
+        assert write.ends_ms is not None
+        time_ms = self._clock.time(now)
         settled_ms = min(ends_ms, time_ms + _SPREAD_MS)
         if write.ends_ms < settled_ms:
             self._keyspace.postpone(key, settled_ms, time_ms)
-        due = now if step_ms > 0 else now + (settled_ms - time_ms) / 1000
-        correction = _Correction(write.id, ends_ms)
-        if not self._is_in_charge(key, write, now):
-            if not is_pending and (not is_old or ends_ms <= time_ms):
-                return
-            if step_ms > 0:
-                # This peer may only have caught up with the others, so it waits for a handover.
-                due += _HANDOVER_WAIT
-                correction = correction._replace(only_if_in_charge=True)
-            else:
-                due += self._placement.stand_in_delay(record_key(key, write.id), now)
-        self._corrections[key] = correction
-        self._due.set(key, due)
+        return (settled_ms - time_ms) / 1000
 
-    def _has_new_time(self, write: Write, step_ms: int, now: float) -> bool:
+    def _has_new_time(self, key: str, write: Write, step_ms: int, now: float) -> bool:
         """Whether the writer had made this step already."""
         time_ms = self._clock.time(now)
         if step_ms > 0:
             return write.made_ms > time_ms - step_ms + _SAME_STEP_MS
         # An older write can have such a time too, but it did not arrive with it just now.
-        arrival = self._late.get(write.id)
+        arrival = self._late.get(record_key(key, write.id))
         is_recent = arrival is not None and now < arrival.at + _SPREAD_MS / 1000
         return is_recent and time_ms - _SPREAD_MS <= write.made_ms <= time_ms + _SAME_STEP_MS
+
+    def _has_old_time(self, key: str, write: Write, step_ms: int, now: float) -> bool:
+        """Whether a write without the new time has this peer's time from before the step."""
+        # Earlier versions send no `writer_ms`, even if the stamp follows another and not a clock.
+        follows_stamp = write.instance or write.base.startswith(f"{write.written_ms:012x}")
+        if follows_stamp and not write.writer_ms:
+            return False
+        if step_ms > 0:
+            return True
+        # The writer of a late one may have made a part of the step, so the key would end early.
+        is_late = record_key(key, write.id) in self._late
+        return not is_late and write.made_ms > self._clock.time(now) + REACH_MS
 
     def _revive(self, step_ms: int, now: float) -> None:
         """Apply the writes again that expired here only because this peer stepped back later."""
         for key, write, _ in list(self._late.values()):
-            is_held = self._placement.has_holder(record_key(key, write.id))
-            if is_held and self._has_new_time(write, step_ms, now):
+            if self._has_new_time(key, write, step_ms, now):
                 self._apply(key, write, now)
 
     def _is_in_charge(self, key: str, write: Write, now: float) -> bool:
         return self._placement.is_in_charge(record_key(key, write.id), now)
-
-
-def _predates(step_ms: int, write: Write, time_ms: int) -> bool:
-    """Whether a write without the new time surely has the old one."""
-    # Earlier versions send no `writer_ms`, even if the stamp follows another one and not a clock.
-    follows_stamp = write.instance or write.base.startswith(f"{write.written_ms:012x}")
-    if follows_stamp and not write.writer_ms:
-        return False
-    return step_ms > 0 or write.made_ms > time_ms + REACH_MS

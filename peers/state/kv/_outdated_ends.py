@@ -19,19 +19,19 @@ from ._record_format import Write, record_key
 
 
 class OutdatedEnds:
-    """Calls `end` with a key's latest write when that has expired."""
+    """Calls `expire` with a key's latest write when that has expired."""
 
     def __init__(
         self,
         clock: SharedClock,
         keyspace: Keyspace,
         placement: Placement,
-        end: Callable[[str, Write, float], object],
+        expire: Callable[[str, Write, float], object],
     ) -> None:
         self._clock = clock
         self._keyspace = keyspace
         self._placement = placement
-        self._end = end
+        self._expire = expire
         self._write_ids: dict[str, str] = {}
         self._due: Deadlines[str] = Deadlines()
 
@@ -47,7 +47,8 @@ class OutdatedEnds:
             return
         if left_ms is None:
             # The whole time to live is never too short, whatever steps the writer has made.
-            left_ms = (write.ends_ms or 0) - write.made_ms
+            assert write.ends_ms is not None
+            left_ms = write.ends_ms - write.made_ms
         delay = self._placement.stand_in_delay(record_key(key, write.id), now)
         self._write_ids[key] = write.id
         self._due.set(key, now + left_ms / 1000 + delay)
@@ -58,10 +59,10 @@ class OutdatedEnds:
             write_id, write = self._write_ids.pop(key), self._write_to_end(key, now)
             if write is not None and write.id == write_id:
                 with suppress(Unavailable):
-                    self._end(key, write, now)
+                    self._expire(key, write, now)
 
     def _write_to_end(self, key: str, now: float) -> Write | None:
-        """Return a key's latest write if it has a time to live, and the key an outdated one."""
+        """Return a key's latest write if the key needs a tombstone when that write expires."""
         history, reach_ms = self._keyspace.history(key), self._clock.time(now) + REACH_MS
         if not history or not history[0].expires or history[0].written_ms <= reach_ms:
             return None

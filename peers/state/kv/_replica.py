@@ -128,6 +128,7 @@ class KeyReplica:
             if not self.placement.has_holder(key):
                 self.keyspace.discard_incomplete(key)
                 self.keyspace.discard_expired(key)
+                self._steps.note_withdrawn(key)
                 self._forget_chunk(key)
             return
         is_new = False

@@ -238,6 +238,23 @@ def test_a_key_that_expires_before_its_writers_step_ends_at_the_other_peers(monk
     assert not any(peer.kv.get("key") for peer in mesh.peers.values())
 
 
+@pytest.mark.parametrize(("step", "ttl"), [(-600, 300), (-600, 640), (-30, 60)])
+def test_a_peer_that_makes_two_steps_at_once_ends_no_key_early(step, ttl):
+    mesh = InstantMesh(*"abcd")
+    mesh["d"].stopped = True
+    set_clocks(mesh, step)
+    mesh.run(10)
+    mesh["a"].kv.put("key", "1", ttl=ttl, now=mesh.now)
+    ends_at = mesh.now + ttl
+    set_clocks(mesh, 2 * step)
+    mesh.run(10)
+    mesh["d"].stopped = False
+    mesh.run(ends_at - 1 - mesh.now)
+    assert all(peer.kv.get("key") for peer in mesh.peers.values())
+    mesh.run(2)
+    assert not any(peer.kv.get("key") for peer in mesh.peers.values())
+
+
 @pytest.mark.parametrize("is_paused", [True, False])
 def test_a_peer_that_missed_the_expiry_does_not_undo_the_next_write(is_paused):
     mesh = InstantMesh(*"abc")

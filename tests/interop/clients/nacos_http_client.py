@@ -49,6 +49,10 @@ class Service:
 
     def stop(self) -> None:
         """Deregister, and end the program, whose threads would go on."""
+        # The client stops its heartbeats only afterwards, and one in flight registers it again.
+        for heartbeats in self._client.heartbeats.values():
+            heartbeats.stop()
+            heartbeats.join()
         self._client.remove_naming_instance(self._service, **self._instance)
         self._client.process_mgr.shutdown()
         os._exit(0)

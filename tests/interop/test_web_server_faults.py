@@ -250,6 +250,21 @@ def test_a_peer_that_is_absent_at_the_start(shop):
         shop.stays()
 
 
+def test_a_worker_reaches_the_peer_after_its_keeper(shop):
+    """Each process retries on its own schedule; a worker without a peer finds no service."""
+    shop.write(f"attach({shop.http!r})")
+    shop.serve("-w", "2")
+    shop.await_imports(2)
+    worker = int(next(shop.directory.glob("imported-*")).name.removeprefix("imported-"))
+    os.kill(worker, signal.SIGSTOP)
+    with shop.host_peer(), shop.under_traffic():
+        eventually(shop.statuses)
+        shop.stays("STARTING")
+        os.kill(worker, signal.SIGCONT)
+        shop.becomes("UP")
+        shop.stays("UP")
+
+
 @outside_ci
 def test_a_reload_replaces_what_a_recycled_worker_keeps(shop):
     shop.write(fields="id=str(os.getpid())")

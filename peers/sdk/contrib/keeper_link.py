@@ -104,6 +104,7 @@ def make_hello(
         has_check=check is not None,
         grace=options.grace,
         mark_failing=options.mark_failing,
+        awaits_peer=attach is not None,
     )
 
 
@@ -206,11 +207,17 @@ class KeeperLink:
         service, extra = self._hello.spec.service, {"peer": self._peer.name}
         logger.warning("%s may be unlisted, and keeps trying: %s", service, cause, extra=extra)
 
-    def _handle_next(self, link: socket.socket) -> str:
-        """Handle the keeper's next message, and return its kind."""
+    def _report_progress(self, link: socket.socket) -> None:
+        if self._hello.awaits_peer and self._peer.condition().joined:
+            self._hello = self._hello._replace(awaits_peer=False)
+            send(link, "attached")
         if not self._hello.is_loaded and self._is_loaded():
             self._hello = self._hello._replace(is_loaded=True)
             send(link, "loaded")
+
+    def _handle_next(self, link: socket.socket) -> str:
+        """Handle the keeper's next message, and return its kind."""
+        self._report_progress(link)
         link.settimeout(_TICK if self._hello.is_loaded else _LOADING_TICK)
         kind, value = receive(link)
         if kind == "welcome":

@@ -57,6 +57,8 @@ class Hello(NamedTuple):
     """Whether there is a check that only workers can run."""
     grace: float
     mark_failing: bool
+    awaits_peer: bool
+    """Whether the worker attaches, and has not reached a peer yet."""
     is_loaded: bool = False
     decisions: Decisions | None = None
     """As the previous keeper sent them last."""

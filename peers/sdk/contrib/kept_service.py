@@ -34,6 +34,8 @@ _INHERIT_TIMEOUT = 5.0
 _WORKER_GAP = 0.5
 # In seconds: how often a worker is pinged, and how long it may take to respond.
 _PING_INTERVAL = 1.0
+# In seconds after the keeper has reached its peer; a worker retries about once a second.
+_ATTACH_TIMEOUT = 10.0
 _BEST_FIRST = ("passing", "warning", "critical")
 
 
@@ -44,6 +46,7 @@ class Worker:
         self.link, self.hello, self.process = link, hello, hello.process
         self.since = time.monotonic()
         self.loaded_at = self.since if hello.is_loaded else inf
+        self.awaits_peer = hello.awaits_peer
         self.signalled_at: float | None = None
         self.is_released = False
         self.is_checking = False
@@ -127,6 +130,8 @@ class KeptService:
         """That of the newest worker."""
         self.workers: tuple[Worker, ...] = (first,)
         self._is_loaded = first.hello.is_loaded
+        self._is_started = False
+        self._reached_peer_at = inf
         self.is_stopping = False
         """Whether the master has stopped a worker since it started the last one."""
         self._rule = FailingRule()
@@ -216,6 +221,8 @@ class KeptService:
             self.is_stopping = True
         if kind == "loaded":
             worker.loaded_at, self._is_loaded = time.monotonic(), True
+        elif kind == "attached":
+            worker.awaits_peer = False
         elif kind == "counts":
             with self._changed:
                 total = add_counts((worker.counts, value))
@@ -236,7 +243,14 @@ class KeptService:
                 self._changed.notify_all()
 
     def _phase(self) -> Phase:
-        is_up = self._is_loaded or self.hello.spec.fields.get("status") == "UP"
+        """Return the phase; the reconciler asks only while it has a peer."""
+        now = time.monotonic()
+        self._reached_peer_at = min(self._reached_peer_at, now)
+        # A worker without a peer accepts requests too, and its lookups are empty.
+        are_attached = not any(worker.awaits_peer for worker in self.workers)
+        if are_attached or now - self._reached_peer_at > _ATTACH_TIMEOUT:
+            self._is_started |= self._is_loaded
+        is_up = self._is_started or self.hello.spec.fields.get("status") == "UP"
         return Phase.LOADED if is_up else Phase.LOADING
 
     def _desired(self) -> tuple[_KeeperPeer, Spec]:

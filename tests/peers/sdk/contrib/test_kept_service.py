@@ -1,12 +1,15 @@
-"""The keeper's verdict on a service whose worker has died, in any order of events."""
+"""The keeper's verdicts on a service, in any order of its workers' events."""
 
 import socket
+from itertools import permutations
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 
 from gossamer.peers.model.failing import NO_WORKER
 from gossamer.peers.sdk.contrib import kept_service
+from gossamer.peers.sdk.contrib.desired_state import Phase, Spec
 from gossamer.peers.sdk.contrib.keeper_protocol import send
 from gossamer.peers.sdk.contrib.kept_service import KeptService, Worker
 
@@ -32,3 +35,41 @@ def test_a_loaded_server_without_a_worker_is_marked(loads, judgements_while_aliv
     for now in (1.0, 2.0):
         service.judge(now)
     reconciler.set_mark.assert_called_with(None if loads == "never" else NO_WORKER)
+
+
+def attaching_server(monkeypatch, count):
+    """Return a service whose workers have neither loaded nor attached, and its phase function."""
+    reconciler_class = Mock()
+    monkeypatch.setattr(kept_service, "Reconciler", reconciler_class)
+    hello = Mock(is_loaded=False, awaits_peer=True, has_check=False)
+    hello.spec, hello.process.started = Spec("shop", {}), 0
+    first, *others = (Worker(Mock(), hello) for _ in range(count))
+    service = KeptService(first)
+    for worker in others:
+        service.add(worker)
+    return service, reconciler_class.call_args.args[2]
+
+
+def test_a_server_is_ready_when_one_worker_has_loaded_and_all_have_attached(monkeypatch):
+    events = [(number, kind) for number in (0, 1) for kind in ("loaded", "attached")]
+    for order in permutations(events):
+        service, phase = attaching_server(monkeypatch, 2)
+        kinds = []
+        for number, kind in order:
+            service._handle(service.workers[number], kind, None)
+            kinds.append(kind)
+            is_ready = "loaded" in kinds and kinds.count("attached") == 2
+            assert (phase() is Phase.LOADED) == is_ready, order
+        service.add(Worker(Mock(), service.hello))
+        assert phase() is Phase.LOADED, "a replaced worker does not start the server again"
+
+
+def test_a_worker_that_never_attaches_delays_its_server_for_a_limited_time(monkeypatch):
+    clock = SimpleNamespace(monotonic=lambda: 0.0)
+    monkeypatch.setattr(kept_service, "time", clock)
+    service, phase = attaching_server(monkeypatch, 1)
+    service._handle(service.workers[0], "loaded", None)
+    # The keeper reaches its own peer after an hour.
+    for now, expected in ((3600, Phase.LOADING), (3609, Phase.LOADING), (3611, Phase.LOADED)):
+        clock.monotonic = lambda now=now: now
+        assert phase() is expected

@@ -54,6 +54,7 @@ def test_each_command_explains_itself(name: str) -> None:
     assert ("\n  --json " in shown.out) is (name not in WITHOUT_JSON)
 
 
+@pytest.mark.long
 def test_each_command_of_a_group_explains_itself() -> None:
     """The help of a group, such as `kv`, lists its commands, and each has a help text."""
     root = click.Context(Commands())

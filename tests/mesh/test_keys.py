@@ -534,6 +534,7 @@ def test_foreign_datagrams_are_not_answered() -> None:
 # Replays and nonces
 
 
+@pytest.mark.long
 def test_replayed_datagrams_change_nothing() -> None:
     """After replaying every datagram ever sent, to all peers, the state is unchanged.
 

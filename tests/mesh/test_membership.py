@@ -222,6 +222,7 @@ def test_a_restart_elsewhere_is_accepted_at_once(seed: int) -> None:
     mesh.run_until(mesh.converged, 5.0)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_a_restart_after_death(seed: int) -> None:
     """A peer that was listed as dead for a minute is alive to all within 2 s of its restart."""

@@ -26,6 +26,7 @@ def hops(ring: list[str], root: str, origin: str, payload: bytes, arity: int) ->
     return reached
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("arity", [1, 2, 3, 5])
 def test_each_member_is_reached_exactly_once(arity: int) -> None:
     """In meshes of 2 to 150 members, each member except the origin gets the rumor exactly once."""

@@ -31,6 +31,7 @@ async def peer(town: Town) -> Peer:
     return await town.start(2)
 
 
+@pytest.mark.long
 async def test_nacos_refuses_reads_until_the_peer_has_joined(town: Town, peer: Peer) -> None:
     async with nacos.open_client(peer) as client:
 

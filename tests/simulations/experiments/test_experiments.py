@@ -179,6 +179,7 @@ def test_rumors_leave_out_as_many_as_in_demers_table(
     assert figures[f"residue.1.{k}"] == pytest.approx(exp(-traffic), rel=0.1)
 
 
+@pytest.mark.long
 def test_blind_rumors_and_pulled_ones_match_their_tables() -> None:
     """The figures agree with table 2 for k = 3 and table 3 for k = 1, within wider bounds."""
     rng = Random(1)

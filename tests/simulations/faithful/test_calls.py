@@ -114,6 +114,7 @@ def test_the_samples_add_up_to_all_calls() -> None:
     assert not any(count for count, cut in zip(counts.first, during, strict=True) if cut)
 
 
+@pytest.mark.long
 def test_each_outage_has_its_time() -> None:
     """A shorter one is not hidden by the longest."""
     twice = Event(at=1, lasts=2, times=2, every=4, action=CUT.action)

@@ -199,6 +199,7 @@ def test_a_partition_that_ends_heals() -> None:
     assert "c" in report.series.bands[0].lower()
 
 
+@pytest.mark.long
 def test_heal_ends_what_has_no_end() -> None:
     """`heal` ends partitions, holds and disturbances."""
     report = run(
@@ -226,6 +227,7 @@ def test_a_crash_is_detected_in_time(host: bool) -> None:
     assert report.series.dead[-1] == 7
 
 
+@pytest.mark.long
 def test_a_dead_instance_is_wrong_until_its_death_is_known() -> None:
     """Lookups that return a crashed peer's instance are wrong until its death is known."""
     report = run(
@@ -245,6 +247,7 @@ def test_a_dead_instance_is_wrong_until_its_death_is_known() -> None:
     assert report.series.wrong[-1] == 0
 
 
+@pytest.mark.long
 def test_a_crash_that_lasts_ends_with_a_new_life() -> None:
     """A crash with `for` restarts the process, which registers its instances again."""
     report = run(

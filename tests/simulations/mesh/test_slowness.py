@@ -282,6 +282,7 @@ def test_the_clock_on_the_wall_can_be_set_while_a_peer_runs(mesh: Mesh) -> None:
     assert (peer.wall(), peer.skew) == (right - 3600.0, -3600.0)
 
 
+@pytest.mark.long
 def test_setting_a_clock_moves_nothing_in_the_protocol() -> None:
     """Clocks influence only the reported differences; all other events stay the same."""
 

@@ -157,6 +157,7 @@ async def test_streams_survive_loss(network: MemoryNetwork, autojump_clock: Mock
     assert received == data
 
 
+@pytest.mark.long
 async def test_trio_agrees_that_this_is_a_stream(
     network: MemoryNetwork, autojump_clock: MockClock
 ) -> None:

@@ -103,6 +103,7 @@ def test_a_new_instance_begins_slowly(policy: str) -> None:
     assert 0.15 < share[2] < 0.35
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("policy", ["round-robin", "ring", "maglev"])
 @given(st.integers(2, 6), st.floats(0.0, 10.0))
 @settings(max_examples=10)

@@ -72,6 +72,7 @@ async def test_a_failure_ends_with_its_check(autojump_clock):
         assert over_http(peer, checks=[passing]).status == "UP"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_killed", [False, True])
 async def test_restarts_do_not_prolong_a_stored_result(autojump_clock, tmp_path, is_killed):
     async def restart(peer):

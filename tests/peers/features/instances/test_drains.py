@@ -61,6 +61,7 @@ async def test_a_drain_needs_force_to_empty_a_service_and_expires(autojump_clock
         assert await until(lambda: all_see([a, b], "db", "1", "2"), 7) > 4
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long) for n in (1, 2))])
 async def test_drains_and_members_count_the_instances_that_lookups_show(autojump_clock, seed):
     random, selectors = Random(seed), ["host=10.0.9.1", "zone=a", "member=p2", "member=p3"]

@@ -27,6 +27,7 @@ def ip_at(peer: Peer) -> Callable[[], str | None]:
     return lambda: peer.lookup("db")[0].ip
 
 
+@pytest.mark.long
 async def test_all_peers_have_the_address_that_the_owner_finds(
     town: Town, autojump_clock: MockClock
 ) -> None:

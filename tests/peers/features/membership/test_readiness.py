@@ -120,6 +120,7 @@ async def test_wait_for_returns_own_instances_while_the_seed_is_down(
             assert codes(await peer.wait_for("orders")) == {"not-joined"}
 
 
+@pytest.mark.long
 async def test_peers_have_agreed_when_they_show_all_records(autojump_clock: MockClock) -> None:
     async with memory_mesh(1) as mesh:
         register(mesh.peers[0], 8 * SLICE)

@@ -117,6 +117,7 @@ async def test_a_retry_leaves_before_the_registry_knows(
     assert regions == ["eu", "us", "us"]
 
 
+@pytest.mark.long
 async def test_calls_leave_while_all_local_instances_fail(
     world: Regions, autojump_clock: MockClock
 ) -> None:

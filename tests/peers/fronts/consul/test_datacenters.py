@@ -146,6 +146,7 @@ async def test_a_lost_datacenter_answers_and_says_so(autojump_clock: MockClock) 
         assert (await here.get(ORDERS)).status == 500
 
 
+@pytest.mark.long
 async def test_a_peer_learns_its_name_and_dc1_may_be_another(autojump_clock: MockClock) -> None:
     async with open_regions(dc1=1) as world:
         peer = await world.start("eu")

@@ -143,6 +143,7 @@ async def test_a_stream_does_not_claim_all_values_while_some_are_to_come(
         assert await wire.piece() == b"id: %d\n\n" % peer.kv.index
 
 
+@pytest.mark.long
 async def test_a_key_ends_with_its_instance(wire: Wire, peer: Peer) -> None:
     """A key is deleted with its instance. A write for an unknown instance gets 404."""
     refused = await wire.ask("PUT", "/v1/kv/worker?instance=orders/one", b"busy")

@@ -37,6 +37,7 @@ async def sampling(read: Callable[[], int]) -> AsyncIterator[set[int]]:
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("interface", ["native", "consul"])
 async def test_maintenance_answers_after_its_last_slice(
     interface: str, wire: Wire, peer: Peer
@@ -61,6 +62,7 @@ async def test_cancelled_maintenance_does_not_stop_halfway(peer: Peer) -> None:
     assert not peer.lookup("orders")
 
 
+@pytest.mark.long
 async def test_a_cancelled_drain_ends_all_instances_in_slices(peer: Peer) -> None:
     fill(peer)
     async with (

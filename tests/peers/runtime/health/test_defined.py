@@ -33,6 +33,7 @@ def check(peer: Peer, name: str, id: str = "a") -> CheckState:
     return next(each for each in peer.find("orders", id).checks if each.name == name)
 
 
+@pytest.mark.long
 async def test_whoever_has_a_ttl_must_say_how_it_is(autojump_clock: MockClock) -> None:
     """Any report renews the TTL, even a warning.
 
@@ -243,6 +244,7 @@ async def test_checks_go_on_after_a_change_of_the_family_and_a_restart(
         await until(lambda: [list(each.tags) for each in again.lookup("orders")] == [after], 2)
 
 
+@pytest.mark.long
 async def test_a_service_that_fails_often_is_called_less_often(autojump_clock: MockClock) -> None:
     """The output says why the service is DOWN although its last check passed."""
     async with open_town() as town:

@@ -35,6 +35,7 @@ def own_status(peer: Peer, id: str = "orders-1") -> str:
     return peer.find("orders", id).own_status
 
 
+@pytest.mark.long
 async def test_an_instance_is_starting_until_its_check_passes(autojump_clock: MockClock) -> None:
     """Callers get no service that is not ready, and other peers see the check's output."""
     async with open_town() as town:

@@ -129,6 +129,7 @@ async def test_sending_never_raises(pair: tuple[Endpoint, Endpoint]) -> None:
     assert await _collect(first, 1) == [(b"still here", first.address)]
 
 
+@pytest.mark.long
 async def test_a_full_buffer_drops(pair: tuple[Endpoint, Endpoint]) -> None:
     """Ten thousand unread datagrams do not block the sender, and some of them are dropped."""
     first, second = pair

@@ -33,6 +33,7 @@ async def test_an_edit_keeps_the_editors_own_registration(autojump_clock):
         assert c.find("orders", "x").metadata == {"v": "edited"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("editor", [1, 2])
 async def test_a_registration_with_the_values_of_an_edit_has_its_own_lifetime(
     autojump_clock, editor
@@ -49,6 +50,7 @@ async def test_a_registration_with_the_values_of_an_edit_has_its_own_lifetime(
         assert c.find("orders", "x").metadata == {"v": "edited"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("value", ["edited", "first"])
 @pytest.mark.parametrize("editor", [0, 1])
 async def test_an_edit_does_not_renew_a_lease(autojump_clock, editor, value):
@@ -84,6 +86,7 @@ async def test_a_put_renews_a_lease_only_if_its_client_relies_on_that(
         assert peer.knows("orders") is renews
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("receiver", [0, 1, 2])
 async def test_heartbeats_renew_a_lease_that_another_peer_has_edited(autojump_clock, receiver):
     async with open_town() as town:
@@ -136,6 +139,7 @@ async def test_a_drain_removes_the_instance_of_a_silent_owner(autojump_clock):
         await until(lambda: is_gone(peers), 15)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lifetime", [{}, {"ttl": 60}, {"permanent": True}])
 async def test_a_drain_outlives_the_peer_that_acknowledged_it(autojump_clock, lifetime):
     async with open_town() as town:
@@ -159,6 +163,7 @@ async def test_a_drain_outlives_the_peer_that_acknowledged_it(autojump_clock, li
         await until(lambda: is_gone([owner, other]), 1.1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("drain", [None, 2])
 async def test_a_drain_of_a_rival_leaves_the_local_checks_running(autojump_clock, drain):
     is_healthy = True
@@ -218,6 +223,7 @@ class Partitioned:
         self.mesh.run_for(20)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("restart", [False, True])
 def test_a_deregistered_standby_ends_even_if_it_has_copied_later_values(restart):
     site = Partitioned()
@@ -240,6 +246,7 @@ def test_an_unchanged_registration_does_not_undo_a_later_report():
     assert site.registries.statuses(site.c, "orders") == {"x": "DOWN"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("restart", [False, True])
 def test_an_unchanged_registration_wins_over_an_earlier_deregistration(restart):
     site = Partitioned()
@@ -258,6 +265,7 @@ def test_an_edit_behind_a_partition_reaches_the_owner(restart):
     assert site.registries[site.b].get("orders", "x").metadata == {"v": "edited"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("restart", [False, True])
 def test_an_edit_at_the_owner_does_not_undo_a_deregistration(restart):
     site = Partitioned()
@@ -267,6 +275,7 @@ def test_an_edit_at_the_owner_does_not_undo_a_deregistration(restart):
     assert not any(site.registries.ids(peer, "orders") for peer in (site.a, site.b, site.c))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("calls", [("first", "edit"), ("edit", "edited")])
 def test_an_unchanged_registration_undoes_a_deregistration_despite_an_edit(calls):
     site = Partitioned()
@@ -290,6 +299,7 @@ def restart_editor_without_the_owners_records(site):
     site.c.drain()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("other_instances", [0, 300])  # many are read in slices
 def test_an_edit_waits_for_the_records_of_its_owner(other_instances):
     site = Partitioned()
@@ -313,6 +323,7 @@ def test_an_edit_ends_if_its_owner_never_returns(monkeypatch):
     assert editor.statistics()["instances_owned"] == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lifetime", [{}, {"ttl": 60}, {"permanent": True}], ids=str)
 @pytest.mark.parametrize("values", ["111", "112", "121", "122", "123"])
 async def test_no_registration_drops_an_override_that_the_later_owner_lacks(

@@ -81,6 +81,7 @@ async def test_time_in_which_nothing_is_to_be_done_is_no_lag(autojump_clock: Moc
     assert told == []
 
 
+@pytest.mark.long
 async def test_peers_of_one_loop_hear_of_the_same_lags(
     town: Town, autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:

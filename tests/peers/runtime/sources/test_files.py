@@ -368,6 +368,7 @@ def test_a_file_may_begin_with_a_byte_order_mark(tmp_path: Path, encoding: str) 
     assert found.id == "größe"
 
 
+@pytest.mark.long
 def test_a_mistake_behind_thousands_of_services_is_found_at_once(tmp_path: Path) -> None:
     """The time grows in proportion to the text, not to its square."""
     many = "".join(f"[[service]]\nname = 's{n}'\nport = 1\n" for n in range(3000))

@@ -62,6 +62,7 @@ def _has_disk_reason(peer: Peer) -> bool:
     return any(reason.code == "disk" for reason in peer.info().reasons)
 
 
+@pytest.mark.long
 async def test_a_full_disk_stops_nothing(
     autojump_clock: MockClock, tmp_path: Path, disk: Disk
 ) -> None:
@@ -93,6 +94,7 @@ async def test_a_full_disk_stops_nothing(
         assert {"i\norders\na", "i\norders\nb", "i\norders\nc"} <= kept.parts["p1"].records.keys()
 
 
+@pytest.mark.long
 async def test_a_peer_starts_on_a_full_disk(
     autojump_clock: MockClock, tmp_path: Path, disk: Disk
 ) -> None:

@@ -32,6 +32,7 @@ async def lose_host(town: Town, directory: Path, *wanted: Registration) -> Peer:
     return first
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("starts_alone_first", [False, True])
 async def test_only_leases_keys_and_overrides_continue(
     autojump_clock: MockClock,

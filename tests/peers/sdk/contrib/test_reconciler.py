@@ -181,6 +181,7 @@ async def test_listed_exactly_if_it_serves_and_nobody_took_it_out(seed, autojump
         await world.settle()
 
 
+@pytest.mark.long
 async def test_a_passing_check_lists_no_application_that_is_loading(autojump_clock):
     async def check():
         return True
@@ -193,6 +194,7 @@ async def test_a_passing_check_lists_no_application_that_is_loading(autojump_clo
         await world.settle()
 
 
+@pytest.mark.long
 async def test_the_id_follows_the_address_with_its_override(autojump_clock):
     """Two hosts that began without a network would otherwise share one id."""
     async with memory_mesh(1) as mesh:

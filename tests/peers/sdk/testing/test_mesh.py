@@ -206,6 +206,7 @@ async def test_the_same_seed_gives_the_same_run(autojump_clock: MockClock) -> No
     assert await run() == await run()
 
 
+@pytest.mark.long
 async def test_a_paused_peer_doubts_its_answers(autojump_clock: MockClock) -> None:
     """As after SIGSTOP, it has missed the changes of other peers."""
     async with memory_mesh(3) as mesh:

@@ -215,6 +215,7 @@ async def test_loss_delays_calls_until_some_time_out(autojump_clock):
         assert results == {200, "timeout"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", ["500", "raises", "hangs"])
 async def test_a_broken_release_is_marked_and_the_next_one_is_not(autojump_clock, fault):
     async def misbehave(_):

@@ -20,6 +20,7 @@ from gossamer.testing import AsyncioMesh, MemoryMesh, ThreadedMesh, asyncio_mesh
 LIMIT = 60.0
 
 
+@pytest.mark.long
 def test_a_test_without_a_loop_has_the_same_mesh() -> None:
     """Calls that wait block the test. Crashes, pauses and cuts are the same calls."""
     before = set(threading.enumerate())  # idle workers of earlier tests may exit meanwhile
@@ -64,6 +65,7 @@ def test_a_program_may_start_its_own_peer_on_the_network_of_a_mesh() -> None:
         assert states["web"] == "left"
 
 
+@pytest.mark.long
 def test_a_peer_does_not_outlive_the_network_that_it_is_on() -> None:
     """If you close the peer after the mesh, it does not hang or raise trio's cancellation."""
     with memory_mesh(1, profile="local") as mesh:

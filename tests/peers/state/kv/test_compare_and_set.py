@@ -128,6 +128,7 @@ async def test_one_of_two_goes_on_after_a_pause(autojump_clock):
         assert trio.current_time() - began == pytest.approx(SETTLE, abs=0.2)
 
 
+@pytest.mark.long
 async def test_a_decider_that_was_given_up_writes_nothing_on_its_old_copy(autojump_clock):
     async with memory_mesh(3) as mesh:
         key = key_of(mesh, 0, 1)
@@ -189,6 +190,7 @@ async def test_a_dropped_member_that_returns_counts_once(autojump_clock):
         assert not peer._gossip.quorum.dropped
 
 
+@pytest.mark.long
 async def test_if_both_halves_succeed_the_loser_is_a_conflict(autojump_clock):
     async with memory_mesh(2) as mesh:
         mesh.cut([0])
@@ -290,6 +292,7 @@ async def test_a_waiting_request_ends_with_its_peer(autojump_clock):
             await mesh.peers[0].kv.put("a", "1", cas=0)
 
 
+@pytest.mark.long
 async def test_members_of_earlier_versions_are_never_asked(monkeypatch, autojump_clock):
     monkeypatch.setattr(_decider, "can_decide", lambda member: member.name != "peer-2")
     asked, begin = set(), QuestionCall.__init__

@@ -98,6 +98,7 @@ def test_keys_that_change_often_refuse_no_service() -> None:
     assert values(mesh.start("c")) == {f"flags/{number}": "8" for number in range(LIMIT // 4)}
 
 
+@pytest.mark.long
 def test_values_leave_room_for_all_else() -> None:
     """At the limit, new values are refused with its name.
 
@@ -128,6 +129,7 @@ def test_values_leave_room_for_all_else() -> None:
     assert equal(mesh)
 
 
+@pytest.mark.long
 def test_what_was_answered_is_there_after_its_peer_has_left() -> None:
     """Two peers together accept no more than one can store, so each can take over all values."""
     mesh = make_mesh("a", "b")
@@ -152,6 +154,7 @@ def test_what_was_answered_is_there_after_its_peer_has_left() -> None:
     assert values(mesh.start("c")) == written
 
 
+@pytest.mark.long
 def test_a_part_that_was_full_of_values_gives_some_to_others() -> None:
     """A peer of an earlier version may leave a part full of values.
 

@@ -3,6 +3,7 @@
 from functools import reduce
 from typing import Any
 
+import pytest
 from hypothesis import given, strategies as st
 
 from gossamer.gossip import RETAINED_FOR
@@ -78,6 +79,7 @@ def wrote(peer: str, at_ms: int, known: Writes, size: int = 1, **fields: Any) ->
     return merge(known, (made,))
 
 
+@pytest.mark.long
 @given(
     st.lists(
         st.tuples(st.sampled_from("abcd"), st.sampled_from(["write", *"abcd"])),

@@ -55,6 +55,7 @@ def test_after_two_days_a_value_that_nobody_has_is_a_conflict(age: float, is_bac
     assert len({peer.gossip.root for peer in mesh.peers.values()}) == 1
 
 
+@pytest.mark.long
 def test_a_value_that_others_still_have_stays_after_any_time() -> None:
     """Other peers have taken the value over. A value that was written meanwhile wins."""
     mesh = two_hours_old("a", "b", "c")

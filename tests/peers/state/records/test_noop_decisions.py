@@ -159,6 +159,7 @@ def test_it_causes_no_gossip_in_a_whole_mesh(kind) -> None:
     assert {peer.gossip.root for peer in mesh.peers.values()} == {root}
 
 
+@pytest.mark.long
 def test_its_record_goes_when_the_mesh_is_whole_again() -> None:
     mesh = start()
     mesh.cut("ab", "cd")
@@ -211,6 +212,7 @@ def test_a_deletion_ends_a_key_that_is_hidden_with_its_instance() -> None:
     assert changed_at(mesh, Delete()) == ""
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("key", "value"),
     [
@@ -234,6 +236,7 @@ def test_a_damaged_record_changes_nothing(key: str, value: list) -> None:
     assert (mesh["c"].status(), mesh["c"].kv.get("key").text) == ("UP", "value")
 
 
+@pytest.mark.long
 def test_a_deregistration_at_the_owner_hides_a_registration_from_behind_the_partition() -> None:
     """The owner knew of no other record, and so wrote no removal."""
     mesh = InstantMesh(*"abcd")

@@ -108,6 +108,7 @@ def test_a_record_comes_back_as_it_was(record: Record) -> None:
     assert decode_record(encode_record(record)) == record
 
 
+@pytest.mark.long
 @given(st.sampled_from(RemoteOpKind), overrides, st.integers(0, STAMP_LIMIT), words, tails)
 def test_a_remote_op_comes_back_as_it_was(
     kind: RemoteOpKind, override: Override, stamp: int, owner: str, tail: bytes
@@ -261,6 +262,7 @@ def test_the_bytes_of_named_ports_are_read_for_ever() -> None:
     assert write_tail(ports=ports, scheme="https") == tail
 
 
+@pytest.mark.long
 @given(records, tails)
 def test_more_items_change_nothing_that_is_known(record: Record, more: bytes) -> None:
     """Unknown items are kept unchanged, and the known items read the same."""

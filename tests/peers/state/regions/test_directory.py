@@ -117,6 +117,7 @@ def test_a_lost_region_says_since_when_and_degrades_nothing_else():
     assert 30 < other.age < 45
 
 
+@pytest.mark.long
 def test_answers_and_the_name_stay_when_the_parts_of_all_bridges_are_dropped():
     world, eu = two_regions(4, 1, SHORT)
     world.crash(eu[0])
@@ -154,6 +155,7 @@ def test_a_peer_that_is_cut_off_from_its_bridges_doubts_other_regions():
     become(world, eu, UP)
 
 
+@pytest.mark.long
 def test_a_newcomer_during_a_cut_has_the_lost_region():
     world, eu = two_regions()
     world.cut_off("us")

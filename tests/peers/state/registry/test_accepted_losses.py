@@ -49,6 +49,7 @@ def test_the_loss_of_one_service_is_accepted_alone(lost: InstantMesh) -> None:
     assert shown(lost) == [LOST] * 3
 
 
+@pytest.mark.long
 def test_who_is_cut_off_hears_of_it_afterwards(lost: InstantMesh) -> None:
     """Peers that were cut off get the acceptance later. The operator need not call each of them."""
     lost.cut("a", "bc")
@@ -60,6 +61,7 @@ def test_who_is_cut_off_hears_of_it_afterwards(lost: InstantMesh) -> None:
     assert shown(lost) == [LOST] * 3
 
 
+@pytest.mark.long
 def test_who_declares_the_dead_later_gives_them_up_as_well(mesh: InstantMesh) -> None:
     """The acceptance may arrive before this peer declares the members dead."""
     for name in "abcde":

@@ -1,5 +1,6 @@
 """The time that registrations take from one peer to another."""
 
+import pytest
 from virtual.registries import Registries
 
 from gossamer.gossip import Distribution
@@ -16,6 +17,7 @@ def _delays(registries: Registries, peer: SimulatedPeer) -> Distribution:
     return delays
 
 
+@pytest.mark.long
 def test_each_registration_is_measured_once_where_it_arrives() -> None:
     """Registrations of other peers are measured. A peer's own ones have no delay."""
     # Timestamps have whole milliseconds, so a faster hop may be measured as 0.

@@ -37,6 +37,7 @@ def contested(mesh: InstantMesh, request: pytest.FixtureRequest) -> InstantMesh:
     return mesh
 
 
+@pytest.mark.long
 def test_the_old_service_that_says_goodbye_late_ends_itself_alone(contested: InstantMesh) -> None:
     """If the record of this peer has lost the id, a deregistration here spares the new service."""
     ended = contested["a"].registry.deregister("orders", "one", contested.now)

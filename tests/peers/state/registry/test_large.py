@@ -193,6 +193,7 @@ def test_a_change_cannot_exceed_the_limit_with_the_fields_that_it_keeps() -> Non
         register(mesh, "a", shown(mesh, "a")[0].change(metadata=LARGE.metadata))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "wanted", [LONG, replace(SMALL, namespace="staging")], ids=["long", "staging"]
 )

@@ -167,6 +167,7 @@ def test_a_registration_at_another_peer_replaces_it_for_good(mesh: InstantMesh) 
     assert mesh[keeper].registry.get("orders", "one", keeper).address == "10.7.0.6"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("at", "abc")
 def test_an_ordinary_registration_ends_its_permanence_and_keeps_its_override(
     mesh: InstantMesh, at: str

@@ -39,6 +39,7 @@ def lose_owner_before_standby_copies(mesh, ttl):
     mesh.spread()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ttl", [None, 60])
 def test_lookups_keep_the_latest_values_while_a_standby_is_behind(mesh, ttl):
     lose_owner_before_standby_copies(mesh, ttl)
@@ -131,6 +132,7 @@ def test_a_repeated_registration_resets_an_earlier_report_after_a_takeover(mesh)
     assert {mesh[name].status() for name in "abcde"} == {"UP"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ttl", [None, 60])
 def test_a_deregistration_ends_a_standby_that_has_copied_later_values(mesh, ttl):
     register(mesh, "b", "v1", ttl)
@@ -146,6 +148,7 @@ def test_a_deregistration_ends_a_standby_that_has_copied_later_values(mesh, ttl)
     assert mesh["c"].ids() == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("call", ["report", "set_status"])
 def test_a_status_outlives_the_expiry_at_another_owner(mesh, call):
     register(mesh, "a", "v1", ttl=4)
@@ -219,6 +222,7 @@ def report_down(mesh, name):
     mesh.spread()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("remover", "bce")
 @pytest.mark.parametrize("successor", "bce")
 @pytest.mark.parametrize("is_latest", [True, False])

@@ -78,6 +78,7 @@ def test_a_takeover_keeps_what_was_decided_meanwhile(mesh: InstantMesh) -> None:
     assert all(peer.ids(all=True) == [] for peer in mesh.peers.values())
 
 
+@pytest.mark.long
 def test_a_status_survives_a_failover_that_knew_nothing_of_it(mesh: InstantMesh) -> None:
     """A status from one side of a partition applies to the later owner on the other side."""
     mesh["a"].register(ttl=300)

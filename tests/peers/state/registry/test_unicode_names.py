@@ -58,6 +58,7 @@ def test_tags_and_zones_have_one_name_too(mesh: InstantMesh, typed: str) -> None
     assert not registry.lookup("a", metadata={typed: "cafe"})
 
 
+@pytest.mark.long
 @BOTH
 def test_what_is_decided_goes_to_every_spelling(mesh: InstantMesh, typed: str) -> None:
     """Each owner looks for it under the key of its own record."""

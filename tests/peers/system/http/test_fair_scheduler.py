@@ -152,6 +152,7 @@ async def test_who_waits_for_the_same_is_answered_in_turns(
     assert max(answers) <= (1 if path == "/wait" else 2)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "sent",
     [

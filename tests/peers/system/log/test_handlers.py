@@ -56,6 +56,7 @@ def test_a_peer_goes_on_while_the_log_hangs(handler: Hanging) -> None:
     assert handler.lines[0].startswith("serving gossip at")
 
 
+@pytest.mark.long
 def test_lines_without_room_are_counted(handler: Hanging) -> None:
     """The handler has one line, and the queue has room for `QUEUE_LIMIT` more."""
     logger = logging.getLogger("gossamer")

@@ -92,7 +92,7 @@ class InstanceChooser:
         remembered = self._remembered(subject, entry)
         entry, winner = self._expiry_graces.resolve(subject, entry, remembered, now)
         if winner is None:
-            self.standby_graces.forget(subject)
+            self.standby_graces.note_hidden(subject, entry)
             return self._choose_draining(subject, entry, region, now)
         record, grace_ends = self.standby_graces.record_to_show(subject, entry, winner.owner, now)
         decision, expires_at = self._override(subject, entry, record, now)

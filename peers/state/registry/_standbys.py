@@ -2,7 +2,8 @@
 
 A standby copies the values of the latest registration, so that they survive its owner. A third peer
 may see that owner fail, or its record expire, before the copy arrives. It then keeps showing the
-later values for a grace period, so that its lookups do not go back in time.
+later values for a grace period, so that its lookups do not go back in time. It also does so if the
+instance was missing meanwhile, and returns with a standby that was cut off.
 
 The same holds for the spare copy of a permanent instance: the withdrawal of the latest record may
 arrive before the deregistration that ends both.
@@ -92,9 +93,16 @@ class StandbyGraces:
         """Whether lookups show later values than the winning record has."""
         return subject in self._shown and self._shown[subject].deadline < inf
 
-    def forget(self, subject: InstanceKey) -> None:
-        """Forget an instance that lookups no longer show."""
-        self._shown.pop(subject, None)
+    def note_hidden(self, subject: InstanceKey, entry: Entry) -> None:
+        """Handle an instance that lookups no longer show.
+
+        Its last values count while their record is replicated; a return begins a new grace period.
+        """
+        last = self._shown.pop(subject, None)
+        if last is None or entry.records.get(last.owner) != last.record:
+            return
+        if not entry.has_ended(last.record):
+            self._shown[subject] = _Shown(last.owner, last.record)
 
     def record_to_show(
         self, subject: InstanceKey, entry: Entry, winner: str, now: float

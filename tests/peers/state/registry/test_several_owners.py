@@ -49,6 +49,30 @@ def test_lookups_keep_the_latest_values_while_a_standby_is_behind(mesh, ttl):
     assert {shown(mesh, name) for name in "bcde"} == {("b", "v2")}
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("writer", ["a", "c"], ids=["at the owner", "at a third peer"])
+def test_an_instance_that_returns_with_its_standby_has_the_latest_values(mesh, writer):
+    register(mesh, "b", "v1")
+    register(mesh, "a", "v2")
+    mesh.cut("b", "acde")
+    edit = mesh[writer].registry.find(*INSTANCE).change(tags=["v3"])
+    mesh[writer].registry.register(edit, mesh.now)
+    mesh.spread()
+    mesh.kill("a")
+    mesh.run(30)
+    mesh["c"].registry.accept_loss(None, mesh.now)
+    mesh.run(1)
+    assert mesh["c"].registry.find(*INSTANCE) is None
+
+    mesh.cuts.clear()
+    seen = set()
+    for _ in range(5000):
+        mesh.run(0.002)
+        if instance := mesh["c"].registry.find(*INSTANCE):
+            seen.update(instance.tags)
+    assert seen == {"v3"}
+
+
 def test_a_rollback_shows_at_once_while_a_standby_is_behind(mesh):
     lose_owner_before_standby_copies(mesh, ttl=60)
     register(mesh, "c", "v1", ttl=60)

@@ -130,7 +130,7 @@ class KeptService:
         """That of the newest worker."""
         self.workers: tuple[Worker, ...] = (first,)
         self._is_loaded = first.hello.is_loaded
-        self._is_started = False
+        self._was_ready = False
         self._reached_peer_at = inf
         self.is_stopping = False
         """Whether the master has stopped a worker since it started the last one."""
@@ -243,15 +243,18 @@ class KeptService:
                 self._changed.notify_all()
 
     def _phase(self) -> Phase:
-        """Return the phase; the reconciler asks only while it has a peer."""
+        """Advance the phase, and return it; the reconciler asks only while it has a peer."""
         now = time.monotonic()
         self._reached_peer_at = min(self._reached_peer_at, now)
-        # A worker without a peer accepts requests too, and its lookups are empty.
-        are_attached = not any(worker.awaits_peer for worker in self.workers)
-        if are_attached or now - self._reached_peer_at > _ATTACH_TIMEOUT:
-            self._is_started |= self._is_loaded
-        is_up = self._is_started or self.hello.spec.fields.get("status") == "UP"
+        if self._is_loaded and not self._awaits_workers(now):
+            self._was_ready = True
+        is_up = self._was_ready or self.hello.spec.fields.get("status") == "UP"
         return Phase.LOADED if is_up else Phase.LOADING
+
+    # A worker without a peer accepts requests too, and its lookups are empty.
+    def _awaits_workers(self, now: float) -> bool:
+        is_in_time = now - self._reached_peer_at <= _ATTACH_TIMEOUT
+        return is_in_time and any(worker.awaits_peer for worker in self.workers)
 
     def _desired(self) -> tuple[_KeeperPeer, Spec]:
         hello, spec = self.hello, self.hello.spec

@@ -39,15 +39,14 @@ def test_a_loaded_server_without_a_worker_is_marked(loads, judgements_while_aliv
 
 def attaching_server(monkeypatch, count):
     """Return a service whose workers have neither loaded nor attached, and its phase function."""
-    reconciler_class = Mock()
-    monkeypatch.setattr(kept_service, "Reconciler", reconciler_class)
+    monkeypatch.setattr(kept_service, "Reconciler", Mock())
     hello = Mock(is_loaded=False, awaits_peer=True, has_check=False)
     hello.spec, hello.process.started = Spec("shop", {}), 0
     first, *others = (Worker(Mock(), hello) for _ in range(count))
     service = KeptService(first)
     for worker in others:
         service.add(worker)
-    return service, reconciler_class.call_args.args[2]
+    return service, service._phase
 
 
 def test_a_server_is_ready_when_one_worker_has_loaded_and_all_have_attached(monkeypatch):

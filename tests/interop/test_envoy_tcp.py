@@ -182,7 +182,9 @@ def test_redis_passes_two_sidecars_in_a_namespace(mesh: Mesh) -> None:
     def redis() -> tuple[Program, int]:
         port = free_port()
         runs = f"redis-server --port {port} --bind {HOME} --dir {mesh.folder}"
-        return mesh.sidecar("cache", f"--port {port} --scheme tcp --namespace qa", runs)[0], port
+        sidecar, _ = mesh.sidecar("cache", f"--port {port} --scheme tcp --namespace qa", runs)
+        mesh.stack.callback(sidecar.stop)  # Redis would survive a SIGKILL to its sidecar
+        return sidecar, port
 
     def answering() -> str:
         with suppress(OSError), socket.create_connection((HOME, at), 10) as connection:

@@ -34,6 +34,10 @@ class SharedClock(Protocol):
         """Return the mesh's time in Unix milliseconds."""
         ...
 
+    def is_after_pending_step(self, time_ms: int, now: float) -> bool:
+        """Whether a time is the present of a clock that was just set back, unlike the mesh's."""
+        ...
+
     has_heard_uptime: bool
     stepped: int
     """The sum of all large corrections of the mesh's time, in milliseconds."""

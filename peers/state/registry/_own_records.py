@@ -30,10 +30,12 @@ from gossamer.peers.state.records import (
     read_tail,
     renewed,
     reserved_quota,
+    stamp_at,
     with_accepted_stamp,
     write_tail,
 )
 
+from ._entry import Entry
 from ._inherited_zones import InheritedZones
 from ._leases import Leases
 from ._overrides import corrected_override
@@ -360,6 +362,18 @@ class OwnRecords:
             return
         for subject, known in list(self.provenance.items()):
             self.provenance.set(subject, repeated=corrected_stamp(known.repeated, step_ms))
+
+    def anticipate_step(self, subject: InstanceKey, entry: Entry, now: float) -> None:
+        """Order a repeat before the changes of peers that have stepped back before this one."""
+        repeated = self.provenance[subject].repeated
+        if not repeated:
+            return
+        times = [record.updated_ms for record in entry.records.values()]
+        times += [op.written_ms for op in (*entry.remote_ops.values(), *entry.reports.values())]
+        for time_ms in times:
+            if self._mesh.clock.is_after_pending_step(time_ms, now):
+                repeated = min(repeated, stamp_at(time_ms - 1))
+                self.provenance.set(subject, repeated=repeated)
 
     def counts(self) -> dict[str, int]:
         return {

@@ -184,6 +184,7 @@ class OwnRecordReconciler:
         ):
             self._rivals.forget(subject)
         elif entry is not None:
+            self._own.anticipate_step(subject, entry, now)
             self._settle_record(subject, entry, mine, now)
         if entry is not None and entry.remote_ops and not entry.records:
             self._keep_override(subject, entry)

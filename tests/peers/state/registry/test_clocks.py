@@ -1,5 +1,7 @@
 """Wrong clocks must not decide between changes, and must not end or extend anything."""
 
+import random
+
 import pytest
 from hypothesis import given, settings, strategies as st
 from virtual.instant_mesh import UNIX, InstantMesh
@@ -251,6 +253,65 @@ def test_a_repeated_registration_loses_to_a_change_after_the_time_was_set_back()
     mesh["b"].registry.deregister("orders", "one", mesh.now)
     mesh.run(1.0)
     assert not any(peer.ids() for peer in mesh.peers.values())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("call", ["register", "deregister"])
+@pytest.mark.parametrize("lifetime", [{}, {"ttl": 600}, {"permanent": True}], ids=str)
+def test_a_change_wins_over_a_repeat_at_a_peer_that_has_not_stepped_back_yet(lifetime, call, seed):
+    rng = random.Random(f"{lifetime} {call} {seed}")
+    mesh = InstantMesh(*"abcde")
+
+    def register(name, version):
+        wanted = Registration(
+            service="orders", id="one", address="10.1.0.1", port=80, tags=[version], **lifetime
+        )
+        mesh[name].registry.register(wanted, mesh.now)
+        mesh.spread()
+
+    register(rng.choice("abcde"), "v1")
+    mesh.run(rng.choice([1, 40]))  # its stamp may be older than the step is long
+    for name in "abcde":
+        register(name, "v1")
+    mesh.run(1)
+    before = {name: peer.gossip.clock.stepped for name, peer in mesh.peers.items()}
+    step = rng.choice([30, 10 * MINUTE])
+    for peer in mesh.peers.values():
+        peer.skew = -step
+    stepped, deadline = [], mesh.now + 20
+    while not stepped and mesh.now < deadline:
+        mesh.run(0.01)
+        stepped = [name for name in before if mesh[name].gossip.clock.stepped != before[name]]
+    assert 0 < len(stepped) < len(before)
+
+    expected = set()
+    if call == "register":
+        register(stepped[0], "v2")
+        expected = {"v2"}
+    else:
+        mesh[stepped[0]].registry.deregister("orders", "one", mesh.now)
+    mesh.run(10)
+    for peer in mesh.peers.values():
+        assert {instance.tags[0] for instance in peer.registry.lookup("orders")} == expected
+
+
+@pytest.mark.long
+def test_changes_soon_after_a_step_back_are_ordered_across_a_partition() -> None:
+    mesh = InstantMesh(*"abcde")
+    for peer in mesh.peers.values():
+        peer.skew = -10 * MINUTE
+    mesh.run(8.0)
+    mesh["a"].register(ttl=600)
+    mesh.run(30.0)
+    mesh.cut("ab", "cde")
+    mesh["a"].registry.deregister("orders", "one", mesh.now)
+    mesh.run(1.0)
+    mesh["c"].register(ttl=600)
+    mesh.run(1.0)
+    mesh.cuts.clear()
+    mesh.run(10.0)
+    assert ids(mesh) == {("one",)}
 
 
 @pytest.mark.long

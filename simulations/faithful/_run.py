@@ -45,6 +45,8 @@ _PROGRESS_INTERVAL = 0.2
 _PROGRESS_CHECKS = 2000
 # New objects between two garbage collections, instead of Python's 700.
 _YOUNG_OBJECTS = 200_000
+# Python 3.12 freezes a few hundred objects of its own.
+_FROZEN_BY_PYTHON = 1000
 # Counts the runs of this process.
 _RUNS = count()
 
@@ -154,15 +156,19 @@ def _few_collections() -> Iterator[None]:
     The objects of a settled mesh live until the end, and few cycles are created later.
     """
     before = gc.get_threshold()
-    gc.freeze()
+    # `unfreeze` would also release the objects that the program has frozen.
+    may_freeze = gc.get_freeze_count() < _FROZEN_BY_PYTHON
+    if may_freeze:
+        gc.freeze()
     gc.set_threshold(_YOUNG_OBJECTS, 20, 50)
     try:
         yield
     finally:
         gc.set_threshold(*before)
-        # All objects become old ones. The young ones would be searched at once.
-        gc.freeze()
-        gc.unfreeze()
+        if may_freeze:
+            # All objects become old ones. The young ones would be searched at once.
+            gc.freeze()
+            gc.unfreeze()
 
 
 class _ProgressReporter:

@@ -1,5 +1,6 @@
 """Whole simulations of small meshes with the faithful model."""
 
+import gc
 import os
 import subprocess
 import sys
@@ -99,6 +100,14 @@ def test_the_digest_does_not_depend_on_hash_seeds() -> None:
     }
     assert len(digests) == 1
     assert len(digests.pop().split()) == 2
+
+
+def test_a_run_leaves_the_frozen_objects_of_the_program_frozen() -> None:
+    """Otherwise the collection before each later run would search the whole program."""
+    gc.freeze()
+    frozen = gc.get_freeze_count()
+    run(duration=1.0)
+    assert gc.get_freeze_count() == pytest.approx(frozen, rel=0.01)
 
 
 @pytest.mark.long

@@ -29,7 +29,7 @@ def test_no_peer_corrects_its_time_so_late_that_it_shows_an_expired_key(seed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [7424, 7688, 8358, 8435, 10301])
+@pytest.mark.parametrize("seed", [7424, 7688, 8358, 8435, 10301, 13132])
 def test_histories_that_once_broke_a_promise(seed):
     assert main([*options_of(seed), "--no-shrink"]) == 0
 

@@ -147,7 +147,9 @@ class AddressContests:
         expired = self._tombstones.withdrawal(subject, record.place)
         if expired is not None and running and _is_latest_outdated(entry):
             return expired.registered_ms  # it was a standby, and is asked for its address
-        return max([record.registered_ms, *(rival.registered_ms + 1 for rival in running)])
+        # A known registration precedes this process, even if the time was set back since.
+        bounds = (max(rival.registered_ms + 1, written_at(rival.stamp)) for rival in running)
+        return max([record.registered_ms, *bounds])
 
     def _may_hide_newer(self, entry: Entry, record: Record) -> bool:
         """Whether a registration replaces the last trace of a newer process that may still run."""

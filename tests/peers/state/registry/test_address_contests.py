@@ -276,3 +276,20 @@ def test_a_standby_whose_lease_has_expired_stays_the_older_service(mesh, at):
     new.route, new.preferred = cycle("c"), "c"
     new.beat()
     assert shown(mesh) == {NEW}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("at", "bc")
+def test_an_address_that_was_left_after_the_time_was_set_back_is_no_standby(mesh, at):
+    old = Service(mesh, OLD, "a", "a")
+    mesh.run(1)
+    edited = mesh["a"].registry.find("orders", "x").change(tags=["later"])
+    mesh["a"].registry.register(edited, mesh.now)
+    for peer in mesh.peers.values():
+        peer.skew = -600
+    for _ in range(5):
+        mesh.run(INTERVAL)
+        old.beat()
+    new = Service(mesh, NEW, at, "a")
+    new.beat()
+    assert new.refusals == {404: 1}

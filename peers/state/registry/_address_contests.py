@@ -26,7 +26,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from gossamer.gossip import RecordTooLarge
-from gossamer.peers.model import NotFound, format_address
+from gossamer.peers.model import MOMENT_MOST, NotFound, format_address
 from gossamer.peers.state.records import (
     InstanceKey,
     Place,
@@ -149,7 +149,7 @@ class AddressContests:
             return expired.registered_ms  # it was a standby, and is asked for its address
         # A known registration precedes this process, even if the time was set back since.
         bounds = (max(rival.registered_ms + 1, written_at(rival.stamp)) for rival in running)
-        return max([record.registered_ms, *bounds])
+        return min(max([record.registered_ms, *bounds]), MOMENT_MOST)
 
     def _may_hide_newer(self, entry: Entry, record: Record) -> bool:
         """Whether a registration replaces the last trace of a newer process that may still run."""

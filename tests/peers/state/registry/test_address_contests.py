@@ -6,7 +6,9 @@ from itertools import cycle
 import pytest
 from virtual.instant_mesh import InstantMesh
 
+from gossamer.gossip import STAMP_LIMIT
 from gossamer.peers.model import IdTaken, NotFound, Registration
+from gossamer.peers.state.records import Stamps
 
 OLD, NEW = "192.0.2.1", "192.0.2.2"
 TTL, INTERVAL = 9, 3
@@ -293,3 +295,11 @@ def test_an_address_that_was_left_after_the_time_was_set_back_is_no_standby(mesh
     new = Service(mesh, NEW, at, "a")
     new.beat()
     assert new.refusals == {404: 1}
+
+
+def test_a_rival_with_the_highest_stamp_does_not_make_a_registration_invalid(mesh, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(Stamps, "next", lambda *_: STAMP_LIMIT)
+        Service(mesh, OLD, "a", "a")
+    Service(mesh, NEW, "b", "b")
+    assert shown(mesh) == {NEW}

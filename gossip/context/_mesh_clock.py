@@ -33,8 +33,8 @@ _AWAITED_LIMIT = 9
 # In milliseconds. A larger difference is corrected in one step, a smaller one gradually.
 _STEP = 1000.0
 _SLEWED = 1 / 8
-# In milliseconds: how old a time may be when it arrives from a connected peer.
-_PRESENT = 3000.0
+# In milliseconds: how old a timestamp may be when it arrives from a connected peer.
+_MAX_TRANSIT = 3000.0
 # In seconds: how long a greeting may have waited for a peer that was overloaded or paused.
 _GREETING_DELAY = 30.0
 # In seconds: for how long acks say that this host's clock was set.
@@ -121,12 +121,12 @@ class MeshClock:
         return round(self._mesh + now * 1000)
 
     def is_after_pending_step(self, time_ms: int, now: float) -> bool:
-        """Whether a time is the present of a clock that was just set back, unlike the mesh's."""
+        """Whether a timestamp is recent on a clock whose step back this peer has not followed."""
         if not self.is_settling(now):
             return False
         clocks = (self._own, *self._clocks.values())
         behind = (clock for clock in clocks if clock < self._mesh - _STEP)
-        return any(abs(clock + now * 1000 - time_ms) <= _PRESENT for clock in behind)
+        return any(abs(clock + now * 1000 - time_ms) <= _MAX_TRANSIT for clock in behind)
 
     @property
     def is_alone(self) -> bool:

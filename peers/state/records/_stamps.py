@@ -35,7 +35,7 @@ class SharedClock(Protocol):
         ...
 
     def is_after_pending_step(self, time_ms: int, now: float) -> bool:
-        """Whether a time is the present of a clock that was just set back, unlike the mesh's."""
+        """Whether a timestamp is recent on a clock whose step back this peer has not followed."""
         ...
 
     has_heard_uptime: bool

@@ -43,7 +43,7 @@ spec:
     spec:
       containers:
         - name: peer
-          image: "gossamer:0.14.0"
+          image: "gossamer:0.15.0"
           args:
             - run
             - --join=gossamer:7940

@@ -20,7 +20,7 @@ spec:
         # leaves after the service has exited.
         - restartPolicy: Always
           name: peer
-          image: "gossamer:0.14.0"
+          image: "gossamer:0.15.0"
           args:
             - run
             - --join=gossamer:7940

@@ -18,6 +18,11 @@ from gossamer.cli.common.client import DEFAULT_HTTP
 from gossamer.cli.common.completion import suggest_directories, suggest_files, suggest_words
 from gossamer.cli.common.daemon import notify_ready
 from gossamer.cli.common.failures import INTERRUPTED, UserError
+from gossamer.cli.common.local_mesh import (
+    JOIN_LOCAL_MESH,
+    is_default_port_taken,
+    spare_loopback_bind,
+)
 from gossamer.cli.common.log import FORMATS, LEVELS, LogSettings, configure_logging
 from gossamer.cli.common.options import SECONDS, json_option
 from gossamer.cli.common.output import note, print_json, say
@@ -345,6 +350,14 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
     gossamer run --name b --join 127.0.0.1:7940 \\
         --bind 0.0.0.0:7941 --http 127.0.0.1:8762
 
+    To see the mesh of this machine's embedded peers in the dashboard and in commands:
+
+    \b
+    gossamer run --join 127.0.0.1:7940
+
+    If port 7940 is taken and all seeds are on loopback, a peer without --bind, --advertise and
+    --data-dir takes another port, on loopback.
+
     Options override environment variables: GOSSAMER_DATA_DIR for --data-dir and so on, but
     GOSSAMER_HTTP_BIND for --http. Lists are comma-separated.
 
@@ -365,6 +378,9 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
         default_names: dict[str, str] = {}
         read = partial(read_settings, config, given, default_names=default_names)
         settings, log = read()
+        if bind := spare_loopback_bind(settings):
+            given["bind"] = bind  # as an option, so that reloads keep it
+            settings, log = read()
         take_descriptors()
     except GossamerError as error:
         raise user_error(error) from error
@@ -496,8 +512,21 @@ async def _live(
                         await peer.settled()
                     await peer.left()
             except GossamerError as error:
-                raise user_error(error) from error
+                raise _start_error(error, settings) from error
             nursery.cancel_scope.cancel()
+
+
+def _start_error(error: BaseException, settings: PeerConfig) -> UserError:
+    """Return `user_error`, with the way to join the local peer that holds the default port."""
+    from gossamer.peers import ConfigError
+
+    refusal = user_error(error)
+    if isinstance(error, ConfigError) and error.field == "bind" and is_default_port_taken(settings):
+        return UserError(
+            f"{refusal.message}. To see the mesh of the programs on this host, run"
+            f" '{JOIN_LOCAL_MESH}', without other seeds, --advertise or --data-dir"
+        )
+    return refusal
 
 
 async def _stop_on_signal(signals: AsyncIterator[int], scope: trio.CancelScope) -> None:

@@ -35,6 +35,7 @@ from gossamer.peers.inputs import (
 from gossamer.peers.inputs.routes import RequestLine, lookup
 
 from .failures import NegativeAnswer, NoPeer, UserError
+from .local_mesh import JOIN_LOCAL_MESH
 from .output import note
 
 if TYPE_CHECKING:
@@ -247,7 +248,8 @@ class PeerClient:
     def _unreachable(self, why: str) -> NoReturn:
         raise NoPeer(
             f"No peer responds at {self.authority} ({why}); start one with 'gossamer run', or give"
-            " the address of another with --http HOST:PORT."
+            " the address of another with --http HOST:PORT. Embedded peers serve no HTTP by"
+            f" default: to see their mesh, start '{JOIN_LOCAL_MESH}'."
         )
 
     def _stranger(self) -> NoReturn:

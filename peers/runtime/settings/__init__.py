@@ -15,7 +15,11 @@ from ._exposure import (
     is_local as is_local,
 )
 from ._overridden import overridden_values as overridden_values
-from ._ports import ports_to_try as ports_to_try
+from ._ports import (
+    FURTHER_PORTS as FURTHER_PORTS,
+    DefaultBind as DefaultBind,
+    ports_to_try as ports_to_try,
+)
 from ._toml import place_of as place_of
 from ._validation import (
     ADDRESS_LIMIT as ADDRESS_LIMIT,

@@ -37,13 +37,14 @@ class FixedDefaultBind(DefaultBind):
 
 # For the further peers of a host. The firewall in the manual opens these ports too.
 FURTHER_BIND = DefaultBind("0.0.0.0:7941-7960")
+FURTHER_PORTS = parse_bind(FURTHER_BIND)[1]
 
 
 def ports_to_try(config: "PeerConfig") -> Iterator[int]:
     """Yield the ports for gossip in the order in which a peer tries them; 0 means any."""
     ports = list(parse_bind(config.bind)[1])
     if config.takes_any_port:
-        ports += [*parse_bind(FURTHER_BIND)[1], 0]
+        ports += [*FURTHER_PORTS, 0]
     host, _ = config.listens_at
     # The others bind later, and must find their ports free.
     others = [parse_address(at, name) for name, ats in _other_ports(config).items() for at in ats]

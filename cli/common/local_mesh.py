@@ -1,0 +1,56 @@
+"""How `gossamer run` joins the embedded peers of its host, one of which holds the default port.
+
+Embedded peers serve no HTTP by default, so commands and the dashboard need such a peer.
+"""
+
+from __future__ import annotations
+
+import errno
+import socket
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from gossamer.peers import PeerConfig
+
+JOIN_LOCAL_MESH = "gossamer run --join 127.0.0.1:7940"
+
+
+def spare_loopback_bind(settings: PeerConfig) -> str | None:
+    """Return the `bind` that replaces a taken default port; None to keep the settings.
+
+    Other hosts and a data directory rely on a peer's address, so only a peer without either moves.
+    """
+    from gossamer.peers import format_address
+    from gossamer.peers.runtime.settings import FURTHER_PORTS, DefaultBind, SeedKind, is_local
+
+    seeds = settings.seeds
+    is_movable = isinstance(settings.bind, DefaultBind) and not (
+        settings.data_dir or settings.advertise
+    )
+    has_local_seeds = all(seed.kind is SeedKind.ADDRESS and is_local(seed.target) for seed in seeds)
+    if not (is_movable and seeds and has_local_seeds):
+        return None
+    host = "::1" if ":" in seeds[0].target else "127.0.0.1"
+    if not _is_taken(host, settings.listens_at[1]):
+        return None
+    if all(_is_taken(host, port) for port in FURTHER_PORTS):
+        return format_address((host, 0))
+    # Embedded peers list some of these ports as seeds, so they find this peer when they restart.
+    return f"{format_address((host, FURTHER_PORTS[0]))}-{FURTHER_PORTS[-1]}"
+
+
+def is_default_port_taken(settings: PeerConfig) -> bool:
+    """Whether these settings leave `bind` at its default, and a peer of this host holds it."""
+    from gossamer.peers.runtime.settings import DefaultBind
+
+    return isinstance(settings.bind, DefaultBind) and _is_taken("127.0.0.1", settings.listens_at[1])
+
+
+def _is_taken(host: str, port: int) -> bool:
+    try:
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        with socket.socket(family, socket.SOCK_DGRAM) as trial:
+            trial.bind((host, port))
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False

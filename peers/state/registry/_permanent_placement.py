@@ -47,11 +47,11 @@ from ._entry import Entry
 from ._own_changes import Notify, Outdated
 from ._own_records import OwnRecords
 from ._permanent_trial import Trials, is_asked, is_former_owner, on_trial
-from ._record_builder import with_report
+from ._record_edits import with_override, with_report
 from ._remote_op_format import decode_remote_op
 from ._tombstones import InstanceTombstones
 from ._view import RegistryView
-from ._write_api import with_override, with_owner
+from ._write_api import with_owner
 
 # In seconds: the wait of the first peer in the succession.
 _FIRST = 0.25

@@ -45,14 +45,13 @@ from ._own_changes import (
 from ._own_records import OwnRecords
 from ._owner_reminders import OwnerReminders
 from ._reconcile_decision import Action, Facts, decide
-from ._record_builder import with_report
+from ._record_edits import with_override, with_report
 from ._remote_op_format import RemoteOp, RemoteOpKind, removal_tail, report_tail
 from ._remote_op_queue import RemoteOpQueue
 from ._rivals import Rivals
 from ._standbys import is_replaced_permanent, should_copy, with_values_of
 from ._tombstones import InstanceTombstones
 from ._view import RegistryView
-from ._write_api import with_override
 
 # In seconds after an edit. A peer that had not restarted would keep the owner's part that long.
 _AWAIT_OWNER = 3600.0

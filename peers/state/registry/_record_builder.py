@@ -45,7 +45,6 @@ from gossamer.peers.model import (
 from gossamer.peers.state.records import (
     InstanceKey,
     Record,
-    StatusReport,
     TailTooLarge,
     encode_instance,
     read_tail,
@@ -206,12 +205,6 @@ def _tail(
         guest=True if wanted.guest and not wanted.permanent else None,
         zone_from=zone_from,
     )
-
-
-def with_report(record: Record, report: StatusReport) -> Record:
-    """Return a record with a report of its service; raises `TailTooLarge`."""
-    tail = write_tail(record.tail, report_stamp=report.stamp, output=report.output)
-    return replace(record, status=report.status, tail=tail)
 
 
 def with_portable_checks(record: Record, text: str) -> Record:

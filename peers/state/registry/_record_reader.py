@@ -11,7 +11,7 @@ from itertools import islice
 from math import inf
 from typing import TypeVar
 
-from gossamer.gossip import Histogram, Metric, Quarantine, slotted
+from gossamer.gossip import Quarantine, slotted
 from gossamer.peers.state.records import (
     ACCEPTANCES,
     INSTANCES,
@@ -25,7 +25,6 @@ from gossamer.peers.state.records import (
     Record,
     RecordRefused,
     RecordUnknown,
-    SharedClock,
     decode_record,
     encode_instance,
     family_of,
@@ -36,7 +35,6 @@ from gossamer.peers.state.records import (
     parse_key,
     remote_op_record_key,
     report_key,
-    written_at,
 )
 
 from ._conflict_resolution import rank
@@ -44,7 +42,6 @@ from ._entry import Decision, Entry, Owner, OwnerStatus, make_wait
 from ._packed import PackedInstance, PackedRecords
 from ._quarantine import QuarantinedRecords
 from ._remote_op_format import RemoteOp, RemoteOpKind, decode_remote_op
-from ._statistics import DELAY, DELAY_BOUNDS
 from ._tombstones import InstanceTombstones
 
 # The backlog: unread records of parts with many changes.
@@ -164,32 +161,6 @@ class Backlog:
 
 Arrived = Callable[[Owner, int, float], object]
 """Called for a new registration of another peer with its owner, its stamp, and the time."""
-
-
-class PropagationDelays:
-    """Measures the time that registrations take from their owners to this peer.
-
-    The stamp of a registration has the mesh's time, so its age is known on arrival.
-    Registrations from before this peer's start, or from an earlier life of their owner, do not
-    count: they are late because a peer was away, not because the mesh is slow.
-    """
-
-    def __init__(self, clock: SharedClock, since_ms: int) -> None:
-        """`since_ms` is the time of this peer's start."""
-        self._clock = clock
-        self._since = since_ms
-        self._delays = Histogram(DELAY_BOUNDS)
-
-    def note(self, owner: Owner, stamp: int, now: float) -> None:
-        """Measure a registration that lookups show from now on."""
-        written = written_at(stamp)
-        if written >= max(self._since, owner.epoch):
-            self._delays.observe(max(0, self._clock.time(now) - written) / 1000)
-
-    @property
-    def metric(self) -> Metric:
-        """The delays since the start."""
-        return Metric(DELAY, self._delays.distribution)
 
 
 Touch = Callable[[InstanceKey, float], None]

@@ -27,9 +27,9 @@ from ._conflict_resolution import shown_until
 from ._entry import OwnerStatus
 from ._own_changes import Contested, Notify, OwnChange
 from ._own_records import OwnRecords
-from ._record_builder import with_report
+from ._record_edits import keep_own_override, with_report
 from ._view import RegistryView
-from ._write_api import keep_own_override, with_owner
+from ._write_api import with_owner
 
 _MAX_VERSION = 2**63 - 1
 

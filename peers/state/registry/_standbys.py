@@ -26,7 +26,7 @@ from gossamer.peers.state.records import (
 
 from ._entry import Entry
 from ._expiry_grace import GRACE
-from ._record_builder import with_report
+from ._record_edits import with_report
 
 
 def should_copy(standby: Record, latest: Record) -> bool:

@@ -140,19 +140,6 @@ REGISTRY: tuple[Statistic, ...] = (
     gauge("subscriptions", "subscriptions", "Watches, and requests that wait for a change."),
 )
 
-DELAY = Statistic(
-    "registration_delay",
-    "gossamer_registration_delay_seconds",
-    Kind.HISTOGRAM,
-    "seconds",
-    "Time from a registration at another peer until lookups show it here, by the mesh's clock.",
-    in_info=False,
-)
-# The range covers an idle mesh, a second round of gossip, anti-entropy, and the end of a partition.
-DELAY_BOUNDS = (
-    0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0,
-)  # fmt: skip
-
 
 class HasCounters(Protocol):
     """An object with counters."""

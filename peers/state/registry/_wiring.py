@@ -70,10 +70,10 @@ from ._overrides import Maintenances
 from ._own_changes import Notify
 from ._own_records import DefaultAddress, OwnRecords
 from ._permanent_placement import PermanentInstances
+from ._propagation_delays import PropagationDelays
 from ._provenance import Provenances
 from ._readiness import Readiness
 from ._reconcile import OwnRecordReconciler
-from ._record_reader import PropagationDelays
 from ._recovery import InstanceRecovery
 from ._remote_op_queue import RemoteOpQueue
 from ._rivals import Rivals

@@ -18,7 +18,6 @@ from gossamer.peers.model import (
     Override,
     Registration,
     TooLarge,
-    clean_output,
 )
 from gossamer.peers.state.records import (
     ANY_PEER,
@@ -52,7 +51,8 @@ from ._inherited_zones import with_zone_of
 from ._leases import ForwardedHeartbeats
 from ._own_records import OwnRecords
 from ._permanent_trial import on_trial
-from ._record_builder import check_size, whole_tail, with_portable_checks, with_report
+from ._record_builder import check_size, whole_tail, with_portable_checks
+from ._record_edits import keep_own_override, with_checks, with_override, with_report
 from ._remote_op_format import Manner, RemoteOpKind, removal_tail, report_tail
 from ._remote_op_queue import RemoteOpQueue
 from ._tombstones import InstanceTombstones
@@ -556,35 +556,3 @@ def with_owner(record: Record, owner: str, me: str) -> Record:
     if owner != me:
         record = with_zone_of(record, record, owner)
     return record if record.given_ip else located(record, record.ip_at(owner), me)
-
-
-def keep_own_override(copy: Record, mine: Record | None, entry: Entry | None) -> Record:
-    """Return `copy` with this peer's override if that is later; it may exist nowhere else."""
-    if mine is None or entry is None:
-        return copy
-    decision = entry.decision()
-    is_mine_later = mine.override_stamp == decision.stamp > copy.override_stamp
-    return with_override(copy, decision) if is_mine_later else copy
-
-
-def with_override(record: Record, decision: Decision) -> Record:
-    """Return a record with a decision on its override."""
-    return replace(record, override=decision.override, override_stamp=decision.stamp)
-
-
-def with_checks(record: Record, checks: Sequence[CheckState], time_ms: int) -> Record:
-    """Return a record with new check results; raises `TailTooLarge`.
-
-    A check with an unchanged status keeps the time since when it has that status.
-    """
-    since = {(each.name, each.status): each.since for each in record.checks}
-    results = [
-        CheckState(
-            each.name,
-            each.status,
-            clean_output(each.output),
-            since.get((each.name, each.status), time_ms / 1000),
-        )
-        for each in checks
-    ]
-    return replace(record, tail=write_tail(record.tail, checks=results))

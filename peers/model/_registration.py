@@ -285,7 +285,8 @@ class ChangedFields(_Values, total=False):
     address: str
 
 
-# To add a field, write its check in `_validation.py`, and call it in `registry/_record_builder.py`.
+# To add a field, write its check in `_validation.py`, and call it in
+# `registry/writes/_record_builder.py`.
 # Add it with a default at the end of `RecordExtensions` (`records/_extensions.py`), and as a
 # property of `Record`, since the 14 items before are frozen; then to `Instance`, `InstanceJson`
 # and `REGISTERED_FIELDS`. The tests in `test_fields.py` find the comparisons that lack it.

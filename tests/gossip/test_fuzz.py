@@ -20,7 +20,7 @@ from gossamer.gossip.state import TAIL_LIMIT
 from gossamer.gossip.util import array
 from gossamer.peers.state.records import RecordRefused, RecordUnknown, parse_key
 from gossamer.peers.state.records._record_format import decode_record
-from gossamer.peers.state.registry._remote_op_format import decode_remote_op
+from gossamer.peers.state.registry.entries._remote_op_format import decode_remote_op
 from gossamer.simulations import Mesh
 
 CAPTURED = capture()

@@ -9,7 +9,7 @@ from gossamer.gossip import RETAINED_FOR
 from gossamer.peers import Registration
 from gossamer.peers.model import RegistryConfig
 from gossamer.peers.state.assembly import StateSettings
-from gossamer.peers.state.registry._reconcile import OwnRecordReconciler
+from gossamer.peers.state.registry.upkeep._reconcile import OwnRecordReconciler
 from gossamer.simulations import Mesh
 from gossamer.simulations.mesh.disks import Disks
 

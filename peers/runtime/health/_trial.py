@@ -7,7 +7,7 @@ from gossamer.peers.model import CheckPlan, CheckStatus
 
 
 class TrialOwner(Protocol):
-    """The peer's side of a trial; `state/registry/_permanent_trial.py` has the rules."""
+    """The peer's side of a trial; `state/registry/ownership/_permanent_trial.py` has the rules."""
 
     def is_on_trial(self, service: str, id: str) -> bool:
         """Whether this peer has taken an instance over, and its checks have yet to pass here."""

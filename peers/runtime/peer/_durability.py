@@ -137,7 +137,7 @@ async def _secure(gossip: Gossip, life: Lifecycle, durable: bool, replicas: int)
 # service completes its present ones. The instance ends when all living members have the new status,
 # or when the given time is over.
 #
-# `deregister` with a drain is a stored decision (state/registry/_draining.py), which the task here
+# `deregister` with a drain is a stored decision (registry/view/_draining.py), which the task here
 # only shortens. A program that drains its own instances waits for their removal itself.
 
 # In seconds: for callers that chose the instance just before the change.

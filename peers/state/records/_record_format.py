@@ -300,7 +300,7 @@ class Record:
 
     @property
     def permanent(self) -> bool:
-        """Whether it stays until it is deregistered; see registry/_permanent_placement.py."""
+        """Whether it stays until deregistered; see registry/upkeep/_permanent_placement.py."""
         return self.ttl_ms is None and read_tail(self.tail).held_since > 0
 
     @property

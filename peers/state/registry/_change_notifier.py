@@ -28,14 +28,11 @@ from gossamer.peers.state.subscribers import (
     topics_of,
 )
 
-from ._entry import registration_stamp
-from ._lookup_index import LookupIndex
-from ._lost_services import LostServices
-from ._own_changes import Contested, Notify, OwnChange
-from ._packed import FRESH, PackedInstance, Shown, unpacked
-from ._readiness import Readiness
-from ._remote_op_format import RemoteOpKind
-from ._view import RegistryView
+from .entries import RemoteOpKind, registration_stamp
+from .lookups import FRESH, LookupIndex, PackedInstance, Shown, unpacked
+from .losses import LostServices
+from .ownership import Contested, Notify, OwnChange
+from .view import Readiness, RegistryView
 
 # If more instances of one service and owner come or go in one turn, they are reported together.
 TOLD_APART = 16

@@ -46,14 +46,12 @@ from gossamer.peers.state.subscribers import (
     Subscription,
 )
 
-from ._find_instance import check_stamp
-from ._own_changes import Notify
-from ._packed import Shown
-from ._record_builder import read_override, read_registration
-from ._remote_op_format import Manner
-from ._snapshots import Snapshot
 from ._statistics import registry_metrics
 from ._wiring import RegistryObjects, handle_event, run_due, update_reasons
+from .entries import Manner
+from .lookups import Shown, Snapshot
+from .ownership import Notify
+from .writes import check_stamp, read_override, read_registration
 
 if TYPE_CHECKING:
     from .backups import InstanceMerger

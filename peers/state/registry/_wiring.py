@@ -56,33 +56,38 @@ from gossamer.peers.state.records import (
     report_key,
 )
 
-from ._address_contests import AddressContests
 from ._change_notifier import ChangeNotifier, ServiceSubscribers
-from ._failing_marks import FailingMarks
-from ._find_instance import InstanceFinder
-from ._lease_expiry import LeaseExpiry
-from ._leases import ForwardedHeartbeats
-from ._loss_reports import LossReports
-from ._lost_services import LostServices
-from ._mass_loss import AcceptedLosses, PreservedInstances, SuspectedPartition
-from ._old_disk import OldDisk
-from ._overrides import Maintenances
-from ._own_changes import Notify
-from ._own_records import DefaultAddress, OwnRecords
-from ._permanent_placement import PermanentInstances
-from ._propagation_delays import PropagationDelays
-from ._provenance import Provenances
-from ._readiness import Readiness
-from ._reconcile import OwnRecordReconciler
-from ._recovery import InstanceRecovery
-from ._remote_op_queue import RemoteOpQueue
-from ._rivals import Rivals
-from ._self_preservation import SelfPreservation
-from ._source_states import Sources, SourceStates
 from ._statistics import HasCounters
-from ._tombstones import InstanceTombstones
-from ._view import RegistryView
-from ._write_api import InstanceActions
+from .entries import InstanceTombstones, Maintenances
+from .losses import (
+    AcceptedLosses,
+    LossReports,
+    LostServices,
+    PreservedInstances,
+    SelfPreservation,
+    SuspectedPartition,
+)
+from .ownership import (
+    AddressContests,
+    DefaultAddress,
+    FailingMarks,
+    ForwardedHeartbeats,
+    Notify,
+    OwnRecords,
+    Provenances,
+    Rivals,
+)
+from .upkeep import (
+    InstanceRecovery,
+    LeaseExpiry,
+    OldDisk,
+    OwnRecordReconciler,
+    PermanentInstances,
+    Sources,
+    SourceStates,
+)
+from .view import PropagationDelays, Readiness, RegistryView
+from .writes import InstanceActions, InstanceFinder, RemoteOpQueue
 
 
 class RegistryObjects:

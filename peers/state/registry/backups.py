@@ -28,10 +28,10 @@ from gossamer.peers.state.records import (
     whole_days,
 )
 
-from ._permanent_trial import on_trial
-from ._remote_op_format import RemoteOp, RemoteOpKind, decode_remote_op
 from ._wiring import RegistryObjects
-from ._write_api import with_owner
+from .entries import RemoteOp, RemoteOpKind, decode_remote_op
+from .ownership import on_trial
+from .writes import with_owner
 
 
 class StoredInstances(NamedTuple):

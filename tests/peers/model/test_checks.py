@@ -13,7 +13,7 @@ from gossamer.peers.model import (
     check_text,
 )
 from gossamer.peers.state.records._record_format import Record, decode_record, encode_instance
-from gossamer.peers.state.registry._record_builder import read_override, read_registration
+from gossamer.peers.state.registry.writes._record_builder import read_override, read_registration
 
 VALID: dict[str, Any] = {
     "service": "orders",

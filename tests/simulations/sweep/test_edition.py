@@ -13,7 +13,7 @@ from gossamer.simulations.sweep import edition
     [
         "gossip/_core.py",
         "gossip/membership/_prober.py",
-        "peers/state/registry/_conflict_resolution.py",
+        "peers/state/registry/entries/_conflict_resolution.py",
         "simulations/network/_fabric.py",
         "simulations/mesh/_peer.py",
         "simulations/faithful/_run.py",

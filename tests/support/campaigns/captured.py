@@ -20,7 +20,7 @@ from gossamer.gossip.messages import Packed
 from gossamer.peers.model import Override
 from gossamer.peers.state.records import instance_record_key, remote_op_record_key
 from gossamer.peers.state.records._record_format import Record, encode_record
-from gossamer.peers.state.registry._remote_op_format import (
+from gossamer.peers.state.registry.entries._remote_op_format import (
     RemoteOp,
     RemoteOpKind,
     encode_remote_op,

@@ -11,7 +11,7 @@ from virtual.written_keys import KEYS
 
 from gossamer.peers import Registration
 from gossamer.peers.state.assembly import PeerState
-from gossamer.peers.state.registry._record_reader import SLICE
+from gossamer.peers.state.registry.view._record_reader import SLICE
 from gossamer.simulations import (
     Duplication,
     Lag,

@@ -48,7 +48,7 @@ from gossamer.peers import NotFound, Registration
 from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.disk.memory import MemoryDirectory
 from gossamer.peers.state.registry import Outdated, OwnChange
-from gossamer.peers.state.registry._record_reader import SLICE
+from gossamer.peers.state.registry.view._record_reader import SLICE
 from gossamer.simulations import (
     Carrier,
     Kind as Transport,

@@ -10,7 +10,7 @@ from gossamer.peers import Registration
 from gossamer.peers.fronts.prometheus import _services
 from gossamer.peers.model import is_failure
 from gossamer.peers.runtime.peer import http_front
-from gossamer.peers.state.registry import _lost_services
+from gossamer.peers.state.registry.losses import _lost_services
 
 
 def lost(peer):

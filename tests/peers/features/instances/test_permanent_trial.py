@@ -99,7 +99,7 @@ async def test_it_is_down_when_four_have_failed_and_up_when_any_peer_reaches_it(
 
 async def test_the_failure_counts_if_nobody_takes_over(firewall, autojump_clock, monkeypatch):
     """As with peers of earlier versions."""
-    placement = "gossamer.peers.state.registry._permanent_placement"
+    placement = "gossamer.peers.state.registry.upkeep._permanent_placement"
     monkeypatch.setattr(f"{placement}.is_asked", lambda *_: False)
     async with open_town() as town:
         (one, two, _), _ = await start(town, 3)

@@ -7,7 +7,7 @@ import trio
 from trio.testing import MockClock
 
 from gossamer.peers import Lookup, Peer
-from gossamer.peers.state.registry._record_reader import SLICE
+from gossamer.peers.state.registry.view._record_reader import SLICE
 from gossamer.testing import MemoryMesh, memory_mesh
 
 MANY = 3 * SLICE

@@ -18,7 +18,7 @@ from gossamer.peers.fronts.xds import _listings
 from gossamer.peers.fronts.xds._resources import Resources
 from gossamer.peers.fronts.xds._virtual_hosts import HOSTS
 from gossamer.peers.model import RESTART_GRACE
-from gossamer.peers.state.registry import _lookup_index
+from gossamer.peers.state.registry.lookups import _lookup_index
 
 pytestmark = pytest.mark.extras
 

@@ -314,7 +314,7 @@ def test_an_edit_waits_for_the_records_of_its_owner(other_instances):
 
 
 def test_an_edit_ends_if_its_owner_never_returns(monkeypatch):
-    monkeypatch.setattr("gossamer.peers.state.registry._reconcile._AWAIT_OWNER", 120.0)
+    monkeypatch.setattr("gossamer.peers.state.registry.upkeep._reconcile._AWAIT_OWNER", 120.0)
     site = Partitioned()
     restart_editor_without_the_owners_records(site)
     editor = site.registries[site.c]

@@ -34,7 +34,7 @@ from gossamer.peers.state.records._extensions import (
     write_tail,
 )
 from gossamer.peers.state.records._record_format import Record, decode_record, encode_record
-from gossamer.peers.state.registry._remote_op_format import (
+from gossamer.peers.state.registry.entries._remote_op_format import (
     RemoteOp,
     RemoteOpKind,
     decode_remote_op,

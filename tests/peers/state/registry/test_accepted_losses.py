@@ -4,7 +4,7 @@ import pytest
 from virtual.instant_mesh import InstantMesh
 
 from gossamer.peers.model import Registration
-from gossamer.peers.state.registry._record_reader import SLICE
+from gossamer.peers.state.registry.view._record_reader import SLICE
 
 LOST = {"of-a", "of-b", "of-c"}
 ALL = LOST | {"of-d", "of-e"}

@@ -6,7 +6,7 @@ from virtual.registries import Registries
 from gossamer.gossip import PartChanged
 from gossamer.peers import Registration
 from gossamer.peers.state.registry import Registry
-from gossamer.peers.state.registry._record_reader import SLICE
+from gossamer.peers.state.registry.view._record_reader import SLICE
 from gossamer.simulations import Mesh, SimulatedPeer
 
 
@@ -145,7 +145,7 @@ def test_only_a_change_of_the_owner_is_shown_in_steps(
     is_maintenance: bool, steps: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Thousands of changes in one step would block the peer; changed records belong together."""
-    monkeypatch.setattr("gossamer.peers.state.registry._part_reader.SHOWN_SLICE", SLICE)
+    monkeypatch.setattr("gossamer.peers.state.registry.view._part_reader.SHOWN_SLICE", SLICE)
     reader = Reader(2 * SLICE + 1)
 
     def read() -> set[int]:

@@ -13,14 +13,14 @@ from gossamer.peers.state.records import (
     remote_op_record_key,
     report_key,
 )
-from gossamer.peers.state.registry._entry import Entry, Owner
-from gossamer.peers.state.registry._record_reader import RemoteOpRecords
-from gossamer.peers.state.registry._remote_op_format import (
+from gossamer.peers.state.registry.entries._entry import Entry, Owner
+from gossamer.peers.state.registry.entries._remote_op_format import (
     RemoteOp,
     RemoteOpKind,
     encode_remote_op,
     report_tail,
 )
+from gossamer.peers.state.registry.view._record_reader import RemoteOpRecords
 
 SUBJECT = ("orders", "one")
 DOWN = Override("DOWN", None, "x", None)

@@ -7,7 +7,7 @@ from hypothesis import given, settings, strategies as st
 from virtual.instant_mesh import UNIX, InstantMesh, InstantPeer
 
 from gossamer.peers.model import Conflict, Instance, NotFound, Registration
-from gossamer.peers.state.registry._view import RegistryView
+from gossamer.peers.state.registry.view._view import RegistryView
 
 
 def test_a_registration_is_seen_everywhere_and_so_is_its_end(mesh: InstantMesh) -> None:

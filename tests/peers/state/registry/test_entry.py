@@ -6,9 +6,15 @@ import pytest
 from gossamer.gossip import Member, Status
 from gossamer.peers.model import Override
 from gossamer.peers.state.records._record_format import Record
-from gossamer.peers.state.registry._conflict_resolution import shown_until
-from gossamer.peers.state.registry._entry import NO_DECISION, Decision, Entry, Owner, OwnerStatus
-from gossamer.peers.state.registry._remote_op_format import RemoteOp, RemoteOpKind
+from gossamer.peers.state.registry.entries._conflict_resolution import shown_until
+from gossamer.peers.state.registry.entries._entry import (
+    NO_DECISION,
+    Decision,
+    Entry,
+    Owner,
+    OwnerStatus,
+)
+from gossamer.peers.state.registry.entries._remote_op_format import RemoteOp, RemoteOpKind
 
 DOWN = Override("DOWN", None, "x", None)
 STARTING = Override("STARTING", None, "y", None)

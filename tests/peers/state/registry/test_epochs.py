@@ -3,7 +3,7 @@
 import pytest
 from virtual.registries import Registries
 
-from gossamer.peers.state.registry._record_reader import SLICE
+from gossamer.peers.state.registry.view._record_reader import SLICE
 from gossamer.simulations import Block, Loss, Mesh, SimulatedPeer
 
 # One update has room for a few records, and the log of a part for 64.

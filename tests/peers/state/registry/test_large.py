@@ -13,7 +13,7 @@ from gossamer.peers.state.records import (
     is_of_later_version,
     parse_key,
 )
-from gossamer.peers.state.registry import _earlier_peers, _write_api
+from gossamer.peers.state.registry.writes import _earlier_peers, _instance_actions
 
 SMALL = Registration(service="orders", id="one", address="10.1.0.1", port=80, ttl=30, source="http")
 LARGE = replace(SMALL, metadata={f"{n:0128}": "v" * 512 for n in range(64)})
@@ -152,7 +152,7 @@ def test_a_restarted_owner_resumes_it(wanted) -> None:
 
 @pytest.fixture
 def a_is_earlier(monkeypatch):
-    for module in (_earlier_peers, _write_api):
+    for module in (_earlier_peers, _instance_actions):
         monkeypatch.setattr(module, "shows_large", lambda _, name: name != "a")
 
 

@@ -6,7 +6,7 @@ from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import encode
 from gossamer.peers.state.records import RecordRefused
-from gossamer.peers.state.registry._remote_op_format import (
+from gossamer.peers.state.registry.entries._remote_op_format import (
     RemoteOp,
     RemoteOpKind,
     encode_remote_op,

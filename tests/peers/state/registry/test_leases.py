@@ -3,7 +3,7 @@ from math import inf
 from hypothesis import given, strategies as st
 
 from gossamer.peers.state.records import Deadlines
-from gossamer.peers.state.registry._leases import Leases
+from gossamer.peers.state.registry.ownership._leases import Leases
 
 ONE = ("orders", "one")
 TWO = ("orders", "two")

@@ -3,7 +3,7 @@
 from virtual.instant_mesh import InstantMesh
 
 from gossamer.peers.model import UNFILTERED, Lookup, Registration
-from gossamer.peers.state.registry._lookup_index import Spellings
+from gossamer.peers.state.registry.lookups._lookup_index import Spellings
 
 V2, CANARY = "v2", "canary"
 

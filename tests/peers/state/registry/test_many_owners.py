@@ -7,7 +7,7 @@ from virtual.cores import EPOCH, NOW, Bench, about
 from gossamer.gossip import Status
 from gossamer.peers.state.records import Record, encode_instance, instance_record_key
 from gossamer.peers.state.registry import Registry
-from gossamer.peers.state.registry._record_reader import SHOWN_SLICE, SLICE, TURN
+from gossamer.peers.state.registry.view._record_reader import SHOWN_SLICE, SLICE, TURN
 
 OWNERS, EACH = [f"m{number}" for number in range(20)], 40
 

@@ -14,8 +14,8 @@ from gossamer.peers import RegistryConfig
 from gossamer.peers.model import ConfigError, Override
 from gossamer.peers.state.records._record_format import Record, encode_record
 from gossamer.peers.state.registry import Registry
-from gossamer.peers.state.registry._entry import Entry
-from gossamer.peers.state.registry._remote_op_format import (
+from gossamer.peers.state.registry.entries._entry import Entry
+from gossamer.peers.state.registry.entries._remote_op_format import (
     RemoteOp,
     RemoteOpKind,
     encode_remote_op,

@@ -14,9 +14,9 @@ from virtual.planted import PlantedError, collecting
 
 from gossamer.peers.model import GossamerError, Instance, Lookup, NotFound, Registration
 from gossamer.peers.state.registry import Contested, InstanceChange, unpacked
-from gossamer.peers.state.registry._overrides import show
-from gossamer.peers.state.registry._packed import PackedRecords
-from gossamer.peers.state.registry._record_reader import SLICE
+from gossamer.peers.state.registry.entries._overrides import show
+from gossamer.peers.state.registry.lookups._packed import PackedRecords
+from gossamer.peers.state.registry.view._record_reader import SLICE
 
 _REGISTRY = "gossamer.peers.state.registry"
 
@@ -41,7 +41,7 @@ def pair() -> InstantMesh:
 
 
 def test_lists_and_counts_make_no_objects(pair: InstantMesh) -> None:
-    with patch(f"{_REGISTRY}._packed.show", side_effect=AssertionError) as shown:
+    with patch(f"{_REGISTRY}.lookups._packed.show", side_effect=AssertionError) as shown:
         _register(pair["a"], "billing", 2, status="DOWN")
         registry = pair["b"].registry
         found = [
@@ -55,7 +55,7 @@ def test_lists_and_counts_make_no_objects(pair: InstantMesh) -> None:
 
 def test_the_error_for_a_new_id_makes_no_objects(pair: InstantMesh) -> None:
     """Each new registration over HTTP raises and drops that error."""
-    with patch(f"{_REGISTRY}._packed.show") as shown, pytest.raises(NotFound, match="a0"):
+    with patch(f"{_REGISTRY}.lookups._packed.show") as shown, pytest.raises(NotFound, match="a0"):
         pair["b"].registry.get("orders", "new")
     assert not shown.called
 
@@ -102,7 +102,7 @@ def test_threads_that_look_up_first_together_get_the_same_answer(pair: InstantMe
         return show(*values)
 
     met: list[None] = []
-    with patch(f"{_REGISTRY}._packed.show", meet), ThreadPoolExecutor(2) as threads:
+    with patch(f"{_REGISTRY}.lookups._packed.show", meet), ThreadPoolExecutor(2) as threads:
         one, other = threads.map(registry.lookup, ["orders"] * 2)
     assert one is other is registry.lookup("orders")
     assert len(one) == 3
@@ -164,7 +164,7 @@ def test_an_instance_that_cannot_be_unpacked_costs_only_itself() -> None:
     _register(mesh["a"], "orders", 3)
     registry = mesh["b"].registry
     with (
-        patch(f"{_REGISTRY}._packed.show", fail),
+        patch(f"{_REGISTRY}.lookups._packed.show", fail),
         patch(f"{_REGISTRY}._instance_chooser.show", fail),
     ):
         first = registry.lookup("orders")

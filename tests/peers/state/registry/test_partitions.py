@@ -5,7 +5,7 @@ from virtual.instant_mesh import InstantMesh
 
 from gossamer.gossip import MemberForgotten
 from gossamer.peers.model import RegistryConfig
-from gossamer.peers.state.registry._mass_loss import SuspectedPartition
+from gossamer.peers.state.registry.losses._mass_loss import SuspectedPartition
 
 CONFIG = RegistryConfig(preserve_for=60)
 # In seconds. Members are declared dead within a minute, and then preserved for another one.

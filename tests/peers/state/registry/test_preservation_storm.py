@@ -3,7 +3,7 @@ import random
 import pytest
 
 from gossamer.peers.model import RegistryConfig
-from gossamer.peers.state.registry._self_preservation import SelfPreservation
+from gossamer.peers.state.registry.losses._self_preservation import SelfPreservation
 
 
 def step(preservation: SelfPreservation, kind: float, name: str, now: float) -> None:

@@ -13,15 +13,15 @@ from gossamer.gossip.util._record_quarantine import SET_ASIDE_LIMIT
 from gossamer.peers.model import Instance, Registration
 from gossamer.peers.state.records._record_format import Record, decode_record
 from gossamer.peers.state.registry._change_notifier import ChangeNotifier
-from gossamer.peers.state.registry._entry import Owner
-from gossamer.peers.state.registry._lease_expiry import LeaseExpiry
-from gossamer.peers.state.registry._lookup_index import LookupIndex
-from gossamer.peers.state.registry._mass_loss import SuspectedPartition
-from gossamer.peers.state.registry._overrides import show
-from gossamer.peers.state.registry._part_reader import PartReader
-from gossamer.peers.state.registry._reconcile import OwnRecordReconciler
-from gossamer.peers.state.registry._record_reader import SLICE
-from gossamer.peers.state.registry._self_preservation import SelfPreservation
+from gossamer.peers.state.registry.entries._entry import Owner
+from gossamer.peers.state.registry.entries._overrides import show
+from gossamer.peers.state.registry.lookups._lookup_index import LookupIndex
+from gossamer.peers.state.registry.losses._mass_loss import SuspectedPartition
+from gossamer.peers.state.registry.losses._self_preservation import SelfPreservation
+from gossamer.peers.state.registry.upkeep._lease_expiry import LeaseExpiry
+from gossamer.peers.state.registry.upkeep._reconcile import OwnRecordReconciler
+from gossamer.peers.state.registry.view._part_reader import PartReader
+from gossamer.peers.state.registry.view._record_reader import SLICE
 
 Step = Callable[[InstantMesh], object]
 
@@ -125,7 +125,7 @@ def _codes(mesh: InstantMesh, service: str) -> list[str]:
 def _publish(mesh: InstantMesh, service: str, id: str, port: int) -> None:
     """Register an instance at a peer. The other peers fail on the port `BAD`."""
     mesh["a"].registry.register(Registration(service=service, id=id, port=port), mesh.now)
-    with patch("gossamer.peers.state.registry._record_reader.decode_record", _decode):
+    with patch("gossamer.peers.state.registry.view._record_reader.decode_record", _decode):
         mesh.spread()
 
 
@@ -195,7 +195,7 @@ def test_many_records_that_come_at_once_are_shown_but_for_one() -> None:
         wanted = Registration(service="orders", id=str(number), port=port)
         mesh["a"].registry.register(wanted, mesh.now)
     with (
-        patch("gossamer.peers.state.registry._record_reader.decode_record", _decode),
+        patch("gossamer.peers.state.registry.view._record_reader.decode_record", _decode),
         patch.object(LookupIndex, "show_all", side_effect=PlantedError("planted")),
     ):
         mesh.run(1)
@@ -331,7 +331,7 @@ def test_a_restart_loses_only_the_record_that_fails() -> None:
     mesh["a"].register("bad", port=BAD, ttl=60)
     mesh["a"].register("good", ttl=60)
     mesh.kill("a")
-    with patch("gossamer.peers.state.registry._recovery.decode_record", _decode):
+    with patch("gossamer.peers.state.registry.upkeep._recovery.decode_record", _decode):
         mesh.start("a")
     assert [each.key for each in told] == ["i\norders\nbad"]
     assert mesh["a"].ids() == mesh["b"].ids() == ["good"]
@@ -350,7 +350,7 @@ def test_an_instance_that_fails_after_its_owner_died_hides_no_other() -> None:
             raise PlantedError("planted")
         return show(subject, *rest)
 
-    with patch("gossamer.peers.state.registry._instance_chooser.show", fail):
+    with patch("gossamer.peers.state.registry.view._instance_chooser.show", fail):
         mesh.run(20)
     assert [(each.id, each.verified) for each in mesh["b"].registry.lookup("orders")] == [
         ("good", False)

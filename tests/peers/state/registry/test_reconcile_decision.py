@@ -6,10 +6,8 @@ import pytest
 
 from gossamer.gossip import STAMP_LIMIT
 from gossamer.peers.state.records import Record
-from gossamer.peers.state.registry._entry import Decision
-from gossamer.peers.state.registry._provenance import Provenance, Provenances
-from gossamer.peers.state.registry._reconcile_decision import Action, Facts, decide
-from gossamer.peers.state.registry._remote_op_format import (
+from gossamer.peers.state.registry.entries._entry import Decision
+from gossamer.peers.state.registry.entries._remote_op_format import (
     RemoteOp,
     RemoteOpKind,
     decode_remote_op,
@@ -17,6 +15,8 @@ from gossamer.peers.state.registry._remote_op_format import (
     expiry_tail,
     removal_tail,
 )
+from gossamer.peers.state.registry.ownership._provenance import Provenance, Provenances
+from gossamer.peers.state.registry.upkeep._reconcile_decision import Action, Facts, decide
 
 LEASED = Record(10, "UP", "10.0.0.5", 80, (), (), 1, None, 30_000, 1, 1, None, 0)
 PLAIN = replace(LEASED, ttl_ms=None)

@@ -7,14 +7,14 @@ from math import inf
 import pytest
 
 from gossamer.peers.state.records import Record, held_from, write_tail
-from gossamer.peers.state.registry._conflict_resolution import (
+from gossamer.peers.state.registry.entries._conflict_resolution import (
     Exclusion,
     Remembered,
     exclusion,
     resolve,
 )
-from gossamer.peers.state.registry._entry import Entry, Owner, OwnerStatus
-from gossamer.peers.state.registry._remote_op_format import RemoteOp, RemoteOpKind
+from gossamer.peers.state.registry.entries._entry import Entry, Owner, OwnerStatus
+from gossamer.peers.state.registry.entries._remote_op_format import RemoteOp, RemoteOpKind
 
 PLAIN = Record(10, "UP", "10.0.0.5", 80, (), (), 1, None, None, 1, 1, None, 0)
 LEASED = replace(PLAIN, ttl_ms=30_000)

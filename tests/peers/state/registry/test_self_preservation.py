@@ -1,7 +1,7 @@
 import pytest
 
 from gossamer.peers.model import RegistryConfig
-from gossamer.peers.state.registry._self_preservation import SelfPreservation
+from gossamer.peers.state.registry.losses._self_preservation import SelfPreservation
 
 
 def make(size: int, **changes: float) -> SelfPreservation:

@@ -236,7 +236,9 @@ def test_no_tie_is_broken_with_the_standby_of_a_later_registration(mesh, monkeyp
     register(mesh, "c", "v1", ttl=60)
     stamp = mesh["c"].registry.get(*INSTANCE).stamp
     monkeypatch.setattr("gossamer.peers.state.records.Stamps.next", lambda _, known, now: known)
-    monkeypatch.setattr("gossamer.peers.state.registry._reconcile.should_copy", lambda *_: False)
+    monkeypatch.setattr(
+        "gossamer.peers.state.registry.upkeep._reconcile.should_copy", lambda *_: False
+    )
     register(mesh, "b", "v2", ttl=60)
     assert mesh["c"].registry.get(*INSTANCE, "c").stamp == stamp
 

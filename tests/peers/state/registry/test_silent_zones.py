@@ -6,7 +6,7 @@ from trio.testing import MockClock
 from virtual.whole_peers import alive, ids, open_town, status, until
 
 from gossamer.peers.model import RegistryConfig
-from gossamer.peers.state.registry._self_preservation import SelfPreservation
+from gossamer.peers.state.registry.losses._self_preservation import SelfPreservation
 
 CONFIG = RegistryConfig()
 EDGE = ["edge-1", "edge-2", "edge-3"]

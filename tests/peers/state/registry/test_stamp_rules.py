@@ -11,9 +11,9 @@ import pytest
 from gossamer.gossip import STAMP_LIMIT
 from gossamer.peers.model import Override
 from gossamer.peers.state.records import Record, _stamps as stamps
-from gossamer.peers.state.registry._entry import Entry
-from gossamer.peers.state.registry._remote_op_format import RemoteOp, RemoteOpKind
-from gossamer.peers.state.registry._tombstones import Tombstone
+from gossamer.peers.state.registry.entries._entry import Entry
+from gossamer.peers.state.registry.entries._remote_op_format import RemoteOp, RemoteOpKind
+from gossamer.peers.state.registry.entries._tombstones import Tombstone
 
 SEEN = 100
 

@@ -1,0 +1,23 @@
+"""What happens when many peers, or the last instance of a service, are lost?
+
+- `SelfPreservation` decides which dead owners keep their instances in lookups, because so many went
+  missing together that the network may be at fault. `PreservedInstances` counts these instances.
+- `SuspectedPartition` gives the reason `loss` while this peer may be the one that is cut off.
+  `AcceptedLosses` replicates an operator's decision that ends both.
+- `LostServices` knows which services ended although nobody asked for that, for alerts.
+  `LossReports` makes all peers agree on them.
+
+    _self_preservation  when a mass loss begins and ends
+    _mass_loss          the suspected partition, accepted losses, and the preserved instances
+    _lost_services      the last ending of each service, and whether it is a loss
+    _loss_reports       exchanges these endings after restarts and partitions
+"""
+
+from ._loss_reports import LossReports as LossReports
+from ._lost_services import LostServices as LostServices
+from ._mass_loss import (
+    AcceptedLosses as AcceptedLosses,
+    PreservedInstances as PreservedInstances,
+    SuspectedPartition as SuspectedPartition,
+)
+from ._self_preservation import SelfPreservation as SelfPreservation

@@ -1,0 +1,403 @@
+"""The queue of remote ops: this peer keeps its changes for other owners until they adopt them.
+
+This is like Dynamo's hinted handoff, but all peers see a remote op, and apply it at once.
+Metrics call it an intervention.
+
+A remote op is done when two conditions hold.
+First, its owner has had a chance to adopt it: this peer has the part of an owner that is alive or
+has left, or the owner began a later life.
+Second, no record of the instance that this peer sees is older than the remote op.
+This peer keeps a remote op for ten seconds after it is done, because its end may reach another
+peer before the change that made it unnecessary.
+This peer drops a remote op that is not done after two days (`override_kept_for`).
+The time is that long because an owner may seem dead or unknown only as a result of a partition.
+When the partition heals, that owner must not revive an instance that was deregistered meanwhile.
+
+Peers keep the part of a writer that is gone for only an hour. So another peer copies the pending
+remote ops into its own part, with their stamps and their age.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from itertools import chain
+
+from gossamer.gossip import RecordTooLarge, Status
+from gossamer.peers.model import Override, RegistryConfig
+from gossamer.peers.state.records import (
+    Deadlines,
+    InstanceKey,
+    RecordRefused,
+    RecordUnknown,
+    Replication,
+    Succession,
+    corrected_moment,
+    corrected_stamp,
+    family_of,
+    has_short_names,
+    parse_key,
+    with_names,
+)
+from gossamer.peers.state.registry.entries import (
+    NO_DECISION,
+    Entry,
+    RemoteOp,
+    RemoteOpKind,
+    corrected_override,
+    decode_remote_op,
+    encode_remote_op,
+)
+from gossamer.peers.state.registry.view import RegistryView
+
+# In seconds. A lost change waits less than this for anti-entropy.
+_SETTLE = 10.0
+# In seconds after a writer has gone: when the first peer in the succession copies its remote ops.
+_INHERIT_AFTER = 5.0
+# In seconds, after there was no room for a departed writer's remote ops.
+_RETRY_INHERIT = 60.0
+_DAY_MS = 24 * 3600 * 1000
+
+
+class RemoteOpQueue:
+    """This peer's own remote ops of one family: at most one for each instance, oldest first.
+
+    `key_of` returns the record key of an instance's remote op.
+    """
+
+    def __init__(
+        self,
+        mesh: Replication,
+        view: RegistryView,
+        key_of: Callable[[InstanceKey], str],
+        *,
+        config: RegistryConfig,
+    ) -> None:
+        self._mesh = mesh
+        self._view = view
+        self._key_of = key_of
+        self._config = config
+        self._written: dict[InstanceKey, RemoteOp] = {}
+        self._targets: dict[str, dict[InstanceKey, None]] = {}
+        self._settling: dict[InstanceKey, None] = {}
+        self._kept_until: dict[InstanceKey, float] = {}
+        self._ends: Deadlines[InstanceKey] = Deadlines()
+        # The stamps of the remote ops that were written in an earlier life.
+        self._resumed: dict[InstanceKey, int] = {}
+        self._family = family_of(key_of(("", "")))
+        self._gone_writers: Deadlines[str] = Deadlines()
+        # Those that left remote ops, until it is this peer's turn; only these cost a ranking.
+        self._turns: Deadlines[str] = Deadlines()
+        self._succession = Succession(mesh)
+        self.dropped = 0
+
+    def __len__(self) -> int:
+        return len(self._written)
+
+    @property
+    def deadline(self) -> float:
+        """The time at which `expire` must be called next."""
+        return min(self._ends.next, self._gone_writers.next, self._turns.next)
+
+    def write(
+        self,
+        subject: InstanceKey,
+        kind: RemoteOpKind,
+        stamp: int,
+        override: Override | None,
+        owner: str,
+        now: float,
+        tail: bytes = b"",
+    ) -> None:
+        """Write a remote op for `owner` to adopt, unless it `_would_lose_decision`.
+
+        Raises `RecordTooLarge`; then nothing has changed.
+        """
+        known = self._view.owner(owner)
+        epoch = 0 if known is None else known.epoch
+        remote_op = RemoteOp(stamp, kind, owner, epoch, override, self._mesh.clock.time(now), tail)
+        if not self._would_lose_decision(subject, remote_op):
+            self._write(subject, remote_op, now)
+
+    def resume(
+        self, subject: InstanceKey, value: bytes, now: float, *, extra_days: int = 0
+    ) -> None:
+        """Write a remote op of an earlier life again, unless there is a later one.
+
+        Raises `RecordRefused` or `RecordUnknown` if it cannot be read, and `RecordTooLarge`.
+        """
+        remote_op = decode_remote_op(value)
+        remote_op = replace(remote_op, written_ms=remote_op.written_ms + extra_days * _DAY_MS)
+        known = self._written.get(subject)
+        is_later = known is None or known.stamp < remote_op.stamp
+        if is_later and not self._would_lose_decision(subject, remote_op):
+            age = (self._mesh.clock.time(now) - remote_op.written_ms) / 1000
+            self._write(subject, remote_op, now, age=max(age, 0.0))
+            self._resumed[subject] = remote_op.stamp
+
+    def forget_resumed(self, now: float) -> None:
+        """Drop the remote ops of an earlier life."""
+        for subject, stamp in list(self._resumed.items()):
+            if self._written[subject].stamp == stamp:
+                self._drop(subject, now)
+
+    def correct(self, ms: int, now: float) -> None:
+        """Move the times of all remote ops by `ms`, after a correction of the clock.
+
+        The remote ops of an earlier life have the mesh's time already.
+        """
+        for subject, written in list(self._written.items()):
+            if written.stamp == self._resumed.get(subject):
+                continue
+            with suppress(RecordTooLarge):  # it keeps its old times
+                self._replace(subject, corrected_remote_op(written, ms), now)
+
+    def end_drains(self, subjects: Iterable[InstanceKey] | None, now: float) -> None:
+        """End the grace periods of this peer's removals of these instances, or of all."""
+        for subject in list(self._written if subjects is None else subjects):
+            if (removal := self._written.get(subject)) is not None and removal.manner.drain_ms:
+                tail = removal.manner._replace(drain_ms=0).tail(removal.place)
+                self._replace(subject, replace(removal, tail=tail), now)
+
+    def review(self, owner: str, now: float) -> None:
+        """Check the remote ops for an owner again, because the owner's state changed."""
+        if owner == self._mesh.name:
+            return  # it adopts them at once; `instance_changed` checks each instance that changes
+        for subject in self._targets.get(owner, ()):
+            self._check_adoption(subject, now)
+        writer = self._view.owner(owner)
+        if writer is None or (self._view.is_here(owner) and not writer.dropped_ops):
+            self._gone_writers.discard(owner)
+            self._turns.discard(owner)
+        elif owner not in self._gone_writers and owner not in self._turns:
+            self._gone_writers.set(owner, now + _INHERIT_AFTER)
+
+    def instance_changed(self, subject: InstanceKey, now: float) -> None:
+        """Check the remote op for an instance again, because the instance changed."""
+        written = self._written.get(subject)
+        if written is not None and written.kind is RemoteOpKind.STATUS:
+            self._review_override(subject, written, now)
+        if subject in self._written:
+            self._check_adoption(subject, now)
+
+    def expire(self, now: float) -> None:
+        """Drop the remote ops that were done long enough ago, or have become too old."""
+        while self._ends.next <= now:
+            self._end(self._ends.pop(), now)
+        for writer in self._gone_writers.pop_due(now):
+            gone = self._view.owner(writer)
+            keys = () if gone is None else chain(gone.values, gone.dropped_ops or ())
+            if self._family in map(family_of, keys):
+                self._turns.set(writer, now + self._succession.delay([writer], now))
+        for writer in self._turns.pop_due(now):
+            self._inherit(writer, now)
+
+    def _review_override(self, subject: InstanceKey, status: RemoteOp, now: float) -> None:
+        """End an override that has expired, or was adopted and then replaced.
+
+        The record with the later decision may end first, and the override must not return then.
+        """
+        entry = self._view.entry(subject)
+        latest = NO_DECISION if entry is None else entry.decision()
+        is_replaced = latest.stamp > status.stamp and self._is_done(subject, status)
+        if is_replaced and latest.override is not None:
+            # Clearing it would put the instance into service at peers that lack the later one.
+            self._drop(subject, now)
+        elif is_replaced or self._view.is_over(subject, status.stamp, now):
+            # Peers that receive it from now on only need to clear the override.
+            self._replace(subject, replace(status, kind=RemoteOpKind.CLEAR, override=None), now)
+        else:
+            self._follow_later_decision(subject, status, now)
+
+    def _follow_later_decision(self, subject: InstanceKey, status: RemoteOp, now: float) -> None:
+        """Replace a pending override with a later decision that a live owner has published.
+
+        The remote op may wait for a dead owner, and outlive every record with that decision.
+        Merely clearing it would put the instance into service at an owner that returns.
+        """
+        entry = self._view.entry(subject)
+        if entry is None or (latest := entry.decision()).stamp <= status.stamp:
+            return
+        if not any(
+            record.override_stamp == latest.stamp and self._view.is_here(owner)
+            for owner, record in entry.records.items()
+        ):
+            return
+        kind = RemoteOpKind.for_override(latest.override)
+        updated = replace(status, kind=kind, stamp=latest.stamp, override=latest.override)
+        with suppress(RecordTooLarge):  # the next change of the instance retries it
+            self._replace(subject, updated, now)
+            if subject in self._resumed:
+                self._resumed[subject] = latest.stamp
+
+    def _inherit(self, writer: str, now: float) -> None:
+        """Copy the pending remote ops of a writer that is gone, as far as there is room."""
+        for subject, value in self._orphans(writer, now):
+            if len(self) < self._config.overrides:
+                with suppress(RecordTooLarge):
+                    self.resume(subject, value, now)
+        if self.awaits_handover(writer, now):
+            self._gone_writers.set(writer, now + _RETRY_INHERIT)
+        elif (gone := self._view.owner(writer)) is not None and gone.dropped_ops:
+            dropped = gone.dropped_ops.items()
+            gone.dropped_ops = {key: op for key, op in dropped if family_of(key) != self._family}
+
+    def awaits_handover(self, writer: str, now: float) -> bool:
+        """Whether a departed writer has a pending remote op that no live peer holds."""
+        return any(self._orphans(writer, now))
+
+    def _orphans(self, writer: str, now: float) -> Iterator[tuple[InstanceKey, bytes]]:
+        gone = self._view.owner(writer)
+        if gone is None:
+            return
+        for key, (subject, remote_op) in list((gone.dropped_ops or {}).items()):
+            if family_of(key) == self._family and self._is_orphan(subject, remote_op, now):
+                yield subject, encode_remote_op(remote_op)
+        for key, value in list(gone.values.items()):
+            if family_of(key) == self._family:
+                with suppress(RecordRefused, RecordUnknown):
+                    subject = parse_key(key, value)
+                    if self._is_orphan(subject, decode_remote_op(value), now):
+                        yield subject, value
+
+    def _is_orphan(self, subject: InstanceKey, remote_op: RemoteOp, now: float) -> bool:
+        """Whether a remote op is pending, and no peer that is here has it or a later one."""
+        entry = self._view.entry(subject)
+        age = (self._mesh.clock.time(now) - remote_op.written_ms) / 1000
+        if entry is None or age >= self._config.override_kept_for:
+            return False
+        rivals = entry.reports if remote_op.report else entry.remote_ops
+        if any(
+            each.stamp >= remote_op.stamp and self._view.is_here(name)
+            for name, each in rivals.items()
+        ):
+            return False
+        is_unknown = self._view.owner(remote_op.owner) is None
+        return _is_awaited(entry, remote_op) or (is_unknown and not self._could_adopt(remote_op))
+
+    def _write(
+        self, subject: InstanceKey, remote_op: RemoteOp, now: float, *, age: float = 0.0
+    ) -> None:
+        key = self._key_of(subject)
+        self._mesh.publish(key, _encode(subject, remote_op), now)
+        # The old one is removed first, so that the new one comes last in the order of age.
+        self._forget(subject)
+        self._written[subject] = remote_op
+        self._kept_until[subject] = now + self._config.override_kept_for - age
+        self._targets.setdefault(remote_op.owner, {})[subject] = None
+        self._read(key, now)
+        if len(self._written) > self._config.overrides:
+            self.dropped += 1
+            self._drop(next(iter(self._settling or self._written)), now)
+
+    def _would_lose_decision(self, subject: InstanceKey, removal: RemoteOp) -> bool:
+        """Whether a removal of outdated records would replace the only copy of an override.
+
+        Such a removal is expendable: leases expire, and `OwnerReminders` repeats deregistrations.
+        """
+        pending, entry = self._written.get(subject), self._view.entry(subject)
+        if pending is None or entry is None:
+            return False
+        if pending.kind is RemoteOpKind.REMOVE or removal.kind is not RemoteOpKind.REMOVE:
+            return False
+        if not removal.is_expiry and removal.stamp >= pending.stamp:
+            return False  # a later deregistration
+        survivors = [
+            record
+            for owner, record in entry.records.items()
+            if owner != self._mesh.name and not removal.ends(record) and not entry.has_ended(record)
+        ]
+        return bool(survivors) and all(
+            record.override_stamp < pending.stamp for record in survivors
+        )
+
+    def _check_adoption(self, subject: InstanceKey, now: float) -> None:
+        remote_op = self._written[subject]
+        if self._is_done(subject, remote_op):
+            if subject not in self._settling:
+                self._settling[subject] = None
+                self._ends.set(subject, now + _SETTLE)
+        else:
+            self._settling.pop(subject, None)
+            self._ends.set(subject, max(self._kept_until[subject], now + _SETTLE))
+
+    def _end(self, subject: InstanceKey, now: float) -> None:
+        remote_op = self._written[subject]
+        done = self._is_done(subject, remote_op)
+        if (done and subject in self._settling) or self._kept_until[subject] <= now:
+            self._drop(subject, now)
+        else:
+            self._settling.pop(subject, None)
+            self._check_adoption(subject, now)
+
+    def _replace(self, subject: InstanceKey, remote_op: RemoteOp, now: float) -> None:
+        key = self._key_of(subject)
+        self._mesh.publish(key, _encode(subject, remote_op), now)
+        self._written[subject] = remote_op
+        self._read(key, now)
+
+    def _drop(self, subject: InstanceKey, now: float) -> None:
+        self._forget(subject)
+        self._mesh.withdraw(self._key_of(subject), now)
+        self._read(self._key_of(subject), now)
+
+    def _forget(self, subject: InstanceKey) -> None:
+        remote_op = self._written.pop(subject, None)
+        if remote_op is not None:
+            targets = self._targets[remote_op.owner]
+            del targets[subject], self._kept_until[subject]
+            if not targets:
+                del self._targets[remote_op.owner]
+        self._settling.pop(subject, None)
+        self._resumed.pop(subject, None)
+        self._ends.discard(subject)
+
+    def _is_done(self, subject: InstanceKey, remote_op: RemoteOp) -> bool:
+        entry = self._view.entry(subject)
+        waiting = entry is not None and _is_awaited(entry, remote_op)
+        return not waiting and self._could_adopt(remote_op)
+
+    def _could_adopt(self, remote_op: RemoteOp) -> bool:
+        name, epoch = remote_op.owner, remote_op.owner_epoch
+        member = self._mesh.members.get(name)
+        if name == self._mesh.name:
+            return True
+        if member is None or member.epoch < epoch:
+            return False
+        if member.epoch > epoch:
+            return True
+        # A part that is not here may contain the old record, and may return from the owner's disk.
+        owner = self._view.owner(name)
+        return member.status is not Status.DEAD and owner is not None and owner.epoch >= epoch
+
+    def _read(self, key: str, now: float) -> None:
+        self._view.reader.read_own((key,), now)
+
+
+def _encode(subject: InstanceKey, remote_op: RemoteOp) -> bytes:
+    data = encode_remote_op(remote_op)
+    return data if has_short_names(subject) else with_names(subject, data)
+
+
+def _is_awaited(entry: Entry, remote_op: RemoteOp) -> bool:
+    """Whether there is a record that should adopt a remote op, and has not done so."""
+    stamp, records = remote_op.stamp, entry.records.values()
+    match remote_op.kind:
+        case RemoteOpKind.REMOVE:
+            return any(map(remote_op.ends, records))
+        case RemoteOpKind.REPORT:
+            return any(
+                record.report_stamp < stamp and entry.concerns(remote_op, record.place)
+                for record in records
+            )
+        case RemoteOpKind.STATUS | RemoteOpKind.CLEAR:
+            return any(record.override_stamp < stamp for record in records)
+
+
+def corrected_remote_op(remote_op: RemoteOp, ms: int) -> RemoteOp:
+    """Return a remote op with its times moved by `ms`, after a correction of the clock."""
+    return replace(
+        remote_op,
+        stamp=corrected_stamp(remote_op.stamp, ms),
+        override=corrected_override(remote_op.override, ms),
+        written_ms=corrected_moment(remote_op.written_ms, ms),
+    )

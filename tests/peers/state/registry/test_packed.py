@@ -165,7 +165,7 @@ def test_an_instance_that_cannot_be_unpacked_costs_only_itself() -> None:
     registry = mesh["b"].registry
     with (
         patch(f"{_REGISTRY}.lookups._packed.show", fail),
-        patch(f"{_REGISTRY}._instance_chooser.show", fail),
+        patch(f"{_REGISTRY}.view._instance_chooser.show", fail),
     ):
         first = registry.lookup("orders")
         registry.handle_all((), mesh.now)

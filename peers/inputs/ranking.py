@@ -8,11 +8,11 @@
 Within each tier, instances of weight 0 come last. Calls go to the best rank that has an instance;
 region, zone and distance only decide among equals.
 
-Callers that do not learn from their calls, such as those of DNS, follow the half-weight rule: if
-the unmarked instances hold under half of the weight, failing ones fill the gap. Otherwise the few
-that are left could break under the load. If most of the unmarked weight fails most of its requests
-too, the requests are at fault and marks only shift load, so all instances that were marked for
-failed requests serve. `serving_tiers` and `serving_ranks` apply these rules.
+All callers follow the half-weight rule: if the unmarked instances hold under half of the weight,
+failing ones fill the gap. Otherwise the few that are left could break under the load. If most of
+the unmarked weight fails most of its requests too, the requests are at fault and marks only shift
+load, so all instances that were marked for failed requests serve. `serving_tiers` and
+`serving_ranks` apply these rules.
 
 It is below the model, so that commands can rank JSON documents and still start quickly.
 """
@@ -110,7 +110,7 @@ def serving_ranks(instances: Sequence[Weighted]) -> list[int]:
 
 
 def keep_serving(items: Sequence[_T], instance_of: Callable[[_T], Weighted]) -> list[_T]:
-    """Return the items that get the calls of a caller that does not learn, in their order."""
+    """Return the items that get calls under the half-weight rule, in their order."""
     return _keep_lowest(items, serving_ranks([instance_of(item) for item in items]))
 
 

@@ -3,8 +3,8 @@
 A call gets its instance in these steps:
 
 1. Only instances that are routed, and that the filter selects, are candidates.
-2. Ejected ones are left out (`_ejection.py`), and of the others the best rank stays. If ejections
-   have emptied the best rank, the regions of the failover rule compete with the next one.
+2. Ejected ones are left out (`_ejection.py`), and the others are ranked as for DNS (`ranking.py`).
+   If ejections have emptied the best rank, the failover rule's regions compete with the next one.
    If all are ejected, they all count as if none were ejected or marked as failing.
    Timeouts of callers that may be less patient only choose among those that stay.
 3. A canary gets its share of the calls, and in each version the caller's own zone comes first.
@@ -22,7 +22,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from gossamer.gossip import frozen
-from gossamer.peers.inputs.ranking import ABSENT, keep_best, rank_of
+from gossamer.peers.inputs.ranking import ABSENT, keep_best, keep_serving, rank_of
 from gossamer.peers.model import (
     UNFILTERED,
     Canary,
@@ -103,6 +103,10 @@ def by_region(found: Lookup, failover: tuple[str, ...]) -> list[Lookup]:
         regions.setdefault(each.region, []).append(each)
     answers = [Lookup(found.service, regions[name]) for name in regions_of_rule(found, failover)]
     return sorted(answers, key=best_rank)
+
+
+def _instance(target: Target) -> Instance:
+    return target.instance
 
 
 def _rank(target: Target) -> int:
@@ -362,7 +366,7 @@ class Pool:
         if not available:
             for judge in judges:
                 judge.retry_soon([target for targets in regions for target in targets], now)
-        best = keep_best(available, _rank) or keep_best(local, _rank_without_mark)
+        best = keep_serving(available, _instance) or keep_best(local, _rank_without_mark)
         best = _unblocked(best, now, judges) or best
         if warm_up(best, now, rules.slow_start):
             changes.append(now + rules.slow_start / _STEPS)

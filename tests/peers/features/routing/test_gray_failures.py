@@ -301,18 +301,12 @@ async def test_all_callers_leave_failing_instances_but_keep_half_of_the_weight(a
             all_go_to(await mark(0, tentative=True), *owners[1:])
             await mark(1, requests="most")
             all_go_to(await mark(2, requests="most"), *owners[1:])
-            now = await mark(0, tentative=True, requests="all")
-            assert now.pop("balancer") == set(map(ip, owners[1:]))
-            all_go_to(now, *owners)
+            all_go_to(await mark(0, tentative=True, requests="all"), *owners)
             marked = [instance.failing_requests for instance in abroad.lookup("db", region="eu")]
             assert marked == ["most", "most", "all"]
             owners[2].clear_failing("db", "2")
-            now = await mark(1, tentative=True)
-            assert now.pop("balancer") == {ip(owners[2])}
-            all_go_to(now, owners[0], owners[2])
-            now = await mark(2, tentative=True)
-            del now["balancer"]
-            all_go_to(now, *owners)
+            all_go_to(await mark(1, tentative=True), owners[0], owners[2])
+            all_go_to(await mark(2, tentative=True), *owners)
 
             for number in range(3):
                 now = await mark(number)

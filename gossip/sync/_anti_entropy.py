@@ -8,6 +8,7 @@ If it differs from this peer's digest, and this peer's digest has not changed fo
 the two has missed a rumor, and this peer exchanges its state with the sender.
 After a member returned, and at a newcomer, digests are also compared outside of probes, and
 so are those of members that differed (_rechecks.py).
+After a partition, a peer does not wait for a quiet digest (_mass_return.py).
 In metrics, such an exchange has the purpose `repair`.
 """
 
@@ -21,6 +22,7 @@ from gossamer.gossip.replication import Replicas
 from gossamer.gossip.state import Address, Member, Status
 from gossamer.gossip.util import BoundedMap
 
+from ._mass_return import MASS_RETURN_PACE, MassReturn
 from ._open_exchanges import Exchanges
 from ._push_pull import SyncExchange
 from ._rechecks import Rechecks
@@ -141,6 +143,7 @@ class AntiEntropy(Component):
         self._exchanges = exchanges
         self._contacts = contacts
         self._rechecks = Rechecks(context, ask=lambda row: contacts.contact(row, []))
+        self._mass_return = MassReturn(context, self.compare_with_random_member)
         self._patient_since = now
         self._patient_with_far_since = now
         self._next_sync_at = now
@@ -229,8 +232,7 @@ class AntiEntropy(Component):
                 self._broadcaster.quench(self._agreed[0] - travelled)
             return
         self._counters.add("roots_different")
-        settle = self._config.settle
-        quiet = now - self._digest.changed_at >= settle
+        quiet = now - self._digest.changed_at >= self._config.settle
         if self._comparisons and now < self._comparing_until:
             self._comparisons = _COMPARISONS
             if not quiet:
@@ -240,9 +242,17 @@ class AntiEntropy(Component):
             if row.differences == _LASTING:
                 row.digest, row.agrees = digest, False
             self._rechecks.differed(row, digest, now)
+        self._sync_if_due(row, now, quiet=quiet, far=far)
+
+    def _sync_if_due(self, row: Member, now: float, *, quiet: bool, far: bool) -> None:
+        """Sync with a member whose digest differs, unless rumors may still close the gap."""
+        settle = self._config.settle
         overdue = now - self._patient_since >= _UNSETTLED * settle
         if far and now - self._patient_with_far_since >= _UNSETTLED * settle:
             overdue = overdue or self._rng.random() < _FAR_CHANCE
+        # One sync at a time: on a slow link, a second one would fetch the same changes again.
+        if self._mass_return.is_active(now) and not self._exchanges:
+            overdue, settle = True, settle * MASS_RETURN_PACE
         if (
             (quiet or overdue)
             and now >= self._next_sync_at

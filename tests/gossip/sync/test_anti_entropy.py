@@ -22,13 +22,16 @@ def _settled(bench: Bench) -> None:
     _compared(bench, bench.core.root)
 
 
-def _after_a_return() -> Bench:
-    """Return a core that does not probe, just after a dead member returned."""
+def _after_a_return(count: int = 1, apart: float = 0.0) -> Bench:
+    """Return a core that does not probe, just after some dead members returned."""
     bench = Bench()
-    bench.meet("a", "b", "p0")
-    declare_dead(bench, ["p0"])
+    names = [f"p{number}" for number in range(count)]
+    bench.meet("a", "b", *names)
+    declare_dead(bench, names)
     bench.inside.prober.stop()
-    bench.hear("p0", updates=[about("p0", incarnation=1).encode()])
+    for name in names:
+        bench.now += apart
+        bench.hear(name, updates=[about(name, incarnation=1).encode()])
     return bench
 
 
@@ -136,3 +139,39 @@ def test_a_change_that_reaches_a_member_first_is_no_disagreement() -> None:
     for digest in (OTHER_ROOT, OTHER_ROOT, bench.core.root) * 2:
         _compared(bench, digest)
         assert row.agrees
+
+
+@pytest.mark.parametrize(
+    ("count", "apart", "syncs"), [(8, 0.05, True), (7, 0.05, False), (30, 0.1, False)]
+)
+def test_only_a_mass_return_syncs_without_waiting_for_quiet(count, apart, syncs) -> None:
+    """Steady churn, however long it lasts, is no healed partition."""
+    bench = _after_a_return(count, apart)
+    bench.run(0.2)  # the flood of refutations ends
+    assert bool(_compared(bench, OTHER_ROOT)) == syncs
+
+
+def test_after_a_mass_return_a_peer_runs_one_sync_at_a_time() -> None:
+    bench = _after_a_return(8, 0.05)
+    bench.run(0.2)
+    [first] = _compared(bench, OTHER_ROOT)
+    bench.now += 0.26
+    other = bench.core.members["b"]
+    bench.inside.anti_entropy.on_digest(other, OTHER_ROOT, bench.now)
+    assert not bench.calls("repair")
+
+    first.fail("refused", bench.now)
+    bench.inside.anti_entropy.on_digest(other, OTHER_ROOT, bench.now)
+    assert bench.calls("repair")
+
+
+def test_a_mass_return_adds_comparisons_for_a_short_time() -> None:
+    """They are 0.125 to 0.25 s apart, for 1.5 s."""
+
+    def pings(returns: int) -> int:
+        bench = _after_a_return(returns, 0.05)
+        bench.sent()
+        bench.run(10.0)
+        return len(bench.sent(Ping))
+
+    assert 5 <= pings(8) - pings(7) <= 13

@@ -17,7 +17,8 @@ A package imports only those below it:
 The files here connect them:
 
     _registry         the methods for users and for the driver
-    _wiring           builds the objects, and passes events and time to them
+    _turns            the one entrance for changes: it advances the leases, and commits
+    _wiring           builds the objects, lists those with deadlines, and passes events to them
     _change_notifier  notifies subscribers and the history
     _statistics       lists the metrics
     backups           reads the permanent instances of a snapshot, and merges them

@@ -6,11 +6,12 @@ The driver passes the events of the core to `handle_all`, and calls `tick` at `d
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Unpack
 
-from gossamer.gossip import STRICT, Event, Metric, PartChanged, Quarantine, Reason, by_key, encode
+from gossamer.gossip import STRICT, Event, Metric, Quarantine, Reason, by_key, encode
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     CheckState,
@@ -39,6 +40,7 @@ from gossamer.peers.state.records import (
     MAINTENANCE,
     Family,
     InstanceKey,
+    Record,
     Replication,
     raising_unavailable,
 )
@@ -47,7 +49,8 @@ from gossamer.peers.state.subscribers import (
 )
 
 from ._statistics import registry_metrics
-from ._wiring import RegistryObjects, handle_event, run_due, update_reasons
+from ._turns import Turns
+from ._wiring import RegistryObjects, update_reasons
 from .entries import Manner
 from .lookups import Shown, Snapshot
 from .ownership import Notify
@@ -103,6 +106,8 @@ class Registry:
             is_restoring_keys=is_restoring_keys,
             quarantine=quarantine,
         )
+        self._turns = Turns(inside)
+        self._write = self._turns.write
         self._view = inside.view
         # For fronts that fail on an instance that lookups return.
         self.set_aside = inside.view.quarantined.report
@@ -234,10 +239,10 @@ class Registry:
 
     def name_region(self, region: str | None, now: float) -> None:
         """Give all instances the name of this peer's region, which it may learn at any time."""
-        if region != self._view.region:
+        if region == self._view.region:
+            return
+        with self._write(now) if self._services.instances else nullcontext():
             self._view.name_region(region, now)
-            if self._services.instances:
-                self._commit(now)
 
     def freeze(self, reason: Reason) -> None:
         """Keep all answers as they are, unverified and with one more reason to doubt them.
@@ -290,22 +295,32 @@ class Registry:
         )
         subject = self._inside.home.name(subject, record, wanted)
         subject = self._view.spelled(subject, self._mesh.name)
-        self._advance_leases(now)
-        before = None if subject in self._view.draining else self._view.find(subject)
-        check_stamp(before, wanted.stamp)
-        is_edit = wanted.is_change
-        if not is_edit and self._inside.contests.confirm_standby(subject, record, now):
-            self._commit(now)
+        with self._write(now), raising_unavailable():
+            before = None if subject in self._view.draining else self._view.find(subject)
+            check_stamp(before, wanted.stamp)
+            contests = self._inside.contests
+            is_standby = not wanted.is_change and contests.confirm_standby(subject, record, now)
+            if not is_standby:
+                self._publish(subject, record, wanted, before, now)
+        if is_standby:
             return self.finding.at(subject, self._mesh.name), False
-        with raising_unavailable():
-            if before is not None:
-                record = self._actions.complete(subject, record, wanted, before)
-            if not (before and self._actions.repeat(subject, record, before, now, is_edit=is_edit)):
-                self._own.check_capacity(subject)
-                self._actions.register(subject, record, now, edited=before if is_edit else None)
-        self._inside.home.take_in(subject, wanted, stays=record.permanent)
-        self._commit(now)
         return self.finding.shown(subject), before is None
+
+    def _publish(
+        self,
+        subject: InstanceKey,
+        record: Record,
+        wanted: Registration,
+        before: Instance | None,
+        now: float,
+    ) -> None:
+        is_edit = wanted.is_change
+        if before is not None:
+            record = self._actions.complete(subject, record, wanted, before)
+        if not (before and self._actions.repeat(subject, record, before, now, is_edit=is_edit)):
+            self._own.check_capacity(subject)
+            self._actions.register(subject, record, now, edited=before if is_edit else None)
+        self._inside.home.take_in(subject, wanted, stays=record.permanent)
 
     def deregister(
         self,
@@ -329,7 +344,6 @@ class Registry:
         If another service has taken the id of this peer's own service, end only the own one.
         Raises `NotFound`, and `Changed` if the instance does not have the given stamp.
         """
-        self._advance_leases(now)
         self._refresh_instance(service, id, now)
         shown, alone = self.finding.to_end((service, id), owner)
         # Under a drain, lookups show the owner's instance with another stamp.
@@ -338,7 +352,7 @@ class Registry:
             check_stamp(shown, stamp)
         spellings = self._view.variants.spellings((service, id))
         manner = Manner(failed, 0 if drain is None else max(round(drain * 1000), 1))
-        with raising_unavailable():
+        with self._write(now), raising_unavailable():
             for subject in spellings:
                 if not alone:
                     self._actions.remove(subject, manner, now)
@@ -346,7 +360,6 @@ class Registry:
                     self._actions.remove_service(
                         subject, shown.owner, manner, now, seen=stamp is not None
                     )
-        self._commit(now)
         return self.finding.shown((service, id)) if self.is_draining(service, id) else shown
 
     def is_draining(self, service: str, id: str) -> bool:
@@ -355,23 +368,20 @@ class Registry:
 
     def end_drain(self, service: str, id: str, now: float) -> None:
         """Remove an instance from lookups now, if it was deregistered here with a drain."""
-        self._advance_leases(now)
-        self._inside.remote_ops.end_drains(self._view.variants.spellings((service, id)), now)
-        self._commit(now)
+        with self._write(now):
+            self._inside.remote_ops.end_drains(self._view.variants.spellings((service, id)), now)
 
     def prepare_leave(self, now: float) -> None:
         """End this peer's drains, and publish what would be lost with its process."""
-        self._advance_leases(now)
-        self._inside.remote_ops.end_drains(None, now)
-        self._commit(now)
-        self._own.hand_over(now)
-        self._commit(now)
+        with self._write(now):
+            self._inside.remote_ops.end_drains(None, now)
+        with self._write(now):
+            self._own.hand_over(now)
 
     def withdraw(self, service: str, id: str, now: float) -> None:
         """End only this peer's record of an instance; those of other peers go on."""
-        self._advance_leases(now)
-        self._own.withdraw(self._view.spelled((service, id), self._mesh.name), now)
-        self._commit(now)
+        with self._write(now):
+            self._own.withdraw(self._view.spelled((service, id), self._mesh.name), now)
 
     def heartbeat(self, service: str, id: str, now: float) -> None:
         """Renew a lease here or at the owner; if the owner is gone, take the instance over.
@@ -382,7 +392,8 @@ class Registry:
         Raises `IdTaken` if another service has the id: this one stays a standby, and its lease is
         renewed.
         """
-        self._advance_leases(now)
+        # A renewal changes no lookup, so only a takeover pays for a commit.
+        self._own.leases.advance(now)
         subject = self._view.spelled((service, id), self._mesh.name)
         if subject in self._view.draining:
             return
@@ -402,9 +413,8 @@ class Registry:
         ):
             return
         self._own.check_capacity(subject)
-        with raising_unavailable():
+        with self._write(now), raising_unavailable():
             self._actions.take_over(subject, shown.owner, now)
-        self._commit(now)
 
     def report(
         self,
@@ -428,18 +438,16 @@ class Registry:
         """
         subject = check_subject(service, id)
         status, output = check_override_status(status), clean_output(output)
-        self._advance_leases(now)
         self._refresh_instance(*subject, now)
         self.finding.check_id(subject)
         shown = self.finding.shown(subject)
         if self.is_draining(*subject):
             return shown
         if (shown.own_status, shown.output) != (status, output) or checks is not None:
-            with raising_unavailable():
+            with self._write(now), raising_unavailable():
                 self._actions.report(
                     self._view.spelled(subject), shown, status, output, checks, now
                 )
-            self._commit(now)
         else:
             place = shown.address, shown.port
             self._inside.tombstones.note_report(
@@ -471,12 +479,10 @@ class Registry:
             self._mesh.name if by is None else by,
             self._mesh.clock.time(now),
         )
-        self._advance_leases(now)
         return self._decide(subject, override, now)
 
     def clear_status(self, service: str, id: str, *, now: float) -> Instance:
         """Remove the override that `set_status` set, if there is one; raises `NotFound`."""
-        self._advance_leases(now)
         return self._decide((service, id), None, now)
 
     def set_failing(
@@ -487,22 +493,20 @@ class Registry:
         Raises `BadInput`, `NotFound`, and `Conflict` if another peer owns it.
         """
         subject, marks = check_subject(service, id), self._inside.marks
-        self._advance_leases(now)
         self._refresh_instance(*subject, now)
         marks.check_owner(self.finding.shown(subject))
-        with raising_unavailable():
+        with self._write(now), raising_unavailable():
             if mark is None:
                 marks.clear(self._view.spelled(subject), now)
             else:
                 marks.set(self._view.spelled(subject), mark, seconds, now)
-        self._commit(now)
         return self.finding.shown(subject)
 
     def merger(self) -> "InstanceMerger":
         """Return the object that merges the permanent instances of backups into this registry."""
         from .backups import InstanceMerger
 
-        return InstanceMerger(self._inside, self._commit)
+        return InstanceMerger(self._inside, self._turns)
 
     def awaits_handover(self, owner: str, now: float) -> bool:
         """Whether a departed owner has permanent instances or remote ops that no live peer has."""
@@ -521,18 +525,17 @@ class Registry:
         Returns how many instances disappear from lookups, at once or in the next turns; leased
         ones stay until their leases end.
         """
-        self._advance_leases(now)
-        before = self._view.staying(now)
-        # Before the join, the disk makes the peer ready.
-        if service is None and self._mesh.joined and self._drop_restored is not None:
-            self._drop_restored(now)
-        with raising_unavailable():
-            for each in (None,) if service is None else self._view.variants.services(service):
-                owners = self._inside.losses.owners(each)
-                for key in self._inside.acceptances.accept(owners, each, now):
-                    self._view.reader.read_own((key,), now)
-        update_reasons(self._inside, now)
-        self._commit(now)
+        with self._write(now):
+            before = self._view.staying(now)
+            # Before the join, the disk makes the peer ready.
+            if service is None and self._mesh.joined and self._drop_restored is not None:
+                self._drop_restored(now)
+            with raising_unavailable():
+                for each in (None,) if service is None else self._view.variants.services(service):
+                    owners = self._inside.losses.owners(each)
+                    for key in self._inside.acceptances.accept(owners, each, now):
+                        self._view.reader.read_own((key,), now)
+            update_reasons(self._inside, now)
         return before - self._view.staying(now)
 
     def maintain(
@@ -542,16 +545,16 @@ class Registry:
 
         Raises `BadInput`.
         """
-        self._set_maintenance(wanted, reason, by, now)
-        self._commit(now)
+        with self._write(now):
+            self._set_maintenance(wanted, reason, by, now)
 
     def maintain_gradually(
         self, wanted: bool, *, reason: str | None = None, by: str | None = None, now: float
     ) -> list[InstanceKey]:
         """As `maintain`, but return the instances; lookups show each after `refresh`."""
-        self._set_maintenance(wanted, reason, by, now)
-        self.maintenances.skip(self._mesh.name)
-        self._commit(now)
+        with self._write(now):
+            self._set_maintenance(wanted, reason, by, now)
+            self.maintenances.skip(self._mesh.name)
         return sorted(self._view.instances_of(self._mesh.name))  # service by service
 
     def announce_restart(self, grace: float, now: float) -> None:
@@ -566,30 +569,25 @@ class Registry:
 
     def publish_source(self, source: str, state: SourceState, now: float) -> None:
         """Publish the state of a remote source of this peer."""
-        with raising_unavailable():
+        with self._write(now), raising_unavailable():
             self.sources.publish(source, state, now)
-        self._commit(now)
 
     def copy_from_replica(
         self, source: str, replica: str, subject: InstanceKey, now: float
     ) -> bool:
         """As `Sources.copy`."""
-        with raising_unavailable():
-            has_list = self.sources.copy(source, replica, subject, now)
-        self._commit(now)
-        return has_list
+        with self._write(now), raising_unavailable():
+            return self.sources.copy(source, replica, subject, now)
 
     def refresh(self, subjects: Iterable[InstanceKey], now: float) -> None:
         """Update these instances in lookups."""
-        self._advance_leases(now)
-        for subject in subjects:
-            self._view.update(subject, now)
-        self._commit(now)
+        with self._write(now):
+            for subject in subjects:
+                self._view.update(subject, now)
 
     def _set_maintenance(
         self, wanted: bool, reason: str | None, by: str | None, now: float
     ) -> None:
-        self._advance_leases(now)
         with raising_unavailable():
             if wanted:
                 self.maintenances.begin_maintenance(reason, by or self._mesh.name, now)
@@ -601,54 +599,27 @@ class Registry:
 
     def locate(self, name: str, ip: str | None, now: float) -> None:
         """Publish the IP address of a host name of own instances; None if the lookup found none."""
-        self._advance_leases(now)
-        self._own.locate(name, ip, now)
-        self._commit(now)
+        with self._write(now):
+            self._own.locate(name, ip, now)
 
     def move(self, address: str, now: float) -> None:
         """Give this peer's new address to the instances that were registered without one."""
-        self._advance_leases(now)
-        self._inside.home.move(address, now)
-        self.host_names.refresh()
-        self._commit(now)
+        with self._write(now):
+            self._inside.home.move(address, now)
+            self.host_names.refresh()
 
     @property
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
-        return min(
-            self._inside.lease_expiry.deadline,
-            self._inside.reconciler.deadline,
-            self._view.deadline,
-            self.readiness.deadline,
-            self._inside.preservation.deadline,
-            self._inside.heartbeats.deadline,
-            self.noops.deadline,
-            self._inside.loss_reports.deadline,
-            self.permanents.deadline,
-            self._inside.old_disk.deadline,
-            self._inside.marks.deadline,
-        )
+        return self._turns.deadline()
 
     def handle_all(self, events: Iterable[Event], now: float) -> None:
         """Handle a batch of events of the core."""
-        self._advance_leases(now)
-        # The core has an event for each change of its reasons; most events are changes of parts.
-        of_core = False
-        for event in events:
-            of_core = of_core or type(event) is not PartChanged
-            handle_event(self._inside, event, now)
-        if self._inside.quarantine.count:
-            self._view.quarantined.update()
-        update_reasons(self._inside, now, of_core=of_core)
-        self._commit(now)
+        self._turns.handle_all(events, now)
 
     def tick(self, now: float) -> None:
         """Handle everything that is due; an early or a late call does no harm."""
-        self._advance_leases(now)
-        if now < self.deadline:
-            return
-        run_due(self._inside, now)
-        self._commit(now)
+        self._turns.tick(now)
 
     def metrics(self) -> Iterator[Metric]:
         """Return counters since the start, and present sizes."""
@@ -666,41 +637,14 @@ class Registry:
         """Return the number of instances of a peer, for the table of members."""
         return self.finding.count(owner)
 
-    def _advance_leases(self, now: float) -> None:
-        self._own.leases.advance(now)
-
-    def _commit(self, now: float) -> None:
-        self._inside.quarantine.attempt("registry", self._preserve, now)
-        if self._own.zones.outdated:
-            self._inside.quarantine.attempt("registry", self._own.update_zones, now)
-        self._inside.reconciler.reconcile_changed(now)
-        if self.readiness.before_commit(now):
-            update_reasons(self._inside, now, of_core=False)
-        self._inside.notify(self._services.commit(), now)
-        if self.readiness.after_commit():
-            update_reasons(self._inside, now, of_core=False)
-            self._inside.notify(self._services.commit(), now)
-        if self.readiness.joined:
-            self._inside.heartbeats.replay(now)
-        self._view.reader.end_turn()
-
-    def _preserve(self, now: float) -> None:
-        self._view.retry_failed(now)
-        if judged := self._inside.preservation.evaluate_losses():
-            self._inside.losses.owners_changed()
-        changed = self.maintenances.changed() + self._view.outdated_owners()
-        for name in (*judged, *changed, *self._view.returns.release(now)):
-            self._view.reader.refresh(name, now)
-        self.sources.update(now)
-
     # An action may come before a tick that is due. Without this, it could find an instance whose
     # time is over, which would be gone after the action.
     def _refresh_instance(self, service: str, id: str, now: float) -> None:
-        self._view.expire(now)
-        # Events of its owner may have moved its end forward.
-        for each in self._view.variants.spellings((service, id)):
-            self._view.update(each, now)
-        self._commit(now)
+        with self._write(now):
+            self._view.tick(now)
+            # Events of its owner may have moved its end forward.
+            for each in self._view.variants.spellings((service, id)):
+                self._view.update(each, now)
 
     def _decide(self, subject: InstanceKey, override: Override | None, now: float) -> Instance:
         self._refresh_instance(*subject, now)
@@ -709,10 +653,9 @@ class Registry:
                 f"instance {subject[1]!r} of {subject[0]!r} was deregistered, and is only draining",
                 field="id",
             )
-        with raising_unavailable():
+        with self._write(now), raising_unavailable():
             for each in self._view.variants.spellings(subject):
                 one = self._view.find(each) or self._view.absent(each)
                 if one is not None:
                     self._actions.override(each, one.owner, override, now)
-        self._commit(now)
         return self.finding.known(subject)

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from functools import partial
+from typing import Protocol
 
 from gossamer.gossip import (
     DoubtChanged,
@@ -88,6 +89,37 @@ from .upkeep import (
 )
 from .view import PropagationDelays, Readiness, RegistryView
 from .writes import InstanceActions, InstanceFinder, RemoteOpQueue
+
+
+class Timed(Protocol):
+    """A part of the registry that acts when time passes."""
+
+    @property
+    def deadline(self) -> float:
+        """The time at which `tick` must be called next."""
+        ...
+
+    def tick(self, now: float, /) -> object:
+        """Handle what is due; an early call does no harm."""
+        ...
+
+
+class _BacklogReading:
+    """Reads the view's backlog in slices, and has each owner reviewed when it is complete."""
+
+    def __init__(self, view: RegistryView, reconciler: OwnRecordReconciler) -> None:
+        self._view = view
+        self._reconciler = reconciler
+
+    @property
+    def deadline(self) -> float:
+        return self._view.backlog.since
+
+    def tick(self, now: float) -> None:
+        while (owner := self._view.reader.read_on(now)) is not None:
+            self._reconciler.review(owner, now)
+            if self._view.reader.allowance <= 0 or owner in self._view.backlog:
+                return
 
 
 class RegistryObjects:
@@ -195,6 +227,21 @@ class RegistryObjects:
         self.home = DefaultAddress(default_address, self.own)
         self.subscriptions = ServiceSubscribers(view.services, quarantine)
         self.counted: Callable[[str, tuple[int, int, int], float], object] | None = None
+        # The registry's deadline is the earliest of these, and they tick in this order.
+        self.timed: tuple[Timed, ...] = (
+            self.readiness,
+            self.lease_expiry,
+            self.reconciler,
+            view,
+            _BacklogReading(view, self.reconciler),
+            self.preservation,
+            self.loss_reports,
+            tombstones.noops,
+            self.actions,
+            self.old_disk,  # before any copy from that disk is taken over
+            self.permanents,
+            self.marks,
+        )
         self.counting: tuple[HasCounters, ...] = (
             self.own, self.actions, self.reconciler, view, self.recovery, self.losses,
             self.acceptances, self.maintenances, self.subscriptions, tombstones.noops,
@@ -296,32 +343,6 @@ def update_reasons(inside: RegistryObjects, now: float, *, of_core: bool = True)
         inside.subscriptions.notify_unknown()
     inside.preservation.set_mesh_doubt(is_loss or partition is not None, now)
     inside.mesh.warn_newcomers(inside.partition.lost, inside.partition.names)
-
-
-def run_due(inside: RegistryObjects, now: float) -> None:
-    """Handle everything that is due; if one step fails, the others still run."""
-    inside.readiness.tick()
-    for step in (
-        inside.lease_expiry.expire,
-        inside.reconciler.expire,
-        inside.view.expire,
-        partial(_read_on, inside),
-        inside.preservation.tick,
-        inside.loss_reports.tick,
-        inside.tombstones.noops.tick,
-        inside.actions.take_over_unanswered,
-        inside.old_disk.tick,  # before any copy from that disk is taken over
-        inside.permanents.tick,
-        inside.marks.tick,
-    ):
-        inside.quarantine.attempt("registry", step, now)
-
-
-def _read_on(inside: RegistryObjects, now: float) -> None:
-    while (owner := inside.view.reader.read_on(now)) is not None:
-        inside.reconciler.review(owner, now)
-        if inside.view.reader.allowance <= 0 or owner in inside.view.backlog:
-            return
 
 
 def _member_of(event: Event) -> str | None:

@@ -5,8 +5,8 @@ later registration or a deregistration wins at every peer. The deregistrations o
 published too, and renewed as those of an old disk are (`records/_absence.py`).
 """
 
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import nullcontext, suppress
 from typing import NamedTuple
 
 from gossamer.peers.model.backups import BackupEntry, Outcome
@@ -28,6 +28,7 @@ from gossamer.peers.state.records import (
     whole_days,
 )
 
+from ._turns import Turns
 from ._wiring import RegistryObjects
 from .entries import RemoteOp, RemoteOpKind, decode_remote_op
 from .ownership import on_trial
@@ -87,7 +88,7 @@ class InstanceMerger(NamedTuple):
     """Merges permanent instances into one registry."""
 
     objects: RegistryObjects
-    commit: Callable[[float], None]
+    turns: Turns
 
     def merge(self, entry: BackupEntry, now: float, *, dry_run: bool) -> Outcome:
         """Raise the errors of `decode_record`, and `Unavailable` if the peer is full."""
@@ -95,11 +96,8 @@ class InstanceMerger(NamedTuple):
         if family not in (INSTANCES, REMOTE_OPS) or "/".join(subject) != entry.name:
             raise RecordRefused("the record belongs to another instance")
         merge = self._merge_instance if family == INSTANCES else self._merge_removal
-        with raising_unavailable():
-            outcome = merge(subject, entry, now, dry_run)
-        if not dry_run:
-            self.commit(now)
-        return outcome
+        with nullcontext() if dry_run else self.turns.write(now), raising_unavailable():
+            return merge(subject, entry, now, dry_run)
 
     def _merge_instance(
         self, subject: InstanceKey, entry: BackupEntry, now: float, dry_run: bool

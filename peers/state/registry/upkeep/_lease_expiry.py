@@ -53,10 +53,10 @@ class LeaseExpiry:
 
     @property
     def deadline(self) -> float:
-        """The time at which `expire` must be called next."""
+        """The time at which `tick` must be called next."""
         return self._own.leases.deadline
 
-    def expire(self, now: float) -> None:
+    def tick(self, now: float) -> None:
         """Handle the leases that have run out."""
         for subject in self._own.leases.pop_ended(now):
             if not self._quarantine.attempt("registry", self._end_lease, subject, now):

@@ -106,7 +106,7 @@ class OwnRecordReconciler:
 
     @property
     def deadline(self) -> float:
-        """The time at which `expire` must be called next."""
+        """The time at which `tick` must be called next."""
         return min(
             self._remote_ops.deadline,
             self._reports.deadline,
@@ -128,7 +128,7 @@ class OwnRecordReconciler:
         self._view.touched.update(self._unconfirmed)
         self._unconfirmed.clear()
 
-    def expire(self, now: float) -> None:
+    def tick(self, now: float) -> None:
         """Drop the remote ops and edits that are no longer needed, and send due reminders."""
         self._view.touched.update(dict.fromkeys(self._edit_expiries.pop_due(now)))
         self._remote_ops.expire(now)

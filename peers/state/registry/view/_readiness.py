@@ -135,7 +135,7 @@ class Readiness:
             self.from_disk &= self._has_disk
         return self._update_reasons()
 
-    def tick(self) -> None:
+    def tick(self, now: float) -> None:
         """Note that the turn in which the core joined is over, unless keys still wait."""
         if not self._is_restoring_keys():
             self.deadline = inf

@@ -176,8 +176,8 @@ class RegistryView:
 
     @property
     def deadline(self) -> float:
-        """The time at which `expire` or `reader.read_on` must be called next."""
-        return min(self._due.next, self.backlog.since, self.returns.deadline, self.drains.deadline)
+        """The time at which `tick` must be called next."""
+        return min(self._due.next, self.returns.deadline, self.drains.deadline)
 
     @property
     def has_others(self) -> bool:
@@ -351,7 +351,7 @@ class RegistryView:
         self._instances.drop_orphan(subject)
         self.update(subject, now)
 
-    def expire(self, now: float) -> None:
+    def tick(self, now: float) -> None:
         """Hide instances whose time without their owner is over, and end expired overrides."""
         self._update(self._due.pop_due(now, TURN), now)
 

@@ -418,7 +418,12 @@ class InstanceActions:
         self._own.note_take_over(subject, owner, record.stamp)
         self.taken_over += 1
 
-    def take_over_unanswered(self, now: float) -> None:
+    @property
+    def deadline(self) -> float:
+        """The time at which `tick` must be called next."""
+        return self._heartbeats.deadline
+
+    def tick(self, now: float) -> None:
         """Take over the leased instances whose owners do not acknowledge heartbeats."""
         for subject, owner, renewed_at in self._heartbeats.unanswered(now):
             shown = self._view.find(subject)

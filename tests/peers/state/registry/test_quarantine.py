@@ -317,7 +317,7 @@ def test_the_instances_of_a_dead_peer_end_though_other_parts_fail() -> None:
     error = PlantedError("planted")
     with (
         patch.object(SuspectedPartition, "failed", side_effect=error),
-        patch.object(OwnRecordReconciler, "expire", side_effect=error),
+        patch.object(OwnRecordReconciler, "tick", side_effect=error),
     ):
         mesh.run(60)
     assert told

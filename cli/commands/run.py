@@ -52,7 +52,9 @@ _SECTIONS = {
         "services_dir", "containers", "kubernetes", "kubernetes_cluster", "kubernetes_namespaces",
     ),
     "Handlers": ("on", "on_timeout", "on_parallel", "on_json"),
-    "DNS and other interfaces": ("dns", "dns_domain", "dns_recursor", "consul", "nacos", "xds"),
+    "DNS and other interfaces": (
+        "dns", "dns_domain", "dns_recursor", "consul", "consul_small_indexes", "nacos", "xds",
+    ),
     "Probes and metrics": ("probes", "probes_show_services"),
     "Output": ("log_level", "log_format", "audit_log", "as_json"),
 }  # fmt: skip
@@ -184,6 +186,13 @@ _SECTIONS = {
     metavar="HOST:PORT",
     help="Serve Consul's HTTP API here; repeatable (docs/guides/integrate/consul.md)."
     "  [default: off]",
+)
+@click.option(
+    "--consul-small-indexes",
+    is_flag=True,
+    default=None,
+    help="Show the indexes of Consul keys in 31 bits, as Micronaut needs; they lose their order."
+    " Upgrade all peers first.",
 )
 @click.option(
     "--nacos",

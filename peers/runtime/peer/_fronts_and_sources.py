@@ -115,6 +115,7 @@ def _consul(peer: Peer) -> Front:
         registry=peer,
         delete_unseen=peer.kv._delete_unseen,  # only Consul deletes by prefix
         settings=peer._fronts.settings,
+        small_indexes=peer.config.consul_small_indexes,
     )
     return HttpFront([mount], name="consul", access=access, supervisor=peer.supervisor)
 

@@ -206,6 +206,10 @@ class PeerConfig:
     probes_show_services: bool = False
     """Include the series of each service in the metrics of `probes`."""
 
+    consul_small_indexes: bool = False
+    """Show the indexes of Consul keys in 31 bits, as Micronaut needs; they lose their order.
+    Upgrade all peers first."""
+
     if not TYPE_CHECKING:  # type checkers find a wrong name themselves
 
         def __new__(cls, *_, **given):

@@ -57,8 +57,14 @@ async def open_client(peer: Peer, access: Authenticator | None = None) -> AsyncI
     """Serve a peer's Consul API, and return a client of it."""
     access = access or Authenticator(PeerConfig(name=peer.name))
     kv, operator = access.guard_keys(peer.kv), access.guard_operator(peer)
-    unseen = peer.kv._delete_unseen
-    mount = ConsulMount(kv, operator, peer=peer.name, registry=peer, delete_unseen=unseen)
+    mount = ConsulMount(
+        kv,
+        operator,
+        peer=peer.name,
+        registry=peer,
+        delete_unseen=peer.kv._delete_unseen,
+        small_indexes=peer.config.consul_small_indexes,
+    )
     front = HttpFront([mount], name="consul", access=access)
     async with serve_lab(front.server(peer)) as lab, trio.open_nursery() as nursery:
         nursery.start_soon(mount.follow)  # as the real server does while it listens

@@ -32,7 +32,10 @@ def datacenter_of(request: Request) -> str | None:
 class Datacenters:
     """The other regions that clients have asked for."""
 
-    def __init__(self, registry: OwnRegistry, kv: KeyValueAccess, ids: IdIndex) -> None:
+    def __init__(
+        self, registry: OwnRegistry, kv: KeyValueAccess, ids: IdIndex, *, small_indexes: bool
+    ) -> None:
+        self._small_indexes = small_indexes
         self._registry = registry
         self._kv = kv
         self._ids = ids
@@ -83,7 +86,9 @@ class Datacenters:
 
             for gone in self._asked.keys() - self.known.keys():
                 self._asked.pop(gone).close()
-            self._asked[region] = OtherRegion(self._registry, self._kv, self._ids, region)
+            self._asked[region] = OtherRegion(
+                self._registry, self._kv, self._ids, region, small_indexes=self._small_indexes
+            )
             if self._nursery is not None:
                 self._nursery.start_soon(self._asked[region].follow)
         return self._asked[region]

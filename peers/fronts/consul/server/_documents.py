@@ -14,6 +14,7 @@ from gossamer.peers.model import (
     split_name,
 )
 
+from ._indexes import index_at
 from ._mapping import BY_NODE_CHECK, Document, unpack
 
 UNREACHABLE = "Agent not live or unreachable"
@@ -32,7 +33,7 @@ class Node(NamedTuple):
 
 def show_peer(member: MemberInfo, *, region: str) -> Node:
     """Return a peer as a node."""
-    host, since = member.address[0], _moment(member.since)
+    host, since = member.address[0], index_at(member.since)
     document = _show_node(member.name, host, member.zone, region, since)
     status = "critical" if member.status == "dead" else "passing"
     checks = [_show_serf(member.name, status, since, answers=member.status in {"alive", "suspect"})]
@@ -45,7 +46,7 @@ def show_peer(member: MemberInfo, *, region: str) -> Node:
                 "critical",
                 notes=member.maintenance.reason or "Maintenance mode is enabled for this node.",
                 kind="maintenance",
-                since=_moment(member.maintenance.since),
+                since=index_at(member.maintenance.since),
             )
         )
     return Node(member.name, host, document, checks)
@@ -140,8 +141,8 @@ def show_service(instance: Instance, node: Node) -> dict[str, Any]:
         "Port": instance.port,
         "Weights": {"Passing": instance.weight, "Warning": kept.get("warning", 1)},
         "EnableTagOverride": kept.get("override", False),
-        "CreateIndex": _moment(instance.registered_at),
-        "ModifyIndex": _moment(instance.updated_at),
+        "CreateIndex": index_at(instance.registered_at),
+        "ModifyIndex": index_at(instance.updated_at),
     }
 
 
@@ -195,7 +196,7 @@ def show_checks(instance: Instance, node: str) -> list[Document]:
         return {**_show_check(node, check, name, status, **others), **own}
 
     usual = f"Service '{service}' check"
-    override, since = instance.override, _moment(instance.updated_at)
+    override, since = instance.override, index_at(instance.updated_at)
     effective = instance.status
     if is_down_with_node(instance):  # the check of the node says so
         override, effective = None, instance.own_status
@@ -210,7 +211,7 @@ def show_checks(instance: Instance, node: str) -> list[Document]:
                 notes=said.get("notes", ""),
                 output=state.output,
                 kind=said.get("type", ""),
-                since=_moment(state.since),
+                since=index_at(state.since),
             )
         )
     for said in kept.get("stated", ()):
@@ -296,7 +297,3 @@ def sum_up(checks: Sequence[Document]) -> str:
         return "maintenance"
     found = {each["Status"] for each in checks}
     return next((each for each in ("critical", "warning") if each in found), "passing")
-
-
-def _moment(seconds: float | None) -> int:
-    return max(round((seconds or 0.0) * 1000), 1)

@@ -9,6 +9,7 @@ index that it knows; if there is none, it takes all. So that it gets each event 
 """
 
 from base64 import b64encode
+from collections.abc import Callable
 from contextlib import closing
 from functools import partial
 from hashlib import blake2b
@@ -22,6 +23,7 @@ from gossamer.peers.model.broadcasts import Broadcast
 from gossamer.peers.system.http import Answer, HttpError, Pending, Request, Response, encode_json
 
 from ._datacenters import Datacenters, datacenter_of
+from ._indexes import index_at
 from ._requests import read_query, read_wait
 
 # An answer has as many events as an agent keeps, unless its client needs more.
@@ -31,21 +33,28 @@ _SLICE = 32
 _FILTERS = ("NodeFilter", "ServiceFilter", "TagFilter")
 
 
-def answer(catalog: Broadcasting, others: Datacenters, request: Request) -> Answer:
+def answer(
+    catalog: Broadcasting, others: Datacenters, request: Request, *, small_indexes: bool
+) -> Answer:
     """Fire an event, or list them; with `index`, as soon as there is a later one."""
     query = read_query(request)
     if others.other(datacenter_of(request)) is not None:
         raise HttpError(403, "Events stay in their datacenter: ask one of its peers", "dc")
+    encode = partial(_encode, small_indexes=small_indexes)
     if request.method != "PUT":
-        listing = partial(_list, catalog, query.get("name") or None, *read_wait(query))
+        listing = partial(_list, catalog, encode, query.get("name") or None, *read_wait(query))
         return Pending(listing, abandoned=True)
     filters = [query.get(each, "") for each in ("node", "service", "tag")]
     sent = catalog.broadcast_to(request.parameters["name"], request.body, filters)
-    return Response(200, _encode(sent))
+    return Response(200, encode(sent))
 
 
 async def _list(
-    catalog: Broadcasting, name: str | None, given: int | None, wait: float
+    catalog: Broadcasting,
+    encode: Callable[[Broadcast], bytes],
+    name: str | None,
+    given: int | None,
+    wait: float,
 ) -> Response:
     with closing(catalog.broadcasts(name, since="now")) as later:
         found = catalog.kept_broadcasts(name)
@@ -57,7 +66,7 @@ async def _list(
             found = catalog.kept_broadcasts(name)
     pieces, is_known = [], given is None
     for each in reversed(found):
-        pieces.append(_encode(each))
+        pieces.append(encode(each))
         is_known = is_known or _index(each) == given
         if is_known and len(pieces) >= _LISTED:
             break
@@ -78,7 +87,7 @@ def _index(broadcast: Broadcast) -> int:
     return int.from_bytes(whole[:8]) ^ int.from_bytes(whole[8:])
 
 
-def _encode(broadcast: Broadcast) -> bytes:
+def _encode(broadcast: Broadcast, *, small_indexes: bool) -> bytes:
     return encode_json(
         {
             "ID": str(UUID(bytes=_id(broadcast))),
@@ -86,6 +95,6 @@ def _encode(broadcast: Broadcast) -> bytes:
             "Payload": b64encode(broadcast.payload).decode() or None,
             **dict(zip_longest(_FILTERS, broadcast.filters, fillvalue="")),
             "Version": 1,
-            "LTime": round(broadcast.at * 1000),
+            "LTime": index_at(broadcast.at) if small_indexes else round(broadcast.at * 1000),
         }
     )

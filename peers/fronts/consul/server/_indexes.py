@@ -11,6 +11,15 @@ over restarts; its low bits identify the answer. All indexes are below 2**53, as
 - Two peers may disagree for long, as in a partition, and an index may be of an earlier version. A
   request with an unknown index that is ahead, or that comes again, is therefore delayed for a
   second, unless the answer changes. So no client's loop spins.
+- Lua prints a number with 14 digits. Such an index stands for the one that this peer issued near
+  it, or else for the one with the answer's digest. So a Lua watch that moves to another peer during
+  a change misses that change once in 10,000 times.
+
+Many clients read the indexes in a body into 32 bits, which cannot hold both order and identity:
+
+- Services, nodes and checks show seconds, so changes within a second share an index.
+- Keys need identity for `cas`, so their small index is a digest, and has no order. A peer shows it
+  only with `consul_small_indexes`, but every peer accepts it.
 """
 
 from collections.abc import Awaitable, Callable
@@ -31,7 +40,12 @@ _AHEAD = 60_000 * _PER_MS
 _REMEMBERED = 8192
 # In seconds.
 _DELAY = 1.0
+# The start of 2020 in Unix seconds; 31 bits of seconds since then last until 2088.
+_EPOCH = 1_577_836_800
 
+MAX_SMALL_INDEX = (1 << 31) - 1
+MAX_ROUNDING = 50
+"""The largest error of an index that was rounded to 14 digits."""
 UNWRITTEN = 1
 """The index of a key of which no write is known."""
 
@@ -45,11 +59,27 @@ def modify_index(stamp: str) -> int:
     return (ms * _PER_MS + (counter << 8) + digest) % _LIMIT
 
 
+def small_index(stamp: str) -> int:
+    """Return the `ModifyIndex` in 31 bits of the write with a stamp."""
+    return UNWRITTEN + 1 + int.from_bytes(_digest(stamp)) % (MAX_SMALL_INDEX - UNWRITTEN)
+
+
+def index_at(time: float | None) -> int:
+    """Return the index in 31 bits of a change at a Unix time."""
+    return min(max(int(time or 0.0) - _EPOCH, 1), MAX_SMALL_INDEX)
+
+
 def stamp_of(index: int, time: float) -> int:
-    """Return the first 64 bits of the stamp of a recent write with a `ModifyIndex`."""
+    """Return the first 64 bits of the stamp of a recent write with a `ModifyIndex`, or else 0."""
+    if index <= MAX_SMALL_INDEX:
+        return 0
     latest = int(time * 1000) * _PER_MS + _AHEAD
     ms, rest = divmod(latest - (latest - index) % _LIMIT, _PER_MS)
     return max(ms << 16 | rest >> 8, 1)
+
+
+class RoundedIndex(int):
+    """An index of which a client has sent only 14 digits."""
 
 
 class Version(NamedTuple):
@@ -61,6 +91,8 @@ class Version(NamedTuple):
     """A digest of a whole list; 0 for a key, whose index says all."""
     is_shared: bool = True
     """Whether the answer is the same at each peer whose index has the same digest."""
+    small: int | None = None
+    """The small index of a key, with which a client may wait too."""
 
 
 class Versioned(Protocol):
@@ -104,6 +136,7 @@ class Indexes:
 
     def at_once(self, found: Version, given: int | None) -> int | None:
         """Return the index for a request that need not wait; None if it must."""
+        given = self._exact(found, given)
         if given is not None and (self._is_same(found, given) or self._is_early(found, given)):
             return None
         return self._issue(found, given)
@@ -120,6 +153,7 @@ class Indexes:
         `changed` returns when an answer may be out of date.
         """
         found = await read()
+        given = self._exact(found.version, given)
         if (index := self.at_once(found.version, given)) is not None:
             return found, index
         assert given is not None
@@ -138,9 +172,19 @@ class Indexes:
             if _identity(after) != _identity(before) and not has_caught_up:
                 return found, self._issue(after, given)
 
+    def _exact(self, found: Version, given: int | None) -> int | None:
+        """Return the index that a client most likely had before it rounded it."""
+        if not isinstance(given, RoundedIndex):
+            return given
+        near = range(given - MAX_ROUNDING, given + MAX_ROUNDING + 1)
+        issued_for_lists = [index for index in near if self._issued.get(index)]
+        candidates = issued_for_lists or near
+        same = (index for index in candidates if self._is_same(found, index))
+        return next(same, issued_for_lists[0] if issued_for_lists else int(given))
+
     def _is_same(self, found: Version, given: int) -> bool:
         if not found.content:
-            return given == found.number
+            return given in (found.number, found.small)
         if given in self._issued:
             return self._issued[given] == found.content
         return given % _DIGESTS == found.number % _DIGESTS
@@ -157,7 +201,7 @@ class Indexes:
         index = found.number
         if given is not None:
             is_same, is_own = self._is_same(found, given), given in self._issued
-            if is_same and (is_own or found.is_shared):
+            if is_same and found.content and (is_own or found.is_shared):
                 index = given
             elif found.content and index <= given < self._now() + _AHEAD:
                 index = _above(given, 0, index)  # some clients discard a lower one

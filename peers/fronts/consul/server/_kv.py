@@ -1,6 +1,7 @@
 """Consul's key-value store, with the values of the mesh's own.
 
 The index of an answer about one key is its `ModifyIndex`, since clients use either for `cas`.
+With small indexes the two differ, and both work.
 
 A key of the store cannot end with a slash, so the folder `a/` is stored as `a/.consul-folder`.
 All interfaces, exports and earlier versions can read and delete such a key.
@@ -41,7 +42,16 @@ from gossamer.peers.system.http import (
 )
 
 from ._catalog import check_joined, show_index
-from ._indexes import UNWRITTEN, Indexes, Version, modify_index, stamp_of
+from ._indexes import (
+    MAX_ROUNDING,
+    UNWRITTEN,
+    Indexes,
+    RoundedIndex,
+    Version,
+    modify_index,
+    small_index,
+    stamp_of,
+)
 from ._requests import Steps, in_slices, read_flag, read_query, read_wait
 
 WHY_NO_LOCKS = (
@@ -81,11 +91,17 @@ class KvHandlers:
     """The handlers of requests for keys."""
 
     def __init__(
-        self, catalog: Catalog, kv: KeyValueAccess, delete_unseen: DeleteUnseen | None
+        self,
+        catalog: Catalog,
+        kv: KeyValueAccess,
+        delete_unseen: DeleteUnseen | None,
+        *,
+        small_indexes: bool,
     ) -> None:
         self._catalog = catalog
         self._kv = kv
         self._delete_unseen = delete_unseen
+        self._shown_index = small_index if small_indexes else modify_index
         self._indexes = Indexes(lambda: catalog.condition().time)
         self._lists = BoundedMap[tuple[str, bool], _Values](_KEPT_LISTS)
         # The `CreateIndex` by key and stamp; the history of a key is slow to read.
@@ -100,25 +116,31 @@ class KvHandlers:
             raise HttpError(400, "Missing key name", "key")
         given, wait = read_wait(query)
         if not is_list:
-            found = self._find(stored_key(key))
+            found = self._find(stored_key(key), given)
             if (index := self._indexes.at_once(found.version, given)) is not None:
                 return self._show_one(found, query, index)
         answer = self._list if is_list else self._wait
         return Pending(partial(answer, key, query, given, wait), abandoned=True)
 
-    def _find(self, name: str) -> _Values:
+    def _find(self, name: str, given: int | None) -> _Values:
         seen, found = self._kv.index, self._kv.get(name)
         if found is not None:
-            return _Values((found,), Version(modify_index(found.stamp)), seen)
-        # A value that has expired has no deletion, and needs another index too.
-        ended = [modify_index(each.stamp) + 1 for each in self._kv.history(name)[:1]]
-        return _Values((), Version(max(ended, default=UNWRITTEN)), seen)
+            version = Version(modify_index(found.stamp), small=small_index(found.stamp))
+            return _Values((found,), version, seen)
+        history = self._kv.history(name)
+        if not history:
+            return _Values((), Version(UNWRITTEN), seen)
+        # A value that has expired has no deletion, and needs another index too, even if rounded.
+        last, step = history[0], 1
+        if isinstance(given, RoundedIndex) and not last.is_deleted:
+            step += 2 * MAX_ROUNDING + 1
+        return _Values((), Version(modify_index(last.stamp) + step), seen)
 
     async def _wait(self, key: str, query: Query, given: int | None, wait: float) -> Response:
         name = stored_key(key)
 
         async def read() -> _Values:
-            return self._find(name)
+            return self._find(name, given)
 
         found, index = await self._indexes.wait(
             read, lambda known: self._kv.changed(name, known.seen, exact=True), given, wait
@@ -183,7 +205,7 @@ class KvHandlers:
             "Flags": flags_of(found.content_type),
             "Value": b64encode(found.value).decode() if found.value else None,
             "CreateIndex": self._create_index(found),
-            "ModifyIndex": modify_index(found.stamp),
+            "ModifyIndex": self._shown_index(found.stamp),
         }
 
     def _create_index(self, found: KeyValue) -> int:
@@ -192,7 +214,7 @@ class KvHandlers:
             return index
         earlier = (each for each in self._kv.history(found.key) if each.stamp < found.stamp)
         living = takewhile(lambda each: not each.is_deleted, earlier)
-        index = modify_index(min((each.stamp for each in living), default=found.stamp))
+        index = self._shown_index(min((each.stamp for each in living), default=found.stamp))
         self._created.keep((found.key, found.stamp), index)
         return index
 
@@ -221,7 +243,7 @@ class KvHandlers:
         expected = Expected(None, or_missing=True)
         if index:
             expected = Expected(
-                lambda found: modify_index(found.stamp) == index,
+                lambda found: index in (modify_index(found.stamp), small_index(found.stamp)),
                 or_missing=value is None,  # for Consul, deleting a missing key always succeeds
                 stamp=stamp_of(index, self._catalog.condition().time),
             )
@@ -265,7 +287,9 @@ class KvHandlers:
 
 def _read_number(name: str, text: str) -> int:
     if not (text.isascii() and text.isdigit() and len(text) <= 40 and int(text) <= _FLAGS_MOST):
-        raise HttpError(400, f"Invalid {name}: {text[:40]!r}", name)
+        # A rounded index could match a later write too.
+        advice = "; send all digits, or use --consul-small-indexes" if name == "cas" else ""
+        raise HttpError(400, f"Invalid {name}: {text[:40]!r}{advice}", name)
     return int(text)
 
 

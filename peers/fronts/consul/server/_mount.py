@@ -174,9 +174,11 @@ class ConsulMount:
         registry: OwnRegistry,
         delete_unseen: DeleteUnseen | None = None,
         settings: Settings | None = None,
+        small_indexes: bool = False,
     ) -> None:
         """`peer` is the name of this peer, and `registry` is used without a caller's rights."""
         self._kv = kv
+        self._small_indexes = small_indexes
         self._delete_unseen = delete_unseen
         self._maintenance = maintenance
         self._peer = peer
@@ -187,7 +189,7 @@ class ConsulMount:
         self._own = OwnServices(registry, self._nodes, self._ids)
         self._node_checks = NodeChecks(registry, self._nodes)
         self._lists = ListCache(registry, self._nodes, self._ids)
-        self._others = Datacenters(registry, kv, self._ids)
+        self._others = Datacenters(registry, kv, self._ids, small_indexes=small_indexes)
 
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes."""
@@ -249,7 +251,7 @@ class ConsulMount:
         for path, (status, why) in _REFUSED.items():
             found += [(each, path, _refusal(status, why)) for each in ("GET", "PUT", "POST")]
             found.append(("DELETE", path, _refusal(status, why)))
-        keys = KvHandlers(catalog, self._kv, self._delete_unseen)
+        keys = KvHandlers(catalog, self._kv, self._delete_unseen, small_indexes=self._small_indexes)
         of_keys: dict[str, Handler] = {
             "GET": partial(self._read_keys, keys),
             "PUT": keys.write,
@@ -273,7 +275,7 @@ class ConsulMount:
     def _answer_events(self, catalog: Catalog, request: Request) -> Answer:
         from ._events import answer
 
-        return answer(catalog, self._others, request)
+        return answer(catalog, self._others, request, small_indexes=self._small_indexes)
 
     def _show_coordinates(self, request: Request) -> Answer:
         from ._coordinates import answer

@@ -23,6 +23,7 @@ from gossamer.peers.model import (
 from gossamer.peers.model.api import Catalog
 
 from ._documents import Node, check_id, show_host, show_peer
+from ._indexes import index_at
 from ._mapping import DATACENTER, Document, is_from_client, unpack
 from ._node_index import CHECKS, NodeIndex, NodeKey, show_node_checks
 
@@ -345,5 +346,5 @@ class Nodes:
     def _host(self, namespace: str, instance: Instance) -> Node:
         kept = unpack(instance.foreign).get("node")
         kept = kept or {"Node": instance.owner, "Address": instance.address}
-        found = show_host(kept, round(instance.registered_at * 1000), self.region)
+        found = show_host(kept, index_at(instance.registered_at), self.region)
         return found._replace(own_checks=self._checks.get((namespace, found.name.lower()), ()))

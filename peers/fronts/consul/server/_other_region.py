@@ -33,14 +33,24 @@ _SERVICES = 10
 class OtherRegion:
     """The handlers that read one region."""
 
-    def __init__(self, registry: OwnRegistry, kv: KeyValueAccess, ids: IdIndex, name: str) -> None:
+    def __init__(
+        self,
+        registry: OwnRegistry,
+        kv: KeyValueAccess,
+        ids: IdIndex,
+        name: str,
+        *,
+        small_indexes: bool,
+    ) -> None:
         self._exports = _Exports(registry, name)
         exports = cast(OwnRegistry, self._exports)
         self.nodes = _Owners(exports)
         self._cache = _Lists(exports, self.nodes, ids)
         self.lists = CatalogHandlers(exports, self._cache, "")
         self._keys = _ExportedKeys(registry, kv, name)
-        self.keys = KvHandlers(exports, cast(KeyValueAccess, self._keys), None)
+        self.keys = KvHandlers(
+            exports, cast(KeyValueAccess, self._keys), None, small_indexes=small_indexes
+        )
         self._following = trio.CancelScope()
         self._states = registry.watch_regions()
         self._lost_at: float | None = None

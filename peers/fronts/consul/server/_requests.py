@@ -1,6 +1,7 @@
 """Reads the queries and bodies of Consul's clients, whose values have many spellings."""
 
 import json
+import re
 from collections.abc import Callable, Generator, Iterator
 from functools import partial
 from urllib.parse import parse_qsl
@@ -20,6 +21,8 @@ from gossamer.peers.system.http import (
     shorten,
 )
 
+from ._indexes import RoundedIndex
+
 _PARAMETERS_MOST = 64
 # For bodies in JSON. The output of a check may be longer, but is no work: it is cut off.
 _BODY_BYTES = 64 * 1024
@@ -27,6 +30,8 @@ _BODY_BYTES = 64 * 1024
 _STEPS = 64
 _FLAGS = {"": True, "1": True, "t": True, "true": True, "0": False, "f": False, "false": False}
 _INDEX_MOST = (1 << 64) - 1
+# As Lua prints 15 or 16 digits; a plus sign that is not escaped arrives as a space.
+_ROUNDED = re.compile(r"([1-9](?:\.[0-9]{1,15})?)[eE][+ ]?0?(1[45])")
 # In seconds.
 _WAIT = 300.0
 _WAIT_MOST = 600.0
@@ -69,13 +74,19 @@ def read_wait(query: Query) -> tuple[int | None, float]:
 
     Without an index it does not wait. A time of 0 means the default one, as at an agent.
     """
-    index = query.get("index", "")
-    if index and not (index.isascii() and index.isdigit() and int(index[:21]) <= _INDEX_MOST):
-        raise HttpError(400, "Invalid index", "index")
+    index = _read_index(query.get("index") or "0")
     wait = read_duration(query.get("wait") or _WAIT)
     if not isinstance(wait, float) or wait < 0:
         raise HttpError(400, "Invalid wait time", "wait")
-    return (int(index) if index.strip("0") else None), min(wait or _WAIT, _WAIT_MOST)
+    return index or None, min(wait or _WAIT, _WAIT_MOST)
+
+
+def _read_index(text: str) -> int:
+    if text.isascii() and text.isdigit() and len(text) <= 40 and int(text) <= _INDEX_MOST:
+        return int(text)
+    if rounded := _ROUNDED.fullmatch(text):
+        return RoundedIndex(float(f"{rounded[1]}e{rounded[2]}"))
+    raise HttpError(400, "Invalid index", "index")
 
 
 def read_body(request: Request, objects: type | None = None) -> object:

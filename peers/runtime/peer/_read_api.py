@@ -269,6 +269,9 @@ class Lookups(Reading):
     def names_at(self, owner: str) -> Sequence[tuple[str, str]]:
         return self._registry.finding.names(owner)
 
+    def _hidden_index(self) -> int:
+        return self._registry.finding.hidden_index()
+
     def own(self, source: str = "process") -> Iterator[Instance]:
         return self._registry.finding.own(source)
 

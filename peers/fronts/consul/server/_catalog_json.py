@@ -12,6 +12,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Se
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain
+from math import inf
 from typing import Any, NamedTuple
 from zlib import crc32
 
@@ -43,6 +44,8 @@ from ._spellings import Spellings
 _SLICE = 50
 # Changes within this time wake requests for lists about all services together.
 _PACE = 0.1
+# In seconds: how often to look for changes of dead peers' instances.
+_POLL_INTERVAL = 1.0
 # Of the lists with a filter, of which a client can ask for any number.
 _FILTERED_BYTES = 8 * 1024 * 1024
 # What two peers may show differently for long: outputs, and when they learnt of a node's change.
@@ -86,6 +89,11 @@ class ListQuery(NamedTuple):
         """The service whose changes alone matter; None for lists about all services."""
         is_of_one = self.kind in _OF_SERVICES and not self.of_proxies
         return full_name(self.name, self.namespace) if is_of_one else None
+
+    @property
+    def shows_lost(self) -> bool:
+        """Whether it has the instances of dead peers, which monitoring needs to raise an alert."""
+        return not self.kind.startswith("agent")
 
 
 FIELDS: Mapping[str, Mapping[Any, Any]] = {
@@ -190,7 +198,7 @@ class ListCache:
                 del self._waiting[question]
 
     async def _service_changed(self, service: str, seen: Any) -> None:
-        indexes, version, _ = seen
+        indexes, version = seen
         with trio.CancelScope() as scope:
             self._of_services_waiting.add(scope)
             try:
@@ -207,7 +215,7 @@ class ListCache:
             nursery.start_soon(self._follow_members)
             shared = self._nodes.shared_version
             while True:
-                await self._due.wait()
+                await self._wait_until_due(shared)
                 self._due = trio.Event()
                 await self._nodes.catch_up()
                 if shared != self._nodes.shared_version:
@@ -224,6 +232,14 @@ class ListCache:
                     waiting.changed.set()
                 await trio.sleep(_PACE)
 
+    async def _wait_until_due(self, shared_version: int) -> None:
+        while not self._due.is_set():
+            with trio.move_on_after(_POLL_INTERVAL if self._nodes.has_dead else inf):
+                await self._due.wait()
+            await self._nodes.catch_up()
+            if shared_version != self._nodes.shared_version:
+                return
+
     async def follow_name(self) -> None:
         """Wake the requests that wait when the peer learns the name of its region."""
         async for _ in self._registry.watch_regions():
@@ -235,21 +251,9 @@ class ListCache:
 
     def _seen(self, question: ListQuery) -> object:
         if (service := question.service) is not None:
-            version = self._nodes.shared_version
-            return self._spellings.indexes(service), version, self._count_lost(question)
-        own = self._nodes.reports if question.kind == "agent/checks" else self._count_lost(question)
+            return self._spellings.indexes(service), self._nodes.shared_version
+        own = self._nodes.reports if question.kind == "agent/checks" else 0
         return self._registry.index(None), self._nodes.version, own
-
-    def _count_lost(self, question: ListQuery) -> int:
-        """Count the instances of dead peers in a list, whose ends change no index.
-
-        If there are many, a list shows such an end only with its next change.
-        """
-        if not (self._nodes.has_few_lost and question.kind.startswith("health")):
-            return 0
-        if question.service is None:
-            return sum(1 for _ in self._nodes.each_lost(question.namespace))
-        return sum(1 for _ in self._nodes.lost(question.service, exact=False))
 
     def _is_new(self, question: ListQuery) -> Callable[[EncodedList], bool]:
         # Round trips change without an index.
@@ -348,7 +352,7 @@ class ListCache:
         if kind == "catalog/nodes":
             return
         names = {each.name for each in self._registry.services(question.namespace)}
-        if kind.startswith("health"):
+        if question.shows_lost:
             names |= self._nodes.lost_services(question.namespace)
         for service in sorted(names):
             tags: dict[str, None] | None = None
@@ -371,7 +375,7 @@ class ListCache:
         is_server = question.service == services[0] == SERVER and not any(found_all)
         if is_server and self._nodes.own and question.kind != "health/checks":
             found_all.append([server_instance(self._registry, self._nodes.own)])
-        if question.kind.startswith("health"):
+        if question.shows_lost:
             found_all.append(self._nodes.lost(services[0], exact=question.service is None))
         instances: Iterable[Instance] = chain.from_iterable(found_all)
         if question.passing and question.kind == "health/service":

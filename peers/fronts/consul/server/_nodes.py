@@ -27,8 +27,6 @@ from ._indexes import index_at
 from ._mapping import DATACENTER, Document, is_from_client, unpack
 from ._node_index import CHECKS, NodeIndex, NodeKey, show_node_checks
 
-# Looking at these takes some milliseconds.
-_FEW_LOST = 128
 # The changed services that are read in one slice.
 _SERVICES = 50
 
@@ -44,6 +42,9 @@ class OwnRegistry(Catalog, Protocol):
 
     def _withdraw(self, service: str, id: str) -> None:
         """End only this peer's record of an instance."""
+
+    def _hidden_index(self) -> int:
+        """Return a number that grows with the changes of dead peers' instances."""
 
     def _was_removed(self, instance: Instance) -> bool:
         """Whether a permanent instance was deregistered after it had these values."""
@@ -74,7 +75,7 @@ class Nodes:
         self._dead: set[str] = set()
         # By the service in lower case: service, id and owner of the instances of dead peers.
         self._of_dead: dict[str, list[tuple[str, str, str]]] | None = None
-        self._version = self._shared_version = 0
+        self._version = self._shared_version = self._hidden_index = 0
         self.reports = 0
         """The number of reports for checks with a TTL; most of them change no record."""
 
@@ -105,6 +106,10 @@ class Nodes:
         is_all, names = not self._version, set()
         if self._named != self.region:
             self._named, is_all = self.region, True
+            self._shared_version += 1
+        if self._dead and self._hidden_index != (index := self._registry._hidden_index()):
+            self._hidden_index = index
+            self._version += 1
             self._shared_version += 1
         while (event := self._changes.take()) is not None:
             if event.member is None:  # events were missed
@@ -223,9 +228,9 @@ class Nodes:
                 yield found
 
     @property
-    def has_few_lost(self) -> bool:
-        """Whether dead peers have instances, but so few that each request can look at all."""
-        return bool(self._dead) and 0 < sum(map(len, self._read_dead().values())) <= _FEW_LOST
+    def has_dead(self) -> bool:
+        """Whether a peer is dead; the changes of its instances notify nobody."""
+        return bool(self._dead)
 
     def lost_services(self, namespace: str) -> set[str]:
         """Return the services of a namespace of which dead peers have instances."""

@@ -228,6 +228,8 @@ class LookupIndex:
         self.unverified = 0
         self._services: dict[str, _ServiceInstances] = {}
         self._emptied = BoundedMap[str, int](_EMPTIED)
+        self.hidden_index = 0
+        """Grows when a peer removes or overrides an instance that is hidden with its owner."""
         self._unknown_index = 0
         self._dirty: dict[str, None] = {}
         # By service: the number of records that were set aside.

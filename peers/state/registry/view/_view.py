@@ -413,6 +413,8 @@ class RegistryView:
         instance, due = self._chooser.choose(subject, entry, self.region, now)
         if self.drains and instance is not None:
             instance = self.drains.apply(instance)
+        if instance is None and entry.remote_ops and not all(map(self.is_here, entry.records)):
+            self.services.hidden_index += 1
         if due < inf:
             self._due.set(subject, due)
         else:

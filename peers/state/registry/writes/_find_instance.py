@@ -67,6 +67,10 @@ class InstanceFinder:
         """Return the services whose last instance has gone, as far as they are remembered."""
         return self._view.services.emptied()
 
+    def hidden_index(self) -> int:
+        """Return a number that grows with the changes of absent owners' hidden instances."""
+        return self._view.services.hidden_index
+
     def was_removed(self, instance: Instance) -> bool:
         """Whether a permanent instance was deregistered after it had these values."""
         entry = self._view.entry(self._view.spelled((instance.service, instance.id)))

@@ -3,13 +3,15 @@
 After an error, Prometheus keeps its targets; otherwise it drops the targets that are missing in
 the answer. So a peer that has not joined answers with an error, and a service without instances
 is an empty list. Instances of other regions that are not routed are no targets.
+An alert ends with its target, so `failed` keeps the instances that lookups drop when they fail.
 """
 
 import logging
 import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
-from typing import TypedDict
+from typing import NamedTuple, Protocol, TypedDict, cast
 
 import trio
 
@@ -20,6 +22,7 @@ from gossamer.peers.model import (
     FilterFields,
     Instance,
     full_name,
+    one_name,
     one_namespace,
     read_region,
     split_name,
@@ -70,12 +73,43 @@ DISCOVERY = Contract(
         Parameter("region", "The region of the instances; the local one if omitted, * for all."),
         Parameter("all", "Whether to include instances that are not UP.", bool),
         Parameter(
+            "failed",
+            "Whether to include instances that are not UP, unless they were taken out of service;"
+            " and for an hour those that vanished without a deregistration, as on a dead host.",
+            bool,
+        ),
+        Parameter(
             "namespace", "The namespace of the services; the default one if omitted, * for all."
         ),
     ),
     answer=list[GroupJson],
     refusals={503: "The peer has not joined the mesh, and so lacks its services."},
 )
+
+
+class _Failures(Protocol):
+    def _failed_instances(self) -> Iterator[Instance]:
+        """Yield the instances that have recently ended without a request, in any namespace."""
+
+
+class _Question(NamedTuple):
+    """The parameters of a request for targets."""
+
+    namespace: str
+    named: Sequence[str]
+    """The services by their full names; for all namespaces, as the request has them."""
+    filters: FilterFields
+    every: bool
+    with_failed: bool
+
+    def takes(self, service: str) -> bool:
+        namespace, name = split_name(service)
+        if self.namespace == ALL_NAMESPACES:
+            return not self.named or service in self.named or name in self.named
+        return service in map(one_name, self.named) if self.named else namespace == self.namespace
+
+    def takes_status(self, instance: Instance) -> bool:
+        return self.every or instance.status != "OUT_OF_SERVICE"
 
 
 class Discovery:
@@ -87,7 +121,7 @@ class Discovery:
         self._warned: set[str] = set()
 
     def answer(self, request: Request) -> Pending:
-        """Return the targets that are `UP`, or all with `all`."""
+        """Return the targets that are `UP`; `all` and `failed` add others."""
         query = request.arguments
         condition = self._catalog.condition()
         if not condition.answers:
@@ -97,9 +131,9 @@ class Discovery:
                 why or "this peer has not joined the mesh yet",
                 headers=((b"Retry-After", b"5"),),
             )
-        every = read_flag(query, "all")
+        every, with_failed = read_flag(query, "all"), read_flag(query, "failed")
         filters = _read_filters(query)
-        namespace, catalog = request.namespace, self._catalog
+        namespace = request.namespace
         named = query.every("service")
         if "" in named:
             raise HttpError(400, "service must not be empty; omit it for all.", "service")
@@ -110,27 +144,44 @@ class Discovery:
                 raise HttpError(400, str(error), error.field) from None
             named = tuple(full_name(each, namespace) for each in named)
 
-        async def encode() -> Response:
-            services: Sequence[str] = named
-            if not named or namespace == ALL_NAMESPACES:
-                services = [
-                    each.name
-                    for each in catalog.services(namespace, region=filters.get("region"))
-                    if not named or not {each.name, split_name(each.name)[1]}.isdisjoint(named)
-                ]
-            groups: list[bytes] = []
-            for service in dict.fromkeys(services):
-                found = catalog.lookup(service, all=every, **filters)
-                if not found:  # the filters may leave nothing of thousands of services
-                    await trio.lowlevel.checkpoint()
-                for number, instance in enumerate(found):
-                    if number % SLICE == 0:
-                        await trio.lowlevel.checkpoint()
-                    if instance.routed:
-                        groups += self._encode(instance, is_apart=bool(namespace))
-            return Response(200, b"[%b]" % b",".join(groups))
+        asked = _Question(namespace, named, filters, every, with_failed)
+        return Pending(partial(self._respond, asked), abandoned=False)
 
-        return Pending(encode, abandoned=False)
+    async def _respond(self, asked: _Question) -> Response:
+        groups: list[bytes] = []
+        for service in self._services(asked):
+            listed = self._catalog.lookup(
+                service, all=asked.every or asked.with_failed, **asked.filters
+            )
+            if not listed:  # the filters may leave nothing of thousands of services
+                await trio.lowlevel.checkpoint()
+            for number, instance in enumerate(listed):
+                if number % SLICE == 0:
+                    await trio.lowlevel.checkpoint()
+                if instance.routed and asked.takes_status(instance):
+                    groups += self._encode(instance, is_apart=bool(asked.namespace))
+        if asked.with_failed and asked.filters.get("region") in (None, "*", self._catalog.region):
+            groups += await self._encode_failed(asked)
+        return Response(200, b"[%b]" % b",".join(groups))
+
+    def _services(self, asked: _Question) -> Iterable[str]:
+        if asked.named and asked.namespace != ALL_NAMESPACES:
+            return dict.fromkeys(asked.named)
+        summaries = self._catalog.services(asked.namespace, region=asked.filters.get("region"))
+        return dict.fromkeys(summary.name for summary in summaries if asked.takes(summary.name))
+
+    async def _encode_failed(self, asked: _Question) -> list[bytes]:
+        groups: list[bytes] = []
+        wanted = Filter.read(**asked.filters)
+        failed = cast(_Failures, self._catalog)._failed_instances()
+        for number, instance in enumerate(failed):
+            if number % SLICE == 0:
+                await trio.lowlevel.checkpoint()
+            is_asked = asked.takes(instance.service) and asked.takes_status(instance)
+            if is_asked and instance.port and wanted.select((instance,)):
+                gone = replace(instance, status="DOWN", verified=False)
+                groups += self._encode(gone, is_apart=bool(asked.namespace))
+        return groups
 
     def _encode(self, instance: Instance, *, is_apart: bool) -> Iterator[bytes]:
         """`is_apart`: the namespace has its own label, and is not part of the service's name."""

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack, cast
 
 import trio
 
@@ -220,6 +220,12 @@ class GuardedCatalog(Guarded):
         if namespace != ALL_NAMESPACES or (scopes := _scopes()) is EVERYTHING:
             return found
         return [each for each in found if _may_read_service(scopes, each.name)]
+
+    def _failed_instances(self) -> Iterator[Instance]:
+        """As the peer's, for the namespaces that the caller may read."""
+        scopes = _scopes()
+        failed: Iterator[Instance] = cast(Any, self.unguarded)._failed_instances()
+        return (instance for instance in failed if _may_read_service(scopes, instance.service))
 
     def each_service(
         self, namespace: str | None = None, *, region: str | None = None

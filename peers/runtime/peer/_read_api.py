@@ -272,6 +272,9 @@ class Lookups(Reading):
     def _hidden_index(self) -> int:
         return self._registry.finding.hidden_index()
 
+    def _failed_instances(self) -> Iterator[Instance]:
+        return self._registry.failed.current(self._life.now)
+
     def own(self, source: str = "process") -> Iterator[Instance]:
         return self._registry.finding.own(source)
 

@@ -30,7 +30,7 @@ from gossamer.peers.state.subscribers import (
 
 from .entries import RemoteOpKind, registration_stamp
 from .lookups import FRESH, LookupIndex, PackedInstance, Shown, unpacked
-from .losses import LostServices
+from .losses import FailedInstances, LostServices
 from .ownership import Contested, Notify, OwnChange
 from .view import Readiness, RegistryView
 
@@ -108,6 +108,7 @@ class ChangeNotifier:
         self._handler: ChangesHandler | None = None
         self._contests: list[Contested] = []
         self._ended = deque[tuple[float, Shown]](maxlen=_ENDED_MOST)
+        self.failed = FailedInstances(mesh, view, lost, self._was_deregistered)
 
     def wrap(self, notify: Notify) -> Notify:
         """Return a wrapper of `notify` that also reports conflicts of ids to the follower."""
@@ -132,6 +133,7 @@ class ChangeNotifier:
             contests, self._contests = self._contests, []
             changes = self._explain_all(replaced, now)
             self._track_losses(changes, now)
+            self._track_failures(replaced, now)
             if changes or contests:
                 self._handler([*changes, *contests])
         self._view.reader.new_lives.clear()
@@ -144,8 +146,23 @@ class ChangeNotifier:
                 is_prompt = before.owner == self._mesh.name or (
                     before.verified and self._readiness.is_current(now)
                 )
-                cause = "deregistered" if self._has_left_it(before, why) else str(why)
-                self._lost.ended(before, cause, now, is_prompt=is_prompt)
+                self._lost.ended(before, self._cause(before, why), now, is_prompt=is_prompt)
+
+    def _track_failures(self, replaced: Mapping[InstanceKey, Shown | None], now: float) -> None:
+        """Look at each instance, since a reported change may stand for many."""
+        for subject, before in replaced.items():
+            if before is None:
+                self.failed.listed(subject)
+            elif self._view.services.shown(subject) is None:
+                why, _ = self._end(before)
+                self.failed.ended(subject, before, self._cause(before, why), now)
+
+    def _cause(self, before: Shown, why: str | None) -> str:
+        return "deregistered" if self._has_left_it(before, why) else str(why)
+
+    def _was_deregistered(self, shown: Shown) -> bool:
+        removal = self._removal(self._view.spelled((shown.service, shown.id)), shown)
+        return removal is not None and removal[0] == "deregistered"
 
     def _has_left_it(self, before: Shown, why: str | None) -> bool:
         """Whether an instance has ended on request, although it seems to end with its owner."""

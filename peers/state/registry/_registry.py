@@ -126,6 +126,7 @@ class Registry:
         self.sources = inside.sources
         self.follow = inside.changes.follow
         self.ended = inside.changes.ended
+        self.failed = inside.changes.failed
         self.noops = inside.tombstones.noops
         self._drop_restored = drop_restored
 

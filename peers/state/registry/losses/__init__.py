@@ -5,14 +5,16 @@
 - `SuspectedPartition` gives the reason `loss` while this peer may be the one that is cut off.
   `AcceptedLosses` replicates an operator's decision that ends both.
 - `LostServices` knows which services ended although nobody asked for that, for alerts.
-  `LossReports` makes all peers agree on them.
+  `LossReports` makes all peers agree on them. `FailedInstances` knows single instances.
 
     _self_preservation  when a mass loss begins and ends
     _mass_loss          the suspected partition, accepted losses, and the preserved instances
     _lost_services      the last ending of each service, and whether it is a loss
     _loss_reports       exchanges these endings after restarts and partitions
+    _failed_instances   the instances that ended unasked in the last hour
 """
 
+from ._failed_instances import FailedInstances as FailedInstances
 from ._loss_reports import LossReports as LossReports
 from ._lost_services import LostServices as LostServices
 from ._mass_loss import (

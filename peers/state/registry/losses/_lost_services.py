@@ -159,7 +159,7 @@ class LostServices:
                 return
         elif not is_stated:
             return
-        if not (is_stated or shown.verified) and self._is_accepted(service, time - _SLACK * 1000):
+        if not (is_stated or shown.verified) and self.is_accepted(service, time - _SLACK * 1000):
             why = "accepted"
         order = max(round(unpacked(shown).updated_at * 1000), self._next_order(shown, now))
         if is_stated and is_prompt:
@@ -178,7 +178,7 @@ class LostServices:
 
     def adopt(self, ending: Ending, now: float) -> None:
         """Note an ending that another peer, or an earlier life of this one, has published."""
-        if ending.is_loss and self._is_accepted(ending.service, ending.since):
+        if ending.is_loss and self.is_accepted(ending.service, ending.since):
             ending = self._acceptance(ending)
         self._merge(KnownEnding(ending, adopted_at=now), now)
 
@@ -231,7 +231,8 @@ class LostServices:
             if name in ("", accepted_name(loss.service)) and loss.since <= time + _SLACK * 1000:
                 self._merge(KnownEnding(self._acceptance(loss)), now)
 
-    def _is_accepted(self, service: str, since: float) -> bool:
+    def is_accepted(self, service: str, since: float) -> bool:
+        """Whether an operator has accepted a service's loss since a time in milliseconds."""
         return since <= max(self._accepted_at.get(name, 0) for name in ("", accepted_name(service)))
 
     def _acceptance(self, loss: Ending) -> Ending:

@@ -293,6 +293,10 @@ class RegistryView:
         owner = self._owners.get(name)
         return owner is not None and owner.status is OwnerStatus.HERE
 
+    def is_in_maintenance(self, name: str) -> bool:
+        """Whether an owner is out of service with all its instances."""
+        return self._maintenances[name] is not None
+
     def instances_of(self, name: str) -> Collection[InstanceKey]:
         """Return the instances in an owner's part, which must not change during the iteration."""
         owner = self._owners.get(name)

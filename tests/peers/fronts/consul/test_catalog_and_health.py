@@ -31,7 +31,7 @@ async def check_agreement(client: Client) -> int:
             for check in first_checks
         )
     for node in (entry["Node"] for entry in await client.read("catalog/nodes")):
-        expected = {id for host, id in everywhere if host == node}
+        expected = {name for host, name in everywhere if host == node}
         checks = await client.read(f"health/node/{node}")
         assert {check["ServiceID"] for check in checks} - {""} == expected
         assert set((await client.read(f"catalog/node/{node}"))["Services"]) == expected

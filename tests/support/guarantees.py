@@ -15,10 +15,11 @@ from releases.versions import NO_HISTORY
 
 _HISTORIES = "chaos/test_simulated.py"
 _ORDERS = "mesh/test_small_worlds.py::test_no_order_of_events_breaks_a_promise"
-_ROLLING_UPGRADE = (
+_ROLLING_UPGRADES = [
     "real/test_rolling_upgrade.py"
-    "::test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback[7790b951]"
-)
+    f"::test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback[{commit}]"
+    for commit in ("7790b951", "3008464a")
+]
 
 # The first five are those of docs/explanation/failure-model.md.
 GUARDS = {
@@ -43,7 +44,7 @@ GUARDS = {
     ),
     "A write cannot be lost while one copy survives": (
         _HISTORIES,
-        _ROLLING_UPGRADE,
+        *_ROLLING_UPGRADES,
         "peers/state/kv/test_disk.py",
         "peers/state/kv/test_outages.py::test_keys_survive_a_second_stop_soon_after_the_start",
         "real/test_restarts.py::test_nothing_durable_is_lost_by_crashes[few]",
@@ -59,7 +60,7 @@ GUARDS = {
         "promises/test_surfaces.py",
     ),
     "Stored data opens, and released versions run in one mesh": (
-        _ROLLING_UPGRADE,
+        *_ROLLING_UPGRADES,
         "promises/test_pickles.py",
         "promises/test_stored.py",
         "promises/test_stored_6fc8d742.py",

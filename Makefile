@@ -9,7 +9,7 @@ BIN := $(VENV)/bin
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help demo test test-all lint format docs references samples manifests pictures \
-	release-check long lowest newest interop-own interop interop-all pyright chaos lab fuzz soak explore embed-leaks bench reality clean
+	release-check long real durations lowest newest interop-own interop interop-all pyright chaos lab fuzz soak explore embed-leaks bench reality clean
 
 define HELP
 make demo      install in .venv, and run a live demo
@@ -25,7 +25,8 @@ make pictures  take the dashboard screenshots (ALL=FOLDER: every view)
 
 More tests:
   release-check  all that CI leaves out: slow cases, third-party clients, versions (as root)
-  long         only the tests of test-all that are marked `long`
+  long         only the tests of test-all on a virtual clock
+  real         only the tests of test-all with real processes or sockets
   lowest       some tests with the lowest supported dependency versions
   newest       the smoke tests with the wheel on the newest Python (needs micromamba)
   interop-own  our pages, helpers and files with real browsers, servers and gateways
@@ -55,7 +56,7 @@ demo: $(VENV)/.installed
 test: $(VENV)/.installed-test
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
-	$(BIN)/pytest -n auto $(BY_FILE) -m quick
+	$(BIN)/pytest -n auto $(BY_FILE) $(TIMED) -m quick
 
 test-all: $(VENV)/.installed-test-all
 	$(BIN)/lint-imports --no-cache --no-logo
@@ -92,6 +93,8 @@ samples: $(VENV)/.installed
 BY_FILE := --dist loadfile --no-loadscope-reorder
 # Tests with real peers wait most of the time, so more of them run at once than there are CPUs.
 WAITING := -n 5 $(BY_FILE)
+# `make test DURATIONS=FOLDER` prints the slowest tests, and writes the time of each.
+TIMED = $(if $(DURATIONS),--durations-file=$(DURATIONS)/$@.csv)
 
 # It continues after a failure, so that one run shows all of them.
 release-check:
@@ -102,7 +105,14 @@ outside-ci: $(VENV)/.installed-test-all
 	GOSSAMER_LAB=1 $(BIN)/pytest $(WAITING) -m "outside_ci or only_lab" --ignore tests/interop
 
 long: $(VENV)/.installed-test-all
-	$(BIN)/pytest $(WAITING) -m long
+	$(BIN)/pytest -n auto $(BY_FILE) $(TIMED) -m "not quick and not (processes or sockets)"
+
+real: $(VENV)/.installed-test-all
+	$(BIN)/pytest $(WAITING) $(TIMED) -m "not quick and (processes or sockets)"
+
+# After a whole `.ci/run`: records which files of tests are the longest, so that they start first.
+durations: $(VENV)/.installed-test
+	$(BIN)/python tests/support/durations.py $(wildcard build/ci/*.csv)
 
 # The SDK, and what uses the dependencies most; TESTS=... runs others.
 LOWEST := tests/gossip/messages tests/gossip/envelope tests/peers/system/http \
@@ -135,7 +145,7 @@ OWN_INTEROP := $(wildcard $(addprefix tests/interop/test_,dashboard*.py web_serv
 
 interop-own: $(VENV)/.installed-test-all
 	@$(MAKE) --no-print-directory -C tests/interop javascript
-	$(BIN)/pytest -n 3 $(BY_FILE) $(OWN_INTEROP)
+	$(BIN)/pytest -n 3 $(BY_FILE) $(TIMED) $(OWN_INTEROP)
 
 DOCKER := $(CURDIR)/build/interop/docker/usr
 interop interop-all: export PATH := $(DOCKER)/bin:$(DOCKER)/sbin:$(PATH)

@@ -6,7 +6,6 @@ import sys
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import fields
-from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -25,7 +24,7 @@ for _setting in (*(each.name for each in fields(PeerConfig)), "config"):
 # Collecting the tests makes millions of objects, and little garbage.
 gc.set_threshold(20_000)
 
-pytest_plugins = ["guarantees", "tiers"]
+pytest_plugins = ["guarantees", "tiers", "durations"]
 
 # These tests need programs in other languages, which `make interop` builds before it runs them.
 collect_ignore = ["interop"]
@@ -59,14 +58,6 @@ def pytest_make_collect_report(collector):
     if worker % 2 and isinstance(collector, pytest.Directory):
         report.result.reverse()
     return report
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Put long files first, and the short ones of `gossip` last: a file occupies one worker."""
-    top = Path(__file__).parent
-    items.sort(key=lambda item: item.path.parts)  # all workers need the same order
-    items.sort(key=lambda item: (item.path.parent != top, item.path.is_relative_to(top / "gossip")))
 
 
 def pytest_runtest_setup() -> None:

@@ -1,7 +1,9 @@
-"""A plugin of pytest that divides the tests between `make test` and `make test-all`.
+"""A plugin of pytest that divides the tests into the tiers `quick`, `long` and `real`.
 
 1. A test is `quick` if it has none of the marks in `_SLOW`, or is a `smoke` test.
-   `make test` runs the quick tests, and `make test-all` all others.
+   So is the first case of each parametrized test of the registry that is only `long`.
+   `make test` runs the quick tests; of the others, `make real` runs those with real processes or
+   sockets, and `make long` the rest.
 2. The marks are enforced: a test fails if it starts a process without `processes`,
    or binds a real socket without `processes` or `sockets`.
    Without these two, it reaches no other host by TCP: the addresses of its instances are made up.
@@ -31,6 +33,8 @@ from gossamer.peers.runtime.peer._loop_lag import TOLERANCE_VARIABLE
 
 _SLOW = {"extras", "long", "processes", "sockets"}
 _REAL_TIME = {"processes", "sockets"}
+_NEVER_QUICK = {"extras", "outside_ci", *_REAL_TIME}
+_REGISTRY = "tests/peers/state/registry/"
 _VIRTUAL_CLOCKS = {"autojump_clock", "mock_clock"}
 # In seconds; no test waits as long.
 _LAG_TOLERANCE = "600"
@@ -45,11 +49,29 @@ def _marks(item: pytest.Item) -> set[str]:
     return {mark.name for mark in item.iter_markers()}
 
 
+def tier_of(item: pytest.Item) -> str:
+    """Return the tier of a collected test."""
+    marks = _marks(item)
+    if "quick" in marks:
+        return "quick"
+    return "real" if marks & _REAL_TIME else "long"
+
+
+def _first_registry_cases(items: list[pytest.Item]) -> set[pytest.Item]:
+    first: dict[str, pytest.Item] = {}
+    for item in items:
+        function, bracket, _ = item.nodeid.partition("[")
+        if bracket and function.startswith(_REGISTRY) and _marks(item).isdisjoint(_NEVER_QUICK):
+            first.setdefault(function, item)
+    return set(first.values())
+
+
 @pytest.hookimpl(tryfirst=True)  # before `-m` selects
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    first_cases = _first_registry_cases(items)
     for item in items:
         marks = _marks(item)
-        if "smoke" in marks or not marks & _SLOW:
+        if "smoke" in marks or not marks & _SLOW or item in first_cases:
             item.add_marker("quick")
         if "extras" in marks and not _HAS_EXTRAS:
             item.add_marker(pytest.mark.skip("needs extras; `make test-all` installs them"))

@@ -24,7 +24,7 @@ for _setting in (*(each.name for each in fields(PeerConfig)), "config"):
 # Collecting the tests makes millions of objects, and little garbage.
 gc.set_threshold(20_000)
 
-pytest_plugins = ["guarantees", "tiers", "durations"]
+pytest_plugins = ["campaigns.containment", "guarantees", "tiers", "durations"]
 
 # These tests need programs in other languages, which `make interop` builds before it runs them.
 collect_ignore = ["interop"]

@@ -35,6 +35,7 @@ from rich.table import Table
 
 sys.path.insert(0, str(Path(__file__).parent / "support"))
 
+from campaigns.containment import MAX_SOAK_CPU_TIME, MAX_TEST_CPU_TIME, strictly
 from campaigns.filling import fill_often
 from campaigns.freezing import freeze_often
 from campaigns.losses import lose_most
@@ -147,6 +148,7 @@ KINDS: dict[str, Callable[[int], tuple[str, float, float, dict[str, int]]]] = {
 _TURNS = ["anything"] * 20 + ["cut"] * 2 + ["loss"] * 4 + ["restart"] * 4
 _TURNS += ["move", "freeze", "fill"] * 3
 _CHURN_EVERY = 8
+_LONG_KINDS = {"churn", "month", "lasting"}
 
 
 def run(kind: str, seed: int) -> Outcome:
@@ -155,7 +157,8 @@ def run(kind: str, seed: int) -> Outcome:
     logging.getLogger("gossamer").addHandler(logging.NullHandler())
     began = time.perf_counter()
     try:
-        told, virtual, healed, faults = KINDS[kind](seed)
+        with strictly(MAX_SOAK_CPU_TIME if kind in _LONG_KINDS else MAX_TEST_CPU_TIME):
+            told, virtual, healed, faults = KINDS[kind](seed)
     except Exception as error:  # noqa: BLE001 - whatever a run finds is what the campaign is for
         said = str(error) or type(error).__name__
         wall = time.perf_counter() - began

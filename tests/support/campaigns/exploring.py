@@ -14,6 +14,7 @@ from math import inf
 from time import monotonic, process_time
 from typing import Any, NamedTuple
 
+from campaigns.containment import strictly
 from campaigns.events import KINDS, SHARED
 from campaigns.small_world import SERVICE, SmallWorld
 from campaigns.two_regions import REGION_KINDS, TwoRegions
@@ -114,7 +115,8 @@ def _live_through(world: SmallWorld | TwoRegions, trace: Trace) -> None:
 
 def _broken_rule(act: Callable[[], object]) -> str | None:
     try:
-        act()
+        with strictly():
+            act()
     except AssertionError as error:
         return str(error).partition("\n")[0]
     except Exception as error:  # noqa: BLE001 - the product must not fail either

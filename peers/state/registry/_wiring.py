@@ -113,7 +113,7 @@ class _BacklogReading:
 
     @property
     def deadline(self) -> float:
-        return self._view.backlog.since
+        return self._view.reader.deadline
 
     def tick(self, now: float) -> None:
         while (owner := self._view.reader.read_on(now)) is not None:

@@ -65,6 +65,8 @@ from ._reconcile_decision import Action, Facts, decide
 
 # In seconds after an edit. A peer that had not restarted would keep the owner's part that long.
 _AWAIT_OWNER = 3600.0
+# How often one commit handles an instance. Handling it may change it again, two or three times.
+MAX_ROUNDS = 100
 
 
 class OwnRecordReconciler:
@@ -137,15 +139,22 @@ class OwnRecordReconciler:
 
     def reconcile_changed(self, now: float) -> None:
         """Handle every instance that changed in the view."""
-        touched = self._view.touched
+        touched, rounds = self._view.touched, 0
+        failed: set[InstanceKey] = set()
         while touched:
-            subject = next(iter(touched))
-            del touched[subject]
-            try:
-                self._reconcile_instance(subject, now)
-            except Exception as error:  # noqa: BLE001 - one instance must not end all peers
-                # Lookups do not depend on it.
-                self._quarantine.set_aside(error, "registry", key=instance_record_key(subject))
+            rounds += 1
+            for subject in list(touched):
+                touched.pop(subject, None)
+                if subject in failed:
+                    continue  # the step that failed has changed it again
+                try:
+                    if rounds > MAX_ROUNDS:
+                        raise RuntimeError(f"it still changes after {MAX_ROUNDS} rounds")
+                    self._reconcile_instance(subject, now)
+                except Exception as error:  # noqa: BLE001 - one instance must not end all peers
+                    # Lookups do not depend on it.
+                    failed.add(subject)
+                    self._quarantine.set_aside(error, "registry", key=instance_record_key(subject))
 
     def adopt(
         self,

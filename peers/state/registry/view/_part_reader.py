@@ -2,12 +2,15 @@
 
 Small changes are read at once. Large ones go to the backlog and are read in slices, so that the
 peer keeps responding to pings; _record_reader.py has the sizes and their reasons.
+
+- Only this class deletes an owner, and only one without a part, records and pending work.
+- A slice leaves the backlog even if reading it fails, so one owner cannot hold up the others.
 """
 
 from collections.abc import Callable, Collection, Iterable
 from math import inf
 
-from gossamer.gossip import Address
+from gossamer.gossip import Address, Quarantine
 from gossamer.peers.model import Instance, is_loopback
 from gossamer.peers.state.records import (
     InstanceKey,
@@ -25,12 +28,17 @@ from ._record_reader import (
     PendingRecords,
 )
 
+# In seconds: the pause after a slice with errors. A follower that fails and is still due counts as
+# stuck, and is paused for much longer.
+_PAUSE_AFTER_ERROR = 0.01
+
 
 class PartReader:
     """Keeps `owners` in line with the parts and the members of the core.
 
     `read_record` reads one record of an owner. `update` recomputes instances whose owner's state
     changed, and `show_all` shows the deferred results of a part.
+    `skip` sets aside the keys of an owner's slice that has failed.
     `may_be_ready` is False if this peer will not be ready before it has read what arrives now.
     """
 
@@ -46,7 +54,9 @@ class PartReader:
         read_record: Callable[[Owner, str, bytes | None, float], None],
         update: Callable[[Iterable[InstanceKey], float], None],
         show_all: Callable[[dict[InstanceKey, Shown | None], float], None],
+        skip: Callable[[Exception, str, Collection[str]], None],
         may_be_ready: Callable[[], bool],
+        quarantine: Quarantine,
     ) -> None:
         self._mesh = mesh
         self._owners = owners
@@ -57,7 +67,10 @@ class PartReader:
         self._read_record = read_record
         self._update = update
         self._show_all = show_all
+        self._skip = skip
         self._may_be_ready = may_be_ready
+        self._quarantine = quarantine
+        self._paused_until = -inf
         # The results of the slices of a part so far; lookups show them after the last slice.
         self._pending: dict[InstanceKey, Shown | None] = {}
         self._is_reading_on = False
@@ -65,6 +78,12 @@ class PartReader:
         """The records and instances that this turn may still handle; `end_turn` renews it."""
         self.new_lives: dict[str, None] = {}
         """The owners with a new life since changes were last reported."""
+
+    @property
+    def deadline(self) -> float:
+        """The time at which `read_on` must be called next."""
+        since = self._backlog.since
+        return max(self._paused_until, since)
 
     def apply(self, name: str, keys: Iterable[str], now: float) -> None:
         """Read the present values of `keys` in the part of `name`; many keys are read in slices."""
@@ -133,11 +152,13 @@ class PartReader:
         had_instances = unread.has_instances
         self._list_stale(name, unread)
         self.allowance -= min(len(unread), SLICE) + 1
-        self._is_reading_on = True
+        self._is_reading_on, errors = True, self._quarantine.count
         try:
             self._read(name, unread, SLICE, now)
         finally:
             self._is_reading_on = False
+        if self._quarantine.count > errors:
+            self._paused_until = now + _PAUSE_AFTER_ERROR
         if unread.has_instances:
             if not unread.is_atomic and len(self._pending) >= SHOWN_SLICE:
                 self._show_pending(now)
@@ -146,6 +167,14 @@ class PartReader:
             self._backlog.postpone(name)
         self._show_pending(now)
         return name if had_instances or not unread else None
+
+    def release(self, name: str) -> None:
+        """Delete an owner if nothing refers to it any more."""
+        owner = self._owners.get(name)
+        if owner is None or owner.values:
+            return
+        if name not in self._mesh.parts and name not in self._backlog:
+            del self._owners[name]
 
     def end_turn(self) -> None:
         """Note that the changes so far are committed."""
@@ -179,11 +208,15 @@ class PartReader:
 
     def _read(self, name: str, unread: PendingRecords, most: int, now: float) -> None:
         keys, subjects = unread.pop_batch(most)
-        self._read_keys(name, keys, now)
-        if subjects:
-            self._update(subjects, now)
-        if not unread:
-            self._backlog.end(name)
+        try:
+            self._read_keys(name, keys, now)
+            if subjects:
+                self._update(subjects, now)
+        except Exception as error:  # noqa: BLE001 - one owner must not stop the reading of others
+            self._skip(error, name, keys)
+        finally:
+            if not unread:
+                self._backlog.end(name)
         if not unread.has_instances:
             self._end(name)
 
@@ -196,12 +229,11 @@ class PartReader:
     def _end(self, name: str) -> None:
         """Handle that the last instance of a part was read."""
         owner = self._owners[name]
-        if name in self._mesh.parts:
-            if owner.read_epoch != owner.epoch:
-                self.new_lives[name] = None
-                owner.read_epoch = owner.epoch
-        elif name not in self._backlog:
-            del self._owners[name]
+        if name not in self._mesh.parts:
+            self.release(name)
+        elif owner.read_epoch != owner.epoch:
+            self.new_lives[name] = None
+            owner.read_epoch = owner.epoch
 
     def _enter(self, name: str, epoch: int, now: float) -> None:
         owner = self._owners.setdefault(name, Owner(name, epoch))

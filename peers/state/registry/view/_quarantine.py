@@ -6,7 +6,7 @@ The answers for its service then have a reason with the number of missing record
 A changed record is tried again. `Quarantine` has the list of these records, and logs them.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 
 from gossamer.gossip import Quarantine
@@ -80,6 +80,11 @@ class QuarantinedRecords:
         else:
             (entry.reports if family == REPORTS else entry.remote_ops).pop(owner, None)
         self.show(subject, entry, now)
+
+    def skip(self, error: Exception, owner: str, keys: Collection[str]) -> None:
+        """Set aside the changes of an owner's part that could not be read together."""
+        for key in keys or ("",):
+            self._set_aside(error, owner, key)
 
     def show(self, subject: InstanceKey, entry: Entry, now: float) -> None:
         """Update an instance in lookups; if that fails, remove all its records."""

@@ -348,8 +348,6 @@ class InstanceRecords:
         if owner is not None and subject in owner.stamps:
             self._forget(NO_PEER, subject)
             del owner.values[instance_key_in(owner.values, subject)]
-            if not owner.stamps:
-                del self._owners[NO_PEER]
 
     def _admit(self, entry: Entry, owner: str, record: Record) -> None:
         if not entry.admit(owner, record, self._me, self._limit):

@@ -14,6 +14,7 @@ from gossamer.peers.model import Instance
 from gossamer.peers.state.records import (
     INSTANCES,
     MAINTENANCE,
+    NO_PEER,
     REMOTE_OPS,
     REPORTS,
     RESTART_GRACE,
@@ -169,7 +170,9 @@ class RegistryView:
             read_record=self._records.read,
             update=self._update,
             show_all=self._show_all,
+            skip=self.quarantined.skip,
             may_be_ready=may_be_ready,
+            quarantine=quarantine,
         )
         self.touched: dict[InstanceKey, None] = {}
         """The changed instances; `OwnRecordReconciler` handles and removes them."""
@@ -312,7 +315,7 @@ class RegistryView:
         count = self.services.instances
         for name in self.backlog:
             owner, has_part = self._owners[name], name in self._mesh.parts
-            if has_part and owner.status is OwnerStatus.HERE:
+            if name == NO_PEER or (has_part and owner.status is OwnerStatus.HERE):
                 continue
             for subject in self.instances_of(name):
                 shown = self.services.shown(plain(subject))
@@ -353,6 +356,7 @@ class RegistryView:
     def drop_orphan(self, subject: InstanceKey, now: float) -> None:
         """Remove the record that `NO_PEER` has of an instance, if there is one."""
         self._instances.drop_orphan(subject)
+        self.reader.release(NO_PEER)
         self.update(subject, now)
 
     def tick(self, now: float) -> None:
@@ -361,7 +365,7 @@ class RegistryView:
 
     def retry_failed(self, now: float) -> None:
         """Give an entry to each instance that a lookup failed to unpack, for the quarantine."""
-        while self.services.failed:
+        for _ in range(len(self.services.failed)):  # lookups may add more meanwhile
             self._update((self.services.failed.popleft(),), now)
 
     # Called while a record is read. An error leads to the record, which `RecordReader` takes out.

@@ -25,13 +25,20 @@ def test_random_histories_break_no_promise(seed):
 @pytest.mark.long
 @pytest.mark.parametrize("seed", [1038, 1063])
 def test_no_peer_corrects_its_time_so_late_that_it_shows_an_expired_key(seed):
-    assert main([*options_of(seed), "--no-shrink"]) == 0
+    assert main([*options_of(seed), "--no-shrink", "--ballast", "never"]) == 0
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", [7424, 7688, 8358, 8435, 10301, 13132])
 def test_histories_that_once_broke_a_promise(seed):
-    assert main([*options_of(seed), "--no-shrink"]) == 0
+    assert main([*options_of(seed), "--no-shrink", "--ballast", "never"]) == 0
+
+
+@pytest.mark.long
+@pytest.mark.outside_ci
+@pytest.mark.parametrize("seed", [2, 6])
+def test_ballast_that_once_wedged_a_restarted_peer(seed):
+    assert main([*options_of(seed), "--no-shrink", "--ballast", "always"]) == 0
 
 
 def test_these_seeds_bring_every_fault_and_every_client():

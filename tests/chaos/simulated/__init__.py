@@ -5,6 +5,7 @@ plan       what a seed chooses, and how a failing plan is shrunk
 run        one run of a plan, with its faults and its trace
 site       hosts with peers of this version or of a release
 clients    services, operators and writers of keys
+ballast    hundreds of bystanders, and the forced backlog
 """
 
 import sys

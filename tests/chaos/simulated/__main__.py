@@ -12,6 +12,7 @@ from random import Random
 from tests.chaos.__main__ import say
 from tests.chaos.checker import Breach, tell_calls
 
+from .ballast import choose_ballast
 from .clients import SUBJECTS
 from .plan import Plan, Turn, shrink
 from .run import KINDS, run
@@ -25,7 +26,9 @@ def make_plan(seed: int, options: argparse.Namespace) -> Plan:
     subjects = _take(options.subjects, min(options.clients, len(options.subjects)), seed)
     older = rng.sample(HOSTS, options.older or rng.randint(1, len(HOSTS) - 1))
     releases = tuple(options.release if host in older else None for host in HOSTS)
-    return Plan(seed, tuple(enumerate(kinds, 1)), tuple(subjects), releases)
+    has_ballast = options.ballast == "always" or (options.ballast == "some" and seed % 5 == 4)
+    ballast = choose_ballast(seed) if has_ballast else None
+    return Plan(seed, tuple(enumerate(kinds, 1)), tuple(subjects), releases, ballast=ballast)
 
 
 def _take(items: Sequence[str], count: int, seed: int) -> list[str]:
@@ -54,6 +57,12 @@ def read_options(arguments: list[str]) -> argparse.Namespace:
     add("--rounds", type=int, default=2, help="faults for each seed (default: %(default)s)")
     add("--subjects", nargs="+", choices=SUBJECTS, default=SUBJECTS, help="only these clients")
     add("--clients", type=int, default=9, help="clients for each seed (default: %(default)s)")
+    add(
+        "--ballast",
+        choices=["never", "some", "always"],
+        default="some",
+        help="add hundreds of bystanders (default: some, which is seeds 4, 9, 14, ...)",
+    )
     add("--release", metavar="COMMIT", help="some hosts run this release")
     add("--older", type=int, choices=range(1, len(HOSTS) + 1), help="how many (default: random)")
     add("--no-shrink", action="store_true", help="print a failing run as it is")

@@ -78,7 +78,8 @@ def read(site: SimulatedSite, host: SimulatedHost) -> list[Answer]:
     }
     keys = {item.key: {"value": item.value.decode()} for item in host.store.items("key-")}
     for drain in host.registry.drains.current():
-        keys["host"] = {"value": drain.reason}
+        if drain.name == _DRAINED_HOST:
+            keys["host"] = {"value": drain.reason}
     reasons, life = [reason.code for reason in lookup.reasons], host.peer.life.name
     return [
         Answer(now, now, life, topic, shown, reasons)
@@ -89,12 +90,12 @@ def read(site: SimulatedSite, host: SimulatedHost) -> list[Answer]:
 class SimulatedClients:
     """Stands in for `clients.Clients`, and starts the clients and the readers."""
 
-    def __init__(self, site: SimulatedSite, plan: Plan) -> None:
+    def __init__(self, site: SimulatedSite, plan: Plan, turns: list[Turn]) -> None:
         self.site, self.history, self.seed = site, site.history, plan.seed
         self.plan = plan
         self.round, self.is_in_fault = 0, False
         self.deciding = False
-        self.turns: list[Turn] = []
+        self.turns = turns
         """The turns in which a client has made a call."""
         for subject, steps in _SERVICES.items():
             if subject.name in plan.subjects:

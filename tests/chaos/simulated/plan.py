@@ -15,6 +15,17 @@ class Turn(NamedTuple):
     step: int
 
 
+class Ballast(NamedTuple):
+    """What varies between the runs that have ballast."""
+
+    permanent: int
+    """How many of the bystanders are permanent."""
+    forced_backlog: float
+    """The share of small changes that go through the backlog."""
+    packs_all: bool
+    """Whether the instances of services in use are packed too."""
+
+
 @dataclass(frozen=True)
 class Plan:
     """Everything that determines a run."""
@@ -27,6 +38,7 @@ class Plan:
     """The commit that each host runs; None for this version."""
     turns: tuple[Turn, ...] | None = None
     """The only turns in which clients decide; None for all."""
+    ballast: Ballast | None = None
 
 
 def shrink(plan: Plan, subject: str, fails: Callable[[Plan], Sequence[Turn] | None]) -> Plan:
@@ -34,6 +46,8 @@ def shrink(plan: Plan, subject: str, fails: Callable[[Plan], Sequence[Turn] | No
 
     `fails` returns the turns that were used in a failing run, or None.
     """
+    if plan.ballast and fails(light := replace(plan, ballast=None)) is not None:
+        plan = light
     if subject and fails(alone := replace(plan, subjects=(subject,))) is not None:
         plan = alone
     rounds = _minimize(plan.rounds, lambda kept: fails(replace(plan, rounds=kept)) is not None)

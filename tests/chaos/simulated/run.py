@@ -1,19 +1,23 @@
 """One run of a plan: its rounds of faults, the wait for agreement, and the trace of a subject."""
 
 from collections.abc import Iterator
+from traceback import format_exception
 from typing import NamedTuple
 
+from campaigns.containment import strictly
 from tests.chaos.__main__ import say
 from tests.chaos.agreement import come_to_rest, has_right_members
 from tests.chaos.checker import Breach, disagreement, judge
 from tests.chaos.faults import KINDS as REAL_KINDS, PARTIAL, SPLITS, Faults
 from tests.chaos.history import History, Round
 
+from .ballast import Bystanders, forcing_paths
 from .clients import SERVICE, SimulatedClients, read
 from .plan import Plan, Turn
 from .site import SimulatedHost, SimulatedSite
 
 KINDS = [*(kind for kind in REAL_KINDS if kind != "full"), "restart", "clock"]
+NO_ERROR = "No peer has an internal error, or loops."
 _TRACE_INTERVAL = 0.05
 
 
@@ -61,12 +65,23 @@ class Result(NamedTuple):
 def run(plan: Plan, traced: str = "") -> Result:
     """Bring the rounds of a plan, until one of them breaks a promise."""
     site = SimulatedSite(plan.seed, plan.releases)
+    turns: list[Turn] = []
+    try:
+        with strictly(), forcing_paths(plan.seed, plan.ballast):
+            breaches = _run_rounds(site, plan, traced, turns)
+    except Exception as error:  # noqa: BLE001 - it is shrunk like any other breach
+        breaches = [Breach(NO_ERROR, "", ["".join(format_exception(error))])]
+    return Result(breaches, site.history, turns)
+
+
+def _run_rounds(site: SimulatedSite, plan: Plan, traced: str, turns: list[Turn]) -> list[Breach]:
     history, faults = site.history, SimulatedFaults(site, plan.seed, site.wait_until_ready)
     history.rounds.append(Round(0.0, outage=True))
     for host in site.hosts:
         host.start()
     site.wait_until_ready(site.hosts)
-    clients, breaches = SimulatedClients(site, plan), []
+    bystanders = plan.ballast and Bystanders(site, plan.seed, plan.ballast)
+    clients = SimulatedClients(site, plan, turns)
     if traced:
         site.spawn(_trace(site, traced))
     for number, kind in ((0, "start"), *plan.rounds):
@@ -80,8 +95,8 @@ def run(plan: Plan, traced: str = "") -> Result:
         clients.is_in_fault = False
         come_to_rest(site, _ask_all)
         if breaches := judge(history, len(history.rounds) - 1):
-            break
-    return Result(breaches, history, clients.turns)
+            return breaches
+    return bystanders.check() if bystanders else []
 
 
 def _ask_all(site: SimulatedSite, this: Round) -> str:

@@ -24,6 +24,7 @@ from virtual.whole_peers import PORT, alive, open_town, until, wall
 
 from gossamer.peers import Peer, PeerConfig, open_peer
 from gossamer.peers.runtime.peer import follow_settings, http_front
+from gossamer.peers.state.registry.view._record_reader import SLICE
 
 HOSTS = 3
 ZONES = (None, "z1", "z2")
@@ -97,6 +98,8 @@ class Site:
         self.addresses = {name: f"10.1.0.{n}" for n, name in enumerate(HOST_NAMES, 1)}
         self.passing = set(PROBES)
         self.drained_zones: set[str] = set()
+        self.permanent: dict[str, dict] = {}
+        """The fields of each permanent instance, by id."""
         self.keys: dict[str, str] = {}
         self.export: dict[str, str] = {}
         """All keys, as they were listed after the last drain began."""
@@ -350,6 +353,34 @@ async def fail_until_removed(site):
     return f"host {host.number}: {name} is removed by its {', '.join(ending)}"
 
 
+@step(4, in_partition=True)
+async def register_permanent_instances(site):
+    """Register one, or more than a peer reads in one slice."""
+    host, number = site.rng.choice(site.hosts), site.rng.choice([1, SLICE + 1])
+    if len(site.permanent) > 2 * SLICE:
+        return None
+    fields = {"address": "10.3.0.1", "port": 5432, "zone": site.rng.choice(ZONES[1:])}
+    added = {f"{len(site.trace)}-{index}": fields for index in range(number)}
+    _register_permanent(host.peer, added)
+    site.permanent |= added
+    return f"host {host.number}: register {number} permanent instances with {fields}"
+
+
+def _register_permanent(peer, instances):
+    for instance_id, fields in instances.items():
+        peer.register("external", id=instance_id, permanent=True, **fields)
+
+
+@step(1)
+async def deregister_permanent_instance(site):
+    if not site.permanent:
+        return None
+    host, instance_id = site.rng.choice(site.hosts), site.rng.choice(list(site.permanent))
+    host.peer.deregister("external", instance_id)
+    del site.permanent[instance_id]
+    return f"host {host.number}: deregister the permanent instance {instance_id}"
+
+
 @step(3, in_partition=True)
 async def break_or_fix_dependency(site):
     probe = site.rng.choice(PROBES)
@@ -525,6 +556,7 @@ async def the_mesh_lists_what_a_fresh_one_lists(site):
         for host, original in zip(fresh.hosts, site.hosts, strict=True):
             for name, fields in original.registered.items():
                 await fresh.register(host, name, fresh.registration(host, fields))
+        _register_permanent(fresh.hosts[0].peer, site.permanent)
         for name in site.programs:
             await fresh.start_program(name)
         for zone in sorted(site.drained_zones):

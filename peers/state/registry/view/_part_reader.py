@@ -112,6 +112,8 @@ class PartReader:
         unread = self._backlog.add(name, now, keys=keys)
         unread.is_atomic |= part is not None and bool(unread.keys) and self._may_be_ready()
         if name == self._mesh.name:  # lookups show this peer's own changes immediately
+            if next(iter(self._backlog)) == name:
+                self._show_pending(now)  # the results of its earlier slices
             self._list_stale(name, unread)
             self._read(name, unread, len(unread), now)
 

@@ -163,3 +163,17 @@ def test_only_a_change_of_the_owner_is_shown_in_steps(
         seen = read()
     assert len(seen) == steps
     assert {0, 2 * SLICE + 1} <= seen
+
+
+def test_an_own_write_shows_the_slices_of_the_own_part_that_were_read_before() -> None:
+    """The write reads the rest of that part at once, so no later tick would show them."""
+    reader = Reader(1)
+    registry, now = reader.registry, reader.mesh.now
+    place = {"address": "10.3.0.1", "port": 80}
+    for number in range(2 * SLICE):
+        registry.register(Registration(service="own", id=str(number), **place), now)
+    registry._view.name_region("eu", now)
+    registry.tick(now)
+    registry.register(Registration(service="other", **place), now)
+    assert not reader.is_reading
+    assert {instance.region for instance in registry.lookup("own")} == {"eu"}

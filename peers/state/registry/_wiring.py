@@ -193,7 +193,7 @@ class RegistryObjects:
         self.sources = Sources(mesh, view, self.own, source_states)
         remote_ops = RemoteOpQueue(mesh, view, remote_op_record_key, config=config)
         reports = RemoteOpQueue(mesh, view, report_key, config=config)
-        self.remote_ops, self.queues = remote_ops, (remote_ops, reports)
+        self.remote_ops, self.reports = self.queues = remote_ops, reports
         self.heartbeats = ForwardedHeartbeats(mesh, view, config.instances)
         self.contests = AddressContests(mesh.name, view, self.own, self.tombstones)
         self.actions = InstanceActions(

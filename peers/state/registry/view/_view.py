@@ -217,6 +217,10 @@ class RegistryView:
         """Return the entry of an instance, with the records of all its owners; read only."""
         return self._entries.get(subject) or self._packed.entry(subject)
 
+    def permanent(self) -> list[InstanceKey]:
+        """Return the instances that have a permanent record."""
+        return [subject for subject, entry in self._entries.items() if entry.has_permanent]
+
     def find(self, subject: InstanceKey) -> Instance | None:
         """Return an instance of exactly this spelling, of any status, if lookups show it."""
         if subject[0].isascii() and subject[1].isascii():

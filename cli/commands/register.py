@@ -53,6 +53,13 @@ def _read_port(ctx: click.Context, param: click.Parameter, text: str | None) -> 
     help="Register the [[service]] tables of this TOML file instead.",
 )
 @click.option(
+    "--snapshot",
+    metavar="FILE",
+    shell_complete=suggest_files,
+    help="Register the missing permanent instances of SERVICE from this snapshot; with --id that"
+    " one, even if it exists.",
+)
+@click.option(
     "--named-port",
     "ports",
     multiple=True,
@@ -117,6 +124,7 @@ def register(
     service: str | None,
     port: int | str | None,
     file: str | None,
+    snapshot: str | None,
     ports: dict[str, int],
     scheme: str | None,
     address: str | None,
@@ -142,7 +150,17 @@ def register(
     gossamer register orders --port 8080 --check "http=/health interval=10s"
     gossamer register db --port 5432 --address db.internal --check tcp --permanent
     gossamer register --file services.toml
+    gossamer register db --snapshot backup.snap
     """
+    if snapshot is not None:
+        from .snapshot_instances import register_from_snapshot
+
+        _refuse_options("--snapshot", ("file", "ttl", "stamp", *_VALUES))
+        if service is None:
+            raise click.UsageError("--snapshot needs SERVICE.")
+        instances = register_from_snapshot(Path(snapshot), service, id, PeerClient(peer), securing)
+        _print_ids(instances, as_json=as_json)
+        return
     if file is not None:
         register_file(file, securing, peer, as_json=as_json, permanent=permanent)
         return
@@ -186,11 +204,28 @@ def _register(
 
 
 # Fields that a service file may set, and the options that exclude a file.
-_FIELDS = (
+_VALUES = (
     "port", "address", "tags", "metadata", "weight", "zone", "ports", "scheme", "checks",
-    "namespace", "region_address",
+    "region_address",
 )  # fmt: skip
+_FIELDS = (*_VALUES, "namespace")
 _OF_INSTANCES = ("service", "id", "ttl", "stamp", *_FIELDS)
+
+
+def _refuse_options(source: str, names: tuple[str, ...]) -> None:
+    context = click.get_current_context()
+    for parameter in context.command.params:
+        name = str(parameter.name)
+        if name in names and context.get_parameter_source(name) is ParameterSource.COMMANDLINE:
+            raise click.UsageError(f"{source} defines the services completely: omit {name}.")
+
+
+def _print_ids(instances: list[Json], *, as_json: bool) -> None:
+    if as_json:
+        print_json({"instances": instances})
+    else:
+        for instance in instances:
+            click.echo(str(instance.get("id")))
 
 
 def register_file(
@@ -202,14 +237,7 @@ def register_file(
     from gossamer.peers import ConfigError
     from gossamer.peers.runtime.sources.files import read_services
 
-    context = click.get_current_context()
-    for parameter in context.command.params:
-        name = str(parameter.name)
-        if (
-            name in _OF_INSTANCES
-            and context.get_parameter_source(name) is ParameterSource.COMMANDLINE
-        ):
-            raise click.UsageError(f"--file defines the services completely: omit {name}.")
+    _refuse_options("--file", _OF_INSTANCES)
     try:
         services = read_services(Path(file))
     except ConfigError as error:
@@ -223,8 +251,4 @@ def register_file(
         # The namespace in the file wins over the command's own.
         within = client.within(each.namespace or client.namespace)
         found.append(_register(within, each.service, each.id, body, securing))
-    if as_json:
-        print_json({"instances": found})
-    else:
-        for instance in found:
-            click.echo(str(instance.get("id")))
+    _print_ids(found, as_json=as_json)

@@ -12,9 +12,9 @@ from click.core import ParameterSource
 from gossamer.cli.common.click_classes import CommandGroup
 from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.options import json_option, not_empty, peer_options
-from gossamer.cli.common.output import age, note, number, print_json, say, show_pairs
+from gossamer.cli.common.output import note, number, print_json, say, show_pairs
 
-from .snapshot_merge import merge_snapshot, read_backup, user_errors
+from .snapshot_merge import describe_origin, merge_snapshot, read_backup, user_errors, with_age
 
 if TYPE_CHECKING:
     from gossamer.peers.runtime.storage.snapshots import Snapshot
@@ -65,16 +65,12 @@ def save(file: Path, data_dir: str, as_json: bool) -> None:
 def inspect(file: Path, as_json: bool) -> None:
     """Verify the snapshot in FILE, and show its peer, mesh, time and counts. It needs no peer.
 
-    'gossamer kv export --snapshot FILE' prints its keys.
+    'gossamer kv export --snapshot FILE' prints its keys, and 'gossamer register SERVICE --snapshot
+    FILE' registers its permanent instances again.
     """
-    from gossamer.peers.model import format_mesh_id, show_moment
-
     content, backup = read_backup(file)
     summary = {
-        "peer": content.peer,
-        "mesh": format_mesh_id(content.mesh[0]) if content.mesh else None,
-        "saved_at": show_moment(content.saved_at),
-        "data_at": content.data_at and show_moment(content.data_at),
+        **describe_origin(content),
         "keys": len([*backup.values()]),
         "permanent_instances": len(backup.instances.permanent),
         "other_instances": backup.instances.others,
@@ -86,8 +82,8 @@ def inspect(file: Path, as_json: bool) -> None:
         return
     summary |= {
         "mesh": summary["mesh"] or "unknown",
-        "saved_at": _with_age(summary["saved_at"]),
-        "data_at": _with_age(summary["data_at"]),
+        "saved_at": with_age(summary["saved_at"]),
+        "data_at": with_age(summary["data_at"]),
         "key_files": ", ".join(content.key_files) or "none",
         "up_to_date": "yes" if content.up_to_date else "not confirmed",
     }
@@ -99,7 +95,11 @@ def inspect(file: Path, as_json: bool) -> None:
 @_data_dir(required=False)
 @click.option("--merge", is_flag=True, help="Merge into the mesh of a running peer.")
 @click.option("--dry-run", is_flag=True, help="Show what --merge would change.")
-@click.option("--force", is_flag=True, help="Merge entries that may have been deleted since.")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Merge an old snapshot, or overwrite live data with another mesh's.",
+)
 @click.option("--drains", is_flag=True, help="Merge drains of hosts, zones and members too.")
 @peer_options
 def restore(
@@ -108,8 +108,9 @@ def restore(
     """Restore the snapshot in FILE into a directory, or merge it into a running mesh.
 
     --merge adds its keys and permanent instances; newer values and deletions win. It needs the
-    scope operate, and --force for a snapshot that is older than two days or of unknown age. FILE
-    may also be a data directory.
+    scope operate. FILE may also be a data directory. It needs --force to add entries of a snapshot
+    that is older than two days or of unknown age, and to replace or delete live data with that of
+    another mesh, unless earlier merges brought the live data from that mesh.
 
     --data-dir never overwrites data. The files get the owner of the directory, so create it for the
     peer's user first.
@@ -140,10 +141,6 @@ def _summary(content: Snapshot) -> dict[str, object]:
         "key_files": content.key_files,
         "up_to_date": content.up_to_date,
     }
-
-
-def _with_age(time: object) -> str:
-    return "unknown" if time is None else f"{time} ({age(time)} ago)"
 
 
 def _report(content: Snapshot, headline: str, as_json: bool) -> None:

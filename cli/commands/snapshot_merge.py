@@ -13,7 +13,7 @@ import click
 
 from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.failures import NegativeAnswer, UserError
-from gossamer.cli.common.output import note, number, print_json, say
+from gossamer.cli.common.output import age, note, number, print_json, say
 from gossamer.cli.common.readiness import require_all_keys
 from gossamer.peers.inputs import Json, routes
 
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from gossamer.peers.state.backups import Backup
 
 _FIRST_RELEASE = (0, 14)
+_KNOWS_ORIGINS = (0, 15)
 # A batch takes the peer less than a second, and leaves room for the rest of the body.
 _BATCH_ENTRIES, _BATCH_BYTES = 500, routes.RESTORE_BYTES - 1024
 # The outcomes that are listed by name, each with its label.
@@ -63,6 +64,8 @@ def read_backup(source: Path) -> tuple[Snapshot, Backup]:
 class _Result(NamedTuple):
     is_old: bool
     outcomes: list[tuple[BackupEntry, str]]
+    foreign: list[BackupEntry]
+    """The entries that overwrite live data which is not from the snapshot's mesh."""
 
     def entries(self, outcome: str) -> list[BackupEntry]:
         return [entry for entry, actual in self.outcomes if actual == outcome]
@@ -76,60 +79,121 @@ def merge_snapshot(
     source: Path, client: PeerClient, *, dry_run: bool, force: bool, drains: bool, as_json: bool
 ) -> None:
     """Merge a snapshot into the mesh of a peer, and print the result."""
-    _, backup = read_backup(source)
-    entries = backup.entries(drains=drains)
-    _require_merging_peer(client)
+    snapshot, backup = read_backup(source)
+    entries, origin = backup.entries(drains=drains), describe_origin(snapshot)
+    merger = _Merger(client, snapshot, backup.oldest_at)
+    if not as_json:
+        say(headline(origin))
     # All batches are checked first, so that a refusal changes nothing.
-    result = _send(client, entries, backup.oldest_at, dry_run=True)
-    is_refused = bool(result.may_be_deleted) and not force
-    is_applied = not (dry_run or is_refused)
+    result = merger.send(entries, dry_run=True)
+    objections = [] if force else [*_objections(result, backup, merger.mesh)]
+    is_applied = not (dry_run or objections)
     if is_applied:
-        result = _send(client, entries, backup.oldest_at, force=force)
+        result = merger.send(entries, force=force)._replace(foreign=result.foreign)
     if as_json:
-        print_json(_document(result, is_applied))
+        print_json({"snapshot": origin, **_document(result, is_applied)})
     else:
         _show(result, is_applied)
     _note_omissions(backup, drains)
-    if is_refused:
-        age = "older than the mesh's memory of deletions" if backup.oldest_at else "of unknown age"
-        count = len(result.may_be_deleted)
-        warning = (
-            f"The snapshot is {age}, so {count} of its entries may have been deleted since."
-            " Add --force to restore them."
-        )
+    if objections:
         if not dry_run:
-            raise UserError(f"{warning} Nothing was restored.")
-        note(warning)
+            raise UserError(f"{' '.join(objections)} Nothing was restored.")
+        note(" ".join(objections))
     if result.entries("full"):
         raise NegativeAnswer("This peer is full: repeat the command at another peer.")
     if result.entries("unreadable"):
         raise NegativeAnswer("The peer cannot read some entries: upgrade it, and try again.")
 
 
-def _require_merging_peer(client: PeerClient) -> None:
-    from gossamer.peers.model import is_older
+def describe_origin(snapshot: Snapshot) -> Json:
+    """Return a snapshot's peer, mesh and times, as JSON."""
+    from gossamer.peers.model import format_mesh_id, show_moment
 
-    require_all_keys(client, "Nothing was restored; try again when it has synced.")
-    if is_older(client.ask(routes.INFO).get("version"), _FIRST_RELEASE):
-        raise UserError("Peers before 0.14.0 cannot merge a snapshot; upgrade one, and use that.")
+    return {
+        "peer": snapshot.peer,
+        "mesh": format_mesh_id(snapshot.mesh[0]) if snapshot.mesh else None,
+        "saved_at": show_moment(snapshot.saved_at),
+        "data_at": snapshot.data_at and show_moment(snapshot.data_at),
+    }
 
 
-def _send(
-    client: PeerClient, entries: Sequence[BackupEntry], data_at: float | None, **flags: bool
-) -> _Result:
-    line = routes.RESTORE.with_query(**{name: "true" for name, is_set in flags.items() if is_set})
-    is_old = False
-    outcomes: list[str] = []
-    for batch in _batches(entries):
-        try:
-            response = client.ask(line, {"data_at": data_at, "entries": batch})
-        except click.ClickException:
-            if outcomes and not flags.get("dry_run"):
-                note("A part of the snapshot was merged. It is safe to repeat the command.")
-            raise
-        is_old |= response["old"]
-        outcomes += response["outcomes"]
-    return _Result(is_old, list(zip(entries, outcomes, strict=True)))
+def with_age(time: object) -> str:
+    """Return a time of `describe_origin` with its age."""
+    return "unknown" if time is None else f"{time} ({age(time)} ago)"
+
+
+def headline(origin: Json) -> str:
+    """Return `describe_origin` as a sentence."""
+    # A directory is read anew each time, so only the time of its data says anything.
+    time = f"data of {with_age(origin['data_at'])}"
+    if origin["data_at"] is None:
+        time = f"saved at {with_age(origin['saved_at'])}"
+    return f"Snapshot of peer {origin['peer']}, mesh {origin['mesh'] or 'unknown'}, {time}."
+
+
+def _objections(result: _Result, backup: Backup, mesh: str) -> Iterator[str]:
+    """Yield the reasons for which a merge needs `--force`."""
+    if count := len(result.foreign):
+        yield (
+            f"The snapshot is not from this mesh ({mesh}), and {count} of its entries would replace"
+            " or delete live data. Add --force if it is the right file."
+        )
+    if count := len(result.may_be_deleted):
+        how_old = (
+            "older than the mesh's memory of deletions" if backup.oldest_at else "of unknown age"
+        )
+        yield (
+            f"The snapshot is {how_old}, so {count} of its entries may have been deleted since."
+            " Add --force to restore them."
+        )
+
+
+class _Merger:
+    """Sends the entries of one snapshot to one peer."""
+
+    def __init__(self, client: PeerClient, snapshot: Snapshot, data_at: float | None) -> None:
+        """Raises if the peer cannot merge."""
+        from gossamer.peers.model import format_mesh_id, is_older
+
+        require_all_keys(client, "Nothing was restored; try again when it has synced.")
+        info = client.ask(routes.INFO)
+        if is_older(info.get("version"), _FIRST_RELEASE):
+            raise UserError(
+                "Peers before 0.14.0 cannot merge a snapshot; upgrade one, and use that."
+            )
+        self._client = client
+        self.mesh: str = info["mesh"]
+        """The id of the peer's mesh."""
+        self._origin = [format_mesh_id(mesh_id) for mesh_id in snapshot.mesh]
+        self._fields: Json = {"data_at": data_at}
+        if not is_older(info["version"], _KNOWS_ORIGINS):
+            self._fields["mesh"] = self._origin
+
+    def send(self, entries: Sequence[BackupEntry], **flags: bool) -> _Result:
+        """Merge the entries in batches; `flags` are those of the route."""
+        query = {name: "true" for name, is_set in flags.items() if is_set}
+        line = routes.RESTORE.with_query(**query)
+        is_old = False
+        outcomes: list[str] = []
+        foreign: list[BackupEntry] = []
+        for batch in _batches(entries):
+            try:
+                response = self._client.ask(line, {**self._fields, "entries": batch})
+            except click.ClickException:
+                if outcomes and not flags.get("dry_run"):
+                    note("A part of the snapshot was merged. It is safe to repeat the command.")
+                raise
+            is_old |= response["old"]
+            foreign += (entries[len(outcomes) + index] for index in self._foreign(response))
+            outcomes += response["outcomes"]
+        return _Result(is_old, list(zip(entries, outcomes, strict=True)), foreign)
+
+    def _foreign(self, response: Json) -> list[int]:
+        if "mesh" in self._fields or self.mesh in self._origin:
+            return [*response.get("foreign", ())]
+        # An earlier peer does not know which of its data it has from the snapshot's mesh.
+        outcomes = enumerate(response["outcomes"])
+        return [index for index, outcome in outcomes if outcome in ("replaced", "deleted")]
 
 
 def _batches(entries: Sequence[BackupEntry]) -> Iterator[list[Json]]:
@@ -160,6 +224,7 @@ def _document(result: _Result, is_applied: bool) -> Json:
         "old": result.is_old,
         **{outcome: names(result.entries(outcome)) for outcome in _LABELS},
         "may_be_deleted": names(result.may_be_deleted),
+        "foreign": names(result.foreign),
         "unchanged": len(result.entries("unchanged")),
     }
 

@@ -1,6 +1,6 @@
 """The keys and permanent instances of a backup, and what a merge does with each."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Literal, NamedTuple, Protocol
 
 Kind = Literal["key", "instance"]
@@ -32,6 +32,19 @@ class Restorer(Protocol):
 
     def may_have_missed_deletions(self, data_at: float | None) -> bool:
         """Whether the mesh may have forgotten a deletion since this Unix time; None is unknown."""
+        ...
+
+    def is_foreign_overwrite(
+        self, entry: BackupEntry, outcome: Outcome, mesh: Sequence[str]
+    ) -> bool:
+        """Whether a dry run's outcome overwrites live data that is not from this backup's mesh.
+
+        Data counts as that mesh's if this is the same mesh, or if an earlier merge added it.
+        """
+        ...
+
+    def begin_merge(self, mesh: Sequence[str]) -> None:
+        """Remember that entries of the mesh with these ids follow; raises as `merge`."""
         ...
 
     def merge(self, entry: BackupEntry, *, dry_run: bool) -> Outcome:

@@ -3,11 +3,12 @@
 It is a mount of its own, since its bodies are larger than those of the other native routes.
 """
 
+import re
 from base64 import b64decode
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Annotated, Any, NotRequired, TypedDict
+from typing import Annotated, Any, NamedTuple, NotRequired, TypedDict
 
 import trio
 
@@ -32,6 +33,8 @@ from gossamer.peers.system.http import (
 from ._shared import as_http, error_document
 
 _SLICE = 20
+_MAX_MESH_IDS = 16
+_MESH_ID = re.compile("[0-9a-f]{16}")
 _FLAGS = (
     Parameter("dry_run", "Change nothing.", bool),
     Parameter("force", "Add entries even if the mesh may have forgotten their deletion.", bool),
@@ -53,6 +56,7 @@ class BackupJson(TypedDict):
     """Some entries of a backup."""
 
     data_at: NotRequired[Annotated[float | None, "Their time in Unix seconds; null if unknown."]]
+    mesh: NotRequired[Annotated[list[str], "The ids of their mesh; empty if unknown."]]
     entries: list[BackupEntryJson]
 
 
@@ -61,6 +65,19 @@ class MergedJson(TypedDict):
 
     old: Annotated[bool, "Whether the mesh may have forgotten deletions since the backup."]
     outcomes: Annotated[list[Outcome], "One for each entry."]
+    foreign: NotRequired[
+        Annotated[
+            list[int],
+            "In a dry run with `mesh`: the indexes of the entries that would replace or delete"
+            " live data that is not from that mesh.",
+        ]
+    ]
+
+
+class _Backup(NamedTuple):
+    entries: list[BackupEntry]
+    data_at: float | None
+    mesh: list[str] | None
 
 
 class RestoreMount:
@@ -91,10 +108,8 @@ class RestoreMount:
             """Merge keys and permanent instances from a backup; newer values and deletions win."""
             current_caller().require("operate")
             flags = {flag.name: read_flag(request.arguments, flag.name) for flag in _FLAGS}
-            entries, data_at = _read_backup(request)
-            return Pending(
-                partial(self._merge, catalog, entries, data_at, **flags), abandoned=False
-            )
+            backup = _read_backup(request)
+            return Pending(partial(self._merge, catalog, backup, **flags), abandoned=False)
 
         return [Route("POST", RESTORE.path, restore, contract)]
 
@@ -103,41 +118,51 @@ class RestoreMount:
         return json_response(error_document(error), error.status)
 
     async def _merge(
-        self,
-        catalog: Catalog,
-        entries: Sequence[BackupEntry],
-        data_at: float | None,
-        *,
-        dry_run: bool,
-        force: bool,
+        self, catalog: Catalog, backup: _Backup, *, dry_run: bool, force: bool
     ) -> Response:
         restorer = self._restorer()
-        is_old = restorer.may_have_missed_deletions(data_at)
+        is_old = restorer.may_have_missed_deletions(backup.data_at)
+        result: MergedJson = {"old": is_old, "outcomes": []}
         try:
-            needs_force = is_old and not (dry_run or force)
-            if needs_force and "added" in await _merge_all(restorer, entries, dry_run=True):
+            if dry_run:
+                result["outcomes"], foreign = await _plan(restorer, backup)
+                if backup.mesh is not None:
+                    result["foreign"] = foreign
+                return json_response(result)
+            if is_old and not force and "added" in (await _plan(restorer, backup))[0]:
                 raise HttpError(
                     409,
                     "The backup is older than the mesh's memory of deletions. Nothing was changed;"
                     " add force=true to merge it anyway.",
                     "force",
                 )
-            outcomes = await _merge_all(restorer, entries, dry_run=dry_run)
-            if not dry_run and (secured := catalog.securing()) is not None:
+            result["outcomes"] = await _apply(restorer, backup)
+            if (secured := catalog.securing()) is not None:
                 await secured()
         except GossamerError as error:
             raise as_http(error) from None
-        result: MergedJson = {"old": is_old, "outcomes": outcomes}
         return json_response(result)
 
 
-async def _merge_all(
-    restorer: Restorer, entries: Sequence[BackupEntry], *, dry_run: bool
-) -> list[Outcome]:
+async def _plan(restorer: Restorer, backup: _Backup) -> tuple[list[Outcome], list[int]]:
+    """Return the outcomes of a dry run, and `MergedJson.foreign`."""
+    outcomes, foreign = list[Outcome](), list[int]()
+    for index, entry in enumerate(backup.entries):
+        outcomes.append(outcome := restorer.merge(entry, dry_run=True))
+        if restorer.is_foreign_overwrite(entry, outcome, backup.mesh or ()):
+            foreign.append(index)
+        if len(outcomes) % _SLICE == 0:
+            await trio.lowlevel.checkpoint()
+    return outcomes, foreign
+
+
+async def _apply(restorer: Restorer, backup: _Backup) -> list[Outcome]:
+    if backup.mesh and backup.entries:
+        restorer.begin_merge(backup.mesh)
     outcomes: list[Outcome] = []
-    for entry in entries:
-        outcomes.append(outcome := restorer.merge(entry, dry_run=dry_run))
-        if not dry_run and outcome in (*VISIBLE_CHANGES, "remembered"):
+    for entry in backup.entries:
+        outcomes.append(outcome := restorer.merge(entry, dry_run=False))
+        if outcome in (*VISIBLE_CHANGES, "remembered"):
             _record(entry, outcome)
         if len(outcomes) % _SLICE == 0:
             await trio.lowlevel.checkpoint()
@@ -153,16 +178,25 @@ def _record(entry: BackupEntry, outcome: Outcome) -> None:
     current_caller().record("restore", f"restored {what} {entry.kind} {entry.name}", **subject)
 
 
-def _read_backup(request: Request) -> tuple[list[BackupEntry], float | None]:
+def _read_backup(request: Request) -> _Backup:
     entries, data_at = request.fields.get("entries"), request.fields.get("data_at")
     if data_at is not None and not (type(data_at) in (int, float) and 0 <= data_at < 1e12):
         raise HttpError(400, "data_at must be a time in Unix seconds, or null.", "data_at")
+    mesh = request.fields.get("mesh")
+    if mesh is not None and not _are_mesh_ids(mesh):
+        raise HttpError(400, "mesh must be a list of mesh ids, of 16 hex digits each.", "mesh")
     if isinstance(entries, list):
         with suppress(ValueError, TypeError):
-            return list(map(_read_entry, entries)), data_at
+            return _Backup(list(map(_read_entry, entries)), data_at, mesh)
     raise HttpError(
         400, "entries is not valid; use 'gossamer snapshot restore FILE --merge'.", "entries"
     )
+
+
+def _are_mesh_ids(ids: object) -> bool:
+    if not isinstance(ids, list) or len(ids) > _MAX_MESH_IDS:
+        return False
+    return all(isinstance(text, str) and _MESH_ID.fullmatch(text) for text in ids)
 
 
 def _read_entry(given: Any) -> BackupEntry:

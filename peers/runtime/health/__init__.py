@@ -29,7 +29,10 @@ from ._kinds import (
     TtlCheck as TtlCheck,
     UdpCheck as UdpCheck,
 )
-from ._portable_check_rules import read_portable as read_portable
+from ._portable_check_rules import (
+    portable_definitions as portable_definitions,
+    read_portable as read_portable,
+)
 from ._runner import (
     CheckedInstance as CheckedInstance,
     CheckStates as CheckStates,

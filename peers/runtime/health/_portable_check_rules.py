@@ -27,6 +27,7 @@ from gossamer.peers.model import (
     check_seconds,
     check_text,
     clean_address,
+    format_address,
     is_loopback,
     leads_elsewhere,
     numeric,
@@ -94,6 +95,28 @@ def read_portable(text: str, resolve: Resolve, home: Callable[[], str]) -> tuple
     except (ValueError, TypeError, LookupError, RecursionError):
         raise BadInput("checks", "this version cannot read them") from None
     return tuple(replace(each, check=_Confined(each.check, resolve, home)) for each in plans)
+
+
+def portable_definitions(text: str, address: str) -> list[dict[str, Any]]:
+    """Return the definitions from which `write_portable` made a text, for an instance's address."""
+    definitions = []
+    for kind, of_check, of_plan in json.loads(text or "[]"):
+        options = {**of_check, **of_plan}
+        if "every" in options:
+            options["interval"] = options.pop("every")
+        port = options.pop("port", None)
+        place = port and format_address((address, port))
+        if kind == "tcp":
+            target = port or True
+        elif kind == "grpc":
+            service = options.pop("service", "")
+            target = f"{place}/{service}" if place else service or True
+        else:
+            target = options.pop("path", "/")
+            if place:
+                target = f"{'https' if options.pop('tls', False) else 'http'}://{place}{target}"
+        definitions.append({kind: target, **options})
+    return definitions
 
 
 def _obstacle(check: Any, address: str | None) -> str:

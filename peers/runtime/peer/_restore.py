@@ -1,12 +1,13 @@
 """Merges backups into a running peer, and compares data that was set aside with the mesh."""
 
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 import trio
 
-from gossamer.peers.model import Effect, TooLarge, Unavailable, with_effect
+from gossamer.peers.model import Effect, TooLarge, Unavailable, format_mesh_id, with_effect
 from gossamer.peers.model.backups import VISIBLE_CHANGES, BackupEntry, Outcome
 from gossamer.peers.runtime.storage import DiskWriter, read_copy
 from gossamer.peers.state.backups import Backup
@@ -37,10 +38,42 @@ class PeerRestorer:
         )
         return data_at is None or not since < data_at < time + _CLOCK_TOLERANCE
 
-    def merge(self, entry: BackupEntry, *, dry_run: bool) -> Outcome:
-        """As `Restorer.merge`."""
+    def is_foreign_overwrite(
+        self, entry: BackupEntry, outcome: Outcome, mesh: Sequence[str]
+    ) -> bool:
+        """As `Restorer.is_foreign_overwrite`."""
+        if outcome not in ("replaced", "deleted") or self._is_this_mesh(mesh):
+            return False
+        merger = self._keys if entry.kind == "key" else self._instances
+        return merger.live_stamp(entry) >= self._filled_until(mesh)
+
+    def begin_merge(self, mesh: Sequence[str]) -> None:
+        """As `Restorer.begin_merge`."""
+        self._require_mesh_state()
+        new_ids = [mesh_id for mesh_id in mesh if not self._keys.filled_until(mesh_id)]
+        if not new_ids or self._is_this_mesh(mesh):
+            return
+        # If the peer is full, each entry reports that.
+        with self._life.acting() as now, suppress(Unavailable):
+            # Whatever this mesh holds now or writes later is not older than this.
+            oldest = int(min(self._keys.oldest_stamp(now), self._instances.oldest_stamp()))
+            until = self._filled_until(mesh) or oldest
+            for mesh_id in new_ids:
+                self._keys.note_filled(mesh_id, until, now)
+
+    def _is_this_mesh(self, mesh: Sequence[str]) -> bool:
+        return any(format_mesh_id(own) in mesh for own in self._peer._gossip.mesh_ids)
+
+    def _filled_until(self, mesh: Sequence[str]) -> int:
+        return max(map(self._keys.filled_until, mesh), default=0)
+
+    def _require_mesh_state(self) -> None:
         if reasons := with_effect(self._peer._reasons, Effect.NOT_JOINED | Effect.KEYS_INCOMPLETE):
             raise Unavailable(f"{reasons[0].text}: try again when 'gossamer ready' succeeds")
+
+    def merge(self, entry: BackupEntry, *, dry_run: bool) -> Outcome:
+        """As `Restorer.merge`."""
+        self._require_mesh_state()
         merger = self._keys if entry.kind == "key" else self._instances
         with self._life.acting(publishes=not dry_run) as now:
             try:

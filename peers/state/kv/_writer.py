@@ -197,6 +197,10 @@ class Writer:
         copy = self._copy(key, write, value, after=write, ends_ms=ends_ms, now=now)
         self._publish_all(_records_of(key, copy, value), now, [record_key(key, write.id)])
 
+    def publish_marker(self, key: str, deletion: Write, now: float) -> None:
+        """Publish a deletion as it is; raises `Unavailable` if this peer is full."""
+        self._publish_all({record_key(key, deletion.id): deletion.data}, now)
+
     def restore(self, key: str, write: Write, chunks: Mapping[str, bytes], now: float) -> None:
         """Publish a write from a backup; raises the errors of `check_capacity`.
 

@@ -3,22 +3,39 @@
 A value is published as the record that it was, so the usual last-writer-wins rule decides at every
 peer. A deletion or an expired value gets a new tombstone just above its timestamp, which peers
 remember for two days from now. So backups of different ages can be merged in any order.
+
+A mesh remembers from which other meshes it was filled, so that it can tell their values from its
+own. Like an outage (_recovery.py), this is a deletion of a key that users cannot write, which
+peers of all versions replicate and store, and show nowhere.
 """
 
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from gossamer.peers.model import KeyValue, one_name
+from gossamer.peers.model import DEFAULT_TYPE, KeyValue, one_name
 from gossamer.peers.model.backups import BackupEntry, Outcome
-from gossamer.peers.state.records import RecordRefused, SharedClock
+from gossamer.peers.state.records import RecordRefused, SharedClock, written_at
 
 from ._chunks import check_chunk, chunk_key
 from ._keyspace import Keyspace
 from ._last_writer_wins import END_REMEMBERED_MS
 from ._noop_deletions import NoopDeletions
-from ._record_format import Write, read_write, record_key, split_record_key, with_content
+from ._record_format import (
+    Write,
+    make_context,
+    make_write,
+    read_write,
+    record_key,
+    split_record_key,
+    with_content,
+)
 from ._recovery import OUTAGE, latest_writes
 from ._writer import Writer
+
+# Followed by the id of a mesh. The stamp of its deletion is below that of all values of this mesh.
+_FILLED_FROM = "\0filled-from/"
+# With the two days of any deletion, that is 30 days.
+_FILLED_FROM_MS = 28 * 24 * 3600 * 1000
 
 
 class StoredKey(NamedTuple):
@@ -37,7 +54,7 @@ def stored_keys(records: Mapping[str, bytes]) -> list[StoredKey]:
     """Return all keys in these records by name, including deleted ones."""
     keys = []
     for key, write in sorted(latest_writes(records).items()):
-        if key != OUTAGE:
+        if key != OUTAGE and not key.startswith(_FILLED_FROM):
             chunks = {record: records[record] for record in map(chunk_key, write.needs)}
             entry = BackupEntry("key", key, record_key(key, write.id), write.data, chunks)
             keys.append(StoredKey(entry, write))
@@ -55,6 +72,35 @@ class KeyMerger(NamedTuple):
     def remembers_since_ms(self, now: float) -> int:
         """Return the time since which the mesh remembers every deletion."""
         return max(self.clock.time(now) - END_REMEMBERED_MS, self.keyspace.forgotten_ms)
+
+    def live_stamp(self, entry: BackupEntry) -> float:
+        """Return when the key was last written."""
+        return self.keyspace.history(self.keyspace.spellings(entry.name)[0])[0].stamp
+
+    def oldest_stamp(self, now: float) -> int:
+        """Return the earliest write of a live value; the present time without any."""
+        keys = (self.keyspace.spellings(name)[0] for name in self.keyspace.names(""))
+        stamps = (self.keyspace.history(key)[0].stamp for key in keys)
+        return min(stamps, default=self.writer.stamps.next(0, now))
+
+    def filled_until(self, mesh_id: str) -> int:
+        """Return the stamp below which live data comes from backups of a mesh; 0 if none does."""
+        writes = self.keyspace.history(_FILLED_FROM + mesh_id)
+        return writes[0].stamp if writes else 0
+
+    def note_filled(self, mesh_id: str, until: int, now: float) -> None:
+        """Publish `filled_until`; raises `Unavailable` if the peer is full."""
+        key = _FILLED_FROM + mesh_id
+        marker = make_write(
+            until,
+            base="",
+            by="restore",
+            content_type=DEFAULT_TYPE,
+            value=None,
+            ttl_ms=self.clock.time(now) - written_at(until) + _FILLED_FROM_MS,
+            context=make_context(key, ()),  # one writer for all peers, so that two are no conflict
+        )
+        self.writer.publish_marker(key, marker, now)
 
     def merge(self, entry: BackupEntry, now: float, *, dry_run: bool) -> Outcome:
         """Raise the errors of `read_write`, and `TooLarge` or `Unavailable` if the peer is full."""

@@ -15,6 +15,7 @@ import pytest
 from real.command_line import gossamer
 from real.processes import eventually, peers_in
 
+from gossamer.cli.commands.snapshot_merge import read_backup
 from gossamer.peers.system.files import scratch_directory
 
 pytestmark = pytest.mark.processes
@@ -145,6 +146,86 @@ def test_a_snapshot_is_merged_into_a_running_mesh(saved, tmp_path):
         assert merge(saved, "--drains").code == 0
         assert [drain["name"] for drain in peer.info()["drains"]] == ["q"]
         eventually(lambda: (tmp_path / "audit").read_text().count('"restore"') == 4, 30)
+
+
+def test_another_meshs_snapshot_overwrites_nothing_without_force(tmp_path):
+    with peers_in(tmp_path) as peers:
+        live, staging, successor = (
+            peers.start(name, "--data-dir", str(tmp_path / name)) for name in ("a", "b", "c")
+        )
+
+        def run(peer, command):
+            return gossamer(*command.split(), http=peer.http)
+
+        def save(peer, file):
+            assert snapshot("save", tmp_path / file, tmp_path / peer.name).code == 0
+
+        def merge(peer, file, flags=""):
+            return run(peer, f"snapshot restore {tmp_path / file} --merge {flags}")
+
+        def write(peer, number):
+            run(peer, f"kv put app/db {number}")
+            run(peer, f"kv put app/long {number}")
+            run(peer, f"register db --id main --port {number} --permanent")
+
+        write(live, 1)
+        save(live, "early")
+        write(live, 2)
+        save(live, "late")
+        write(staging, 3)
+        run(staging, "kv delete app/long")
+        save(staging, "staging")
+
+        assert [merge(successor, file).code for file in ("early", "late")] == [0, 0]
+        for peer in (live, successor):
+            refused = merge(peer, "staging")
+            assert (refused.code, "3 of its entries would replace" in refused.err) == (2, True)
+            assert f"Snapshot of peer b, mesh {staging.info()['mesh']}, data of 2" in refused.out
+            assert [item["value"] for item in run(peer, "kv export").json()["items"]] == ["2", "2"]
+        plan = json.loads(merge(live, "staging", "--dry-run --json").out)
+        assert plan["foreign"] == {"keys": ["app/db", "app/long"], "instances": ["db/main"]}
+        assert plan["snapshot"]["peer"] == "b"
+
+        assert merge(live, "staging", "--force").code == 0
+        assert [item["value"] for item in run(live, "kv export").json()["items"]] == ["3"]
+        write(live, 4)
+        write(staging, 5)
+        save(staging, "staging")
+        assert merge(live, "staging").code == 2, "one confirmation does not cover later merges"
+
+
+def test_a_deregistered_permanent_instance_is_registered_from_a_snapshot(tmp_path):
+    checks = [
+        {"tcp": 9, "interval": 60, "fall": 3},
+        {"name": "web", "http": "https://127.0.0.1:9/up?x=1", "verify": False, "interval": 60},
+    ]
+    values = {"tags": ["v2"], "metadata": {"a": "b"}, "weight": 0, "zone": "z", "scheme": "pg"}
+    body = {"address": "127.0.0.1", "port": 9, "permanent": True, "checks": checks, **values}
+    with peers_in(tmp_path) as peers:
+        peer, file = peers.start("a", "--data-dir", str(tmp_path / "a")), tmp_path / "snap"
+
+        def stored():
+            snapshot("save", file, tmp_path / "a")
+            return read_backup(file)[1].instances.records_of("shop/db")["main"]
+
+        def run(*words):
+            return gossamer(*words, "--namespace", "shop", http=peer.http)
+
+        for name in ("main", "spare"):
+            assert (
+                peer.ask("PUT", f"/v1/services/db/instances/{name}?namespace=shop", body)[0] == 201
+            )
+        assert run("status", "db", "main", "OUT_OF_SERVICE", "--reason", "repair").code == 0
+        before = stored()
+        run("deregister", "db", "main")
+
+        result = run("register", "db", "--snapshot", str(file))
+
+        assert (result.code, result.out, "Skipped spare" in result.err) == (0, "main\n", True)
+        after = stored()
+        assert (after.has_same_values(before), after.override.reason) == (True, "repair")
+        assert run("register", "db", "--id", "spare", "--snapshot", str(file)).out == "spare\n"
+        assert run("register", "web", "--snapshot", str(file)).code == 1
 
 
 def test_flags_of_a_merge_never_restore_a_directory(saved, tmp_path):

@@ -4,6 +4,7 @@ import shutil
 from pathlib import Path
 
 from gossamer.peers import Peer
+from gossamer.peers.model import format_mesh_id
 from gossamer.peers.runtime.peer._restore import PeerRestorer
 from gossamer.peers.runtime.storage.snapshots import read_snapshot, save_snapshot
 from gossamer.peers.state.backups import Backup
@@ -30,7 +31,12 @@ def merge(peer: Peer, source: Path, *, dry_run=False, force=False, drains=False)
     snapshot = read_snapshot(source)
     backup, restorer = Backup(snapshot.state, snapshot.data_at), PeerRestorer(peer)
     entries = backup.entries(drains=drains)
-    needs_force = restorer.may_have_missed_deletions(backup.oldest_at) and not (force or dry_run)
-    if needs_force and any(restorer.merge(entry, dry_run=True) == "added" for entry in entries):
-        return None
+    mesh = [format_mesh_id(mesh_id) for mesh_id in snapshot.mesh]
+    is_old = restorer.may_have_missed_deletions(backup.oldest_at)
+    for entry in () if force or dry_run else entries:
+        outcome = restorer.merge(entry, dry_run=True)
+        if (is_old and outcome == "added") or restorer.is_foreign_overwrite(entry, outcome, mesh):
+            return None
+    if entries and not dry_run:
+        restorer.begin_merge(mesh)
     return {entry.name: restorer.merge(entry, dry_run=dry_run) for entry in entries}

@@ -2,7 +2,7 @@
 
 Each change is tried: the scenario runs again with it, and with the same seed.
 
-- If calls reached nothing for some time, an instance in the calling zone can help.
+- If calls reached nothing for some time, an instance on another host of the calling zone can help.
   If calls still fail with it, so can a preference for that zone.
 - If leases ended while their instances ran, a fallback for the heartbeats can keep them.
 - With regions, so can the rule `failover`, if the other regions see and may call the instances.
@@ -23,6 +23,7 @@ from ._simulate import simulate
 from .report import SHORTEST_OUTAGE, Advice, Reach, SimulationReport, listed
 from .scenario import (
     CrashAction,
+    Layout,
     NamedService,
     RestartAction,
     Scenario,
@@ -39,6 +40,9 @@ _FAILED: Final = 0.01
 _STILL: Final = 0.5
 # A single failed call is chance, even if its caller made few.
 _SEVERAL: Final = 2
+
+# The letters in the band of a peer that did not run at some time.
+_STOPPED: Final = frozenset("xdl")
 
 _TIMEOUT: Final = 1.0
 _RETRIES: Final = 6
@@ -72,7 +76,7 @@ def advise(
     if out := [each for each in failed if each.outage >= SHORTEST_OUTAGE]:
         if fallback := _with_fallback(scenario, out):
             trials.run(*fallback)
-        _try_more_instances(trials, scenario, out)
+        _try_more_instances(trials, scenario, report, out)
         if failover := _with_failover(scenario, out):
             trials.run(*failover)
     leases = _with_leases(scenario, failed)
@@ -122,11 +126,13 @@ def _missed(rows: Sequence[Reach]) -> float:
     return sum(each.unreached * each.calls for each in rows)
 
 
-def _try_more_instances(trials: _Trials, scenario: Scenario, failed: Sequence[Reach]) -> None:
-    zones = {zone.name for zone in scenario.zones} | {""}
-    if not (failed := [row for row in failed if row.down and row.zone in zones]):
+def _try_more_instances(
+    trials: _Trials, scenario: Scenario, report: SimulationReport, failed: Sequence[Reach]
+) -> None:
+    more = _more_instances(scenario, report, [row for row in failed if row.down])
+    if more is None:
         return
-    change, changed = _more_instances(scenario, failed)
+    change, changed = more
     first = len(trials.found)
     trials.run(change, changed)
     remaining = _missed([row for advice in trials.found[first:] for row in advice.reach])
@@ -152,30 +158,58 @@ def _with_fallback(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, Sc
     return f'fallback = "all" for the leases of {names}', replace(scenario, services=services)
 
 
-def _more_instances(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, Scenario]:
-    by_zone: dict[str, list[str]] = {}
-    for each in failed:
-        by_zone.setdefault(each.zone, []).append(each.service)
-    # In a mesh without zones, and for peers that joined later, at any peer.
-    # Instances begin at the first peer or at their place; one beside them would share their fate.
-    taken = {each.name: each.place or 0 for each in scenario.services}
+def _more_instances(
+    scenario: Scenario, report: SimulationReport, failed: Sequence[Reach]
+) -> tuple[str, Scenario] | None:
+    layout = Layout(scenario)
+    bands = zip(report.series.peers, report.series.bands, strict=True)
+    stopped = {name for name, band in bands if set(band) & _STOPPED}
+    peers_of: dict[str, list[int]] = {}
+    for row in failed:
+        free = _free_peers(scenario, layout, row)
+        # Beside a caller that was hit, it is on the right side of any partition.
+        ranks = {
+            peer: (layout.names[peer] in stopped, layout.names[peer] not in row.hit)
+            for peer in free
+        }
+        if ranks:
+            peers_of.setdefault(row.service, []).append(min(ranks, key=ranks.__getitem__))
+    if not peers_of:
+        return None
     more = [
-        NamedService(name=service, instances=1, peers=(zone or "1",), place=taken[service] + 1)
-        for zone, services in by_zone.items()
-        for service in services
+        NamedService(name=service, instances=1, peers=(f"p{peer}",))
+        for service, peers in peers_of.items()
+        for peer in peers
     ]
-    alike: dict[tuple[str, ...], list[str]] = {}
-    for zone, services in by_zone.items():
-        alike.setdefault(tuple(services), []).append(zone or "any zone")
-    places = [
-        listed(services) + (f" in {listed(zones)}" if scenario.zones else "")
-        for services, zones in alike.items()
-    ]
-    if len(places) > 2:
-        names = list(dict.fromkeys(each.service for each in failed))
-        places = [f"{listed(names)} in each zone where its calls failed"]
+    alike: dict[str, list[str]] = {}
+    for service, peers in peers_of.items():
+        hosts = listed([_host_name(layout, peer) for peer in peers], whole=True)
+        alike.setdefault(hosts, []).append(service)
+    places = [f"{listed(services)} on {hosts}" for hosts, services in alike.items()]
     changed = replace(scenario, services=(*scenario.services, *more))
     return f"one more instance of {', and of '.join(places)}", changed
+
+
+def _free_peers(scenario: Scenario, layout: Layout, row: Reach) -> list[int]:
+    """Return the peers in the callers' zone whose hosts have no instance of the service."""
+    taken = {
+        layout.hosts[place]
+        for service in scenario.services
+        if service.name == row.service
+        for owner in layout.owners(service)
+        if (place := layout.place(service, owner)) not in layout.peerless_hosts
+    }
+    # Callers that joined later may have no zone.
+    return [
+        peer
+        for peer in range(scenario.peers)
+        if row.zone in ("", layout.zones[peer]) and layout.hosts[peer] not in taken
+    ]
+
+
+def _host_name(layout: Layout, peer: int) -> str:
+    zone = layout.zones[peer]
+    return f"{layout.hosts[peer]} in {zone}" if zone else layout.hosts[peer]
 
 
 def _with_failover(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, Scenario] | None:

@@ -38,7 +38,7 @@ class EventLog:
       `superseded`, `lost` since its owner stopped, `open`).
     - `call`, a call began: `peer`, `service`, and `outcome` (`first`, `retried`, `unreached`).
       After a failure or a stall, also `instance` and `reason` (`unlisted`, `cut`, `dead`,
-      `timeout`, `error`).
+      `timeout`, `error`). A caller on another host than its peer's has `host`, if that has a name.
     - `instance`, one of a `[[service]]` started or stopped: `peer`, `service`, `instance`, `host`,
       `zone`, and `status` (`running`, `stopped`).
     - `truncated`, a kind reached its limit: `dropped` (that kind).

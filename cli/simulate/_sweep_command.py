@@ -124,7 +124,7 @@ def sweep_errors() -> Iterator[None]:
     metavar="DIR",
     help="Output directory.  [default: ./sweep-SCENARIO-…]",
 )
-@click.option("--wide", is_flag=True, help="Print all columns in one table.")
+@click.option("--wide", is_flag=True, help="Print one table with fixed columns, for scripts.")
 @json_option
 def sweep(
     scenario: str,
@@ -148,8 +148,9 @@ def sweep(
     Prints each combination's mean with its 95 % confidence interval or, with too few runs, its
     range, as in 398(190..605).
 
-    DIR gets runs.jsonl, table.json and, if you vary a number, sweep.png and sweep.svg. A rerun does
-    only the missing runs, so you can resume, or add values and seeds.
+    DIR gets runs.csv with a row for each run, runs.jsonl, table.json and, if you vary a number,
+    sweep.png and sweep.svg. A rerun does only the missing runs, so you can resume, or add values
+    and seeds.
 
     Exits with 1 if a run could not finish, or 3 if the scheduler is unreachable.
     """

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.output import GAP, console, note, say, terminal
 from gossamer.simulations.report import left_out_finding
-from gossamer.simulations.sweep import MEASURES, Estimate, Measure, as_text
+from gossamer.simulations.sweep import HEADINGS, WIDE_MEASURES, Estimate, Measure, as_text
 
 if TYPE_CHECKING:
     from gossamer.simulations.sweep import Row, SweepTable
@@ -183,7 +183,7 @@ def _legend(rows: Sequence[Row], measures: Sequence[Measure]) -> str:
 def _useful(rows: Sequence[Row]) -> list[Measure]:
     return [
         measure
-        for measure in MEASURES
+        for measure in HEADINGS
         if any(
             row.measures[measure.name].mean is not None
             and (row.measures[measure.name].mean != 0 or measure.name not in _RARE)
@@ -198,24 +198,29 @@ def _for_scripts(rows: Sequence[Row]) -> list[_SweepColumn]:
         return str(Figures.of(estimate, row.runs, measure.factor, extremes=False))
 
     columns = [
-        _SweepColumn(_heading(measure), [cell(row, measure) for row in rows])
-        for measure in MEASURES
+        _SweepColumn(_wide_heading(measure), [cell(row, measure) for row in rows])
+        for measure in WIDE_MEASURES
     ]
     bounds = [",".join(_lower_bounds(row)) or NOTHING for row in rows]
     return [*columns, _SweepColumn("lower-bounds", bounds, right=False)]
 
 
 def _lower_bounds(row: Row) -> list[str]:
-    return [_heading(measure) for measure in MEASURES if row.measures[measure.name].censored]
+    censored = [measure for measure in WIDE_MEASURES if row.measures[measure.name].censored]
+    return list(map(_wide_heading, censored))
 
 
-def _heading(measure: Measure) -> str:
-    unit = f"[{measure.unit}]" if measure.unit else ""
-    return f"{measure.what}-{measure.which}{unit}"
+def _wide_heading(measure: Measure) -> str:
+    return _one_word((measure.what, measure.which), measure.unit)
+
+
+def _one_word(words: Sequence[str], unit: str) -> str:
+    return "-".join(words).replace(" ", "-") + (f"[{unit}]" if unit else "")
 
 
 def _in_a_line(rows: Sequence[Row], measure: Measure) -> _SweepColumn:
-    return _SweepColumn(_heading(measure), [str(cell) for cell in _figures(rows, measure)])
+    heading = _one_word(HEADINGS[measure], measure.unit)
+    return _SweepColumn(heading, [str(cell) for cell in _figures(rows, measure)])
 
 
 def _stacked(rows: Sequence[Row], measure: Measure) -> _SweepColumn:
@@ -223,7 +228,7 @@ def _stacked(rows: Sequence[Row], measure: Measure) -> _SweepColumn:
         "\n".join(filter(None, (each.mean, each.interval, each.n and f"in {each.n}")))
         for each in _figures(rows, measure)
     ]
-    return _SweepColumn(f"{measure.what}\n{measure.which}\n{measure.unit}", cells)
+    return _SweepColumn("\n".join([*HEADINGS[measure], measure.unit]), cells)
 
 
 def _figures(rows: Sequence[Row], measure: Measure) -> list[Figures]:

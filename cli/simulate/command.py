@@ -289,7 +289,6 @@ def _report(
 ) -> tuple[SimulationReport, EventLog | None]:
     from gossamer.cli.common.progress import ProgressBar
     from gossamer.simulations import EventLog, MissingExtra, advise, choose_model, simulate
-    from gossamer.simulations.report import require_plots
     from gossamer.simulations.scenario import ScenarioError, load_scenario
 
     try:
@@ -297,7 +296,6 @@ def _report(
         events = None
         if out is not None:
             # Fail now, and not after minutes of simulation.
-            require_plots()
             _prepare(out)
             if choose_model(scenario, model)[0] == "faithful":
                 events = EventLog()
@@ -323,13 +321,18 @@ def _prepare(directory: Path) -> None:
 
 
 def _write(report: SimulationReport, events: EventLog | None, directory: Path) -> None:
+    from gossamer.simulations import MissingExtra
     from gossamer.simulations.report import write_report
 
     from .replay.document import replay_page
 
     events_file, replay_file = directory / "events.jsonl", directory / "replay.html"
     with _naming(directory):
-        written = write_report(report, directory)
+        try:
+            written = write_report(report, directory)
+        except MissingExtra as error:
+            written = [directory / "report.json"]
+            note(f"No plot was written: {error}.")
         if events is None:
             # Those of an earlier run would contradict the new report.
             events_file.unlink(missing_ok=True)

@@ -54,6 +54,12 @@ class Caller:
         return self.place, self.peer
 
     @property
+    def name(self) -> str:
+        """The name of its host, or else of its peer."""
+        layout = self._world.layout
+        return layout.name(self.place) or layout.name(self.peer)
+
+    @property
     def life(self) -> int:
         """A number that changes when the program restarts, and so loses what it has learned."""
         return (
@@ -79,6 +85,10 @@ class Caller:
             return False
         has_result = self.is_direct or (self._cache is not None and self._cache[0] == self.life)
         return has_result or self._world.now >= self.downtime.up_since + ATTACH_FIRST_WAIT
+
+    def is_warned_by(self, lookup: Lookup) -> bool:
+        """Return whether a lookup of this caller is empty or degraded."""
+        return bool(lookup.reasons) or not lookup or self.is_detached
 
     def serving_peer(self) -> int | None:
         """Return the peer whose results it gets now, if any."""

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache, partial
@@ -31,7 +31,7 @@ from gossamer.peers.balancing.policies import (
     should_retry,
 )
 from gossamer.peers.model import Filter, Lookup, NoInstanceError
-from gossamer.simulations.report import SHORTEST_OUTAGE, CallSeries, Reach, Span
+from gossamer.simulations.report import SHORTEST_OUTAGE, CallSeries, RareCallers, Reach, Span
 from gossamer.simulations.scenario import Scenario
 
 from ._applications import Applications
@@ -40,15 +40,23 @@ from ._causes import Cause, diagnose
 from ._downtime import all_down
 from ._lookup_accuracy import Answer
 from ._network_model import usual_rtt, worst_latency
-from ._outages import FIRST, RETRIED, UNREACHED, CallLog, Trouble, summarize_calls
+from ._outages import (
+    FIRST,
+    RETRIED,
+    STALLED,
+    UNREACHED,
+    CallLog,
+    Trouble,
+    summarize_calls,
+    summarize_outlooks,
+)
+from ._outlook import RARE_BELOW, OutlookHistory, OutlookWatcher
 from ._tcp_call import ONE_WAY_TRIPS, Connection, Result, Server, TcpCall
 from ._truth import Provider
 from ._world import World
 
 # The most used services of the workload whose calls are measured; a workload can have 100,000.
 MEASURED: Final = 20
-# In seconds: a call that takes longer gets its cause, since the fault may be over when it ends.
-_STALLED: Final = 0.5
 # The latest calls without a choice that a client makes up for, when it needs its history.
 _REPLAYED: Final = 50
 _FAILURES: Final = {
@@ -114,9 +122,16 @@ class Calls:
     """Makes the calls of a run, and keeps their outcomes.
 
     `services` are the named services, then those of the workload; the most used come first.
+    `is_offered` tells whether a caller's service is meant to run.
     """
 
-    def __init__(self, world: World, scenario: Scenario, services: Sequence[str]) -> None:
+    def __init__(
+        self,
+        world: World,
+        scenario: Scenario,
+        services: Sequence[str],
+        is_offered: Callable[[Caller], bool],
+    ) -> None:
         self._world = world
         named = {service.name for service in scenario.services}
         self._services = services[: len(named) + MEASURED]
@@ -129,10 +144,17 @@ class Calls:
         self._slowest_call = ONE_WAY_TRIPS * worst_latency(scenario)
         self._usual_rtt = cache(partial(usual_rtt, scenario.network))
         self._applications = Applications(world)
+        self._outlooks = OutlookWatcher(world, self._applications, is_offered)
         self._logs: dict[Caller, CallLog] = {}
         self._clients: dict[Caller, _Client] = {}
         self._rules: dict[tuple[str, str | None], PoolRules] = {}
         self._waiting: dict[_Call, None] = {}
+
+    def add_caller(self, caller: Caller) -> None:
+        """Announce the caller of a named service, before its first call."""
+        if 0 < caller.plan.lookups < RARE_BELOW:
+            log = self._logs[caller] = CallLog(caller)
+            self._outlooks.watch_always(caller, log.history)
 
     def call(self, caller: Caller, answer: Answer | None) -> None:
         """Make one call; `answer` is what the caller's peer lists now, if it has one."""
@@ -151,19 +173,18 @@ class Calls:
             # rest.
             client.skipped.append((now, lookup))
             if lookup.reasons:
-                log.doubted.append(now)
+                log.history.doubted.append(now)
             log.add(now, FIRST, now)
+            self._outlooks.call_succeeded(caller)
             world.called(caller.peer, caller.service, caller.peer)
             return
         self._replay(caller, client)
         call = _Call(caller, client, log, now)
         self._attempt(call, lookup)
         if call in self._waiting:
-            world.mesh.clock.call_at(now + _STALLED, self._explain_stall, call)
+            world.mesh.clock.call_at(now + STALLED, self._explain_stall, call)
 
-    def finish(
-        self, zero: float, seconds: Sequence[float], all_clear: Sequence[float]
-    ) -> tuple[list[Reach], list[CallSeries]]:
+    def finish(self, zero: float, seconds: Sequence[float]) -> tuple[list[Reach], list[CallSeries]]:
         """Return the outcome of each service and zone, and its counts between the samples.
 
         `zero` is the beginning of the scenario. A call that is stalled when the run ends counts as
@@ -182,9 +203,16 @@ class Calls:
         for row in ((service, zone) for service in self._services for zone in self._zones):
             if logs := rows.get(row):
                 unobserved = all_down((log.caller.downtime for log in logs), zero, now)
-                reaches.append(summarize_calls(*row, logs, all_clear, zero, now, unobserved))
+                reaches.append(summarize_calls(*row, logs, zero, now, unobserved))
                 series.append(_series(*row, logs, zero, seconds, unobserved))
         return reaches, series
+
+    def rare_callers(self, zero: float) -> list[RareCallers]:
+        """Return what the rare callers of each service and zone would have got."""
+        rows: dict[tuple[str, str], list[OutlookHistory]] = {}
+        for caller, history in self._outlooks.rare.items():
+            rows.setdefault((caller.service, self._world.zone(caller.place)), []).append(history)
+        return [summarize_outlooks(*row, rows[row], zero, self._world.now) for row in rows]
 
     def outcomes(self) -> Iterator[tuple[float, int, Caller, Trouble | None]]:
         """Yield the start, outcome, caller and trouble of each finished call, in order."""
@@ -216,8 +244,8 @@ class Calls:
 
     def _attempt(self, call: _Call, lookup: Lookup) -> None:
         world, caller, now = self._world, call.caller, self._world.now
-        if lookup.reasons or not lookup or caller.is_detached:
-            call.log.doubted.append(now)
+        if caller.is_warned_by(lookup):
+            call.log.history.doubted.append(now)
         target = self._choose(call, lookup)
         if target is None:
             self._explain(call)
@@ -283,6 +311,7 @@ class Calls:
     def _succeed(self, call: _Call, provider: Provider, *, is_first: bool) -> None:
         world, peer = self._world, call.caller.peer
         call.record(FIRST if is_first else RETRIED, world.now)
+        self._outlooks.call_succeeded(call.caller)
         # A caller without a peer cannot learn that its region fails over, or back.
         if not call.caller.is_detached:
             world.called(peer, provider.service, provider.owner)
@@ -295,6 +324,7 @@ class Calls:
 
     # The first cause of an attempt stays; a retry that fails too has its own.
     def _explain(self, call: _Call) -> None:
+        self._outlooks.call_failed(call.caller, call.log.history)
         instance = None if call.provider is None else call.provider.id
         if call.cause is None or instance != call.instance:
             call.cause = diagnose(self._world, call.caller, call.caller.lookup(), call.provider)

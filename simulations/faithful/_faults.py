@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from gossamer.simulations import Block, Duplication, Lag, ProcessState, Reordering, Rule
-from gossamer.simulations.network import Bandwidth, OnLink, PacketLoss
+from gossamer.simulations.network import Bandwidth, Firewall, OnLink, PacketLoss
 from gossamer.simulations.scenario import BlockAction, DisturbAction, NetworkSettings, ScenarioError
 
 from ._world import World
@@ -46,17 +46,20 @@ def add_rules(world: World, rules: Sequence[Rule]) -> Undo:
 
 
 def block(world: World, peers: Sequence[int], action: BlockAction, hosts: Sequence[str]) -> Undo:
-    """Block one transport of the peers, which are all those of the hosts."""
-    undo = add_rules(world, [Block(action.transport, hosts, above=action.above)])
+    """Block a transport or a direction of the peers, which are all those of the hosts."""
+    if action.direction == "both":
+        rule: Rule = Block(action.transport, hosts, above=action.above)
+    else:
+        kind = None if action.transport == "all" else action.transport
+        rule = Firewall(hosts, inbound=action.direction == "inbound", kind=kind)
+    undo = add_rules(world, [rule])
     # The first packets of a connection are small.
     if action.transport == "udp" or action.above:
         return undo
-    for peer in peers:
-        world.reach.block_streams(peer)
+    world.reach.block_streams(peers, action.direction, 1)
 
     def end() -> None:
-        for peer in peers:
-            world.reach.unblock_streams(peer)
+        world.reach.block_streams(peers, action.direction, -1)
         undo()
 
     return end

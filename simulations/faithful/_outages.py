@@ -1,34 +1,46 @@
-"""Finds the outages of each caller in the outcomes of its calls.
+"""Finds the outages of each caller in the outcomes of its calls, and in its outlook.
 
-An outage begins with a call that fails or stalls, and goes on while that caller's further calls do,
-whatever other callers get. After the last of them, the next success of any caller in the zone ends
-it; otherwise it would last until a rare caller happens to call again. For the same reason, two
-failures are not joined across a moment at which all faults were over.
+An outage has calls that fail or stall, and no success of that caller in between.
+It covers the whole time around them in which no call could have succeeded (_outlook.py).
+If chance decides instead, it ends at the latest with the caller's next success. That may be long
+after a call would have succeeded, so it is only the upper end of a range.
 """
 
 from __future__ import annotations
 
 from array import array
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import groupby
 from math import inf
 from operator import attrgetter
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from gossamer.simulations.report import SHORTEST_OUTAGE, Outage, Reach, Span
+from gossamer.simulations.report import (
+    SHORTEST_OUTAGE,
+    Duration,
+    Outage,
+    RareCallers,
+    Reach,
+    Span,
+)
 
 from ._callers import Caller
 from ._causes import Cause
+from ._outlook import Outlook, OutlookHistory
 
 FIRST, RETRIED, UNREACHED = range(3)
+# In seconds: a call that takes longer gets its cause, since the fault may be over when it ends.
+STALLED: Final = 0.5
+# In seconds. If chance decides, a longer time without any call separates two outages.
+_MAX_SILENCE: Final = 5.0
 
 
 class Trouble(NamedTuple):
     """A call that failed, stalled or needed a retry."""
 
     began: float
+    ended: float
     outcome: int
     cause: Cause | None
     instance: str | None
@@ -37,14 +49,14 @@ class Trouble(NamedTuple):
 class CallLog:
     """The calls of one caller; all times are those of the mesh's clock."""
 
-    __slots__ = ("began", "caller", "doubted", "failed_over", "outcomes", "reached", "troubled")
+    __slots__ = ("began", "caller", "failed_over", "history", "outcomes", "reached", "troubled")
 
     def __init__(self, caller: Caller) -> None:
         self.caller = caller
         self.began = array("d")
         self.outcomes = bytearray()
         self.reached = array("d")
-        self.doubted = array("d")
+        self.history = OutlookHistory()
         self.failed_over = array("d")
         self.troubled: list[Trouble] = []
 
@@ -62,7 +74,7 @@ class CallLog:
         if outcome != UNREACHED:
             self.reached.append(now)
         if outcome != FIRST or now - began >= SHORTEST_OUTAGE:
-            self.troubled.append(Trouble(began, outcome, cause, instance))
+            self.troubled.append(Trouble(began, now, outcome, cause, instance))
 
 
 class _Gap(NamedTuple):
@@ -70,7 +82,8 @@ class _Gap(NamedTuple):
 
     since: float
     seconds: float
-    program: tuple[int, int]
+    at_most: float
+    caller: Caller
     told_after: float | None
     last_call_after: float
     calls: list[Trouble]
@@ -81,17 +94,13 @@ def summarize_calls(
     service: str,
     zone: str,
     logs: Sequence[CallLog],
-    all_clear: Sequence[float],
     zero: float,
     end: float,
     unobserved: Sequence[Span],
 ) -> Reach:
-    """Return what the callers of a zone got.
-
-    `all_clear` is when all faults were over, and `unobserved` when none of the callers ran.
-    """
+    """Return what the callers of a zone got; `unobserved` is when none of them ran."""
     successes = [*sorted(time for log in logs for time in log.reached), end]
-    gaps = [gap for log in logs for gap in _gaps(log, successes, all_clear)]
+    gaps = [gap for log in logs for gap in _gaps(log, successes)]
     worst = max(gaps, key=lambda gap: gap.seconds, default=None)
     groups = [
         group
@@ -102,8 +111,10 @@ def summarize_calls(
     brief = _outage([worst], zero) if worst else Outage(at=0.0, seconds=0.0, told_after=None)
     longest = max(outages, key=lambda outage: outage.seconds, default=brief)
     cause = _main_cause([trouble for log in logs for trouble in log.troubled])
-    hit = {gap.program for group in groups for gap in group}
-    hit.update(log.caller.program for log in logs if UNREACHED in log.outcomes)
+    hit = _names(
+        *(gap.caller for group in groups for gap in group),
+        *(log.caller for log in logs if UNREACHED in log.outcomes),
+    )
     outcomes = b"".join(log.outcomes for log in logs)
     return Reach(
         service=service,
@@ -121,7 +132,31 @@ def summarize_calls(
         cause=cause.text if cause else "",
         down=cause is not None and cause.is_total,
         unobserved=list(unobserved),
+        hit=hit,
     )
+
+
+def summarize_outlooks(
+    service: str, zone: str, histories: Sequence[OutlookHistory], zero: float, end: float
+) -> RareCallers:
+    """Return what the rare callers of a zone would have got."""
+    failing = [span for history in histories for span in history.periods({Outlook.FAILS}, end)]
+    at_risk = [list(history.periods({*Outlook} - {Outlook.SUCCEEDS}, end)) for history in histories]
+    longest = max((span.seconds for span in failing), default=0.0)
+    total_at_risk = sum(span.seconds for spans in at_risk for span in spans)
+    return RareCallers(
+        service=service,
+        zone=zone,
+        down=Duration(round(longest, 9), censored=any(span.until == end for span in failing)),
+        at_risk=max((round(span.seconds, 9) for spans in at_risk for span in spans), default=0.0),
+        at_risk_share=total_at_risk / (len(histories) * (end - zero)),
+    )
+
+
+def _names(*callers: Caller) -> list[str]:
+    """Return one name for each program, in the order of the peers."""
+    names = {caller.program: caller.name for caller in callers}
+    return [names[program] for program in sorted(names)]
 
 
 def _main_cause(calls: Sequence[Trouble]) -> Cause | None:
@@ -131,22 +166,58 @@ def _main_cause(calls: Sequence[Trouble]) -> Cause | None:
     return counts.most_common(1)[0][0] if counts else None
 
 
-def _gaps(log: CallLog, successes: Sequence[float], all_clear: Sequence[float]) -> Iterator[_Gap]:
-    def streak(call: Trouble) -> tuple[int, int]:
-        return bisect_left(log.reached, call.began), bisect_right(all_clear, call.began)
+class _Bounds(NamedTuple):
+    """The outage around one troubled call: its beginning, and its earliest and latest end."""
 
+    call: Trouble
+    since: float
+    earliest: float
+    latest: float
+
+    def is_continued_by(self, later: _Bounds) -> bool:
+        silence = later.since - max(self.earliest, self.call.ended)
+        return later.call.began < self.latest and silence <= _MAX_SILENCE
+
+
+def _bounds(call: Trouble, log: CallLog, successes: Sequence[float]) -> _Bounds:
+    """`successes` are those of all callers in the zone, followed by the end of the run."""
+    history = log.history
+    since = certain_until = call.began
+    noticed = min(call.ended, call.began + STALLED)
+    if failing := history.failing_at(call.began) or history.failing_at(noticed):
+        earlier = bisect_left(log.reached, call.began)
+        last_success = log.reached[earlier - 1] if earlier else -inf
+        since, certain_until = min(since, max(failing.at, last_success)), failing.until
+    latest = min(_next(log.reached, call.began), history.cleared_after(call.began), successes[-1])
+    # Once an instance can serve it, another caller's success shows that a call would have worked.
+    waited_until = min(call.ended, _next(successes, certain_until))
+    return _Bounds(call, since, min(latest, max(certain_until, waited_until)), latest)
+
+
+def _gaps(log: CallLog, successes: Sequence[float]) -> Iterator[_Gap]:
+    streaks: list[list[_Bounds]] = []
+    for call in sorted(log.troubled, key=attrgetter("began")):
+        bounds = _bounds(call, log, successes)
+        if not (streaks and streaks[-1][-1].is_continued_by(bounds)):
+            streaks.append([])
+        streaks[-1].append(bounds)
     end = successes[-1]
-    unbroken = None if log.caller.downtime.is_down else (len(log.reached), len(all_clear))
-    for key, grouped in groupby(sorted(log.troubled, key=attrgetter("began")), streak):
-        calls = list(grouped)
-        since, last = calls[0].began, calls[-1].began
-        until, told = _next(successes, last), _next(log.doubted, since)
+    for streak in streaks:
+        since, last = streak[0].since, streak[-1]
+        until, told = max(bounds.earliest for bounds in streak), _next(log.history.doubted, since)
+        is_unbroken = last.latest == end and not log.caller.downtime.is_down
         if until > since:
-            told_after = told - since if told < until else None
-            # A rare caller's last failure may be long ago.
-            ongoing = key == unbroken and end - until < until - since
-            program = log.caller.program
-            yield _Gap(since, until - since, program, told_after, last - since, calls, ongoing)
+            yield _Gap(
+                since=since,
+                seconds=until - since,
+                at_most=max(until, last.latest) - since,
+                caller=log.caller,
+                told_after=told - since if told < until else None,
+                last_call_after=last.call.began - since,
+                calls=[bounds.call for bounds in streak],
+                # A rare caller's last failure may be long ago.
+                ongoing=is_unbroken and end - until < until - since,
+            )
 
 
 def _next(times: Sequence[float], start: float) -> float:
@@ -177,13 +248,22 @@ def _outage(group: Sequence[_Gap], zero: float) -> Outage:
         key=lambda gap: (gap.last_call_after, 0) if gap.told_after is None else (gap.told_after, 1),
     )
     cause = _main_cause([call for gap in group for call in gap.calls])
+    is_down = cause is not None and cause.is_total
+    # Another caller's call may have been slow by chance at the same time.
+    hit = [gap for gap in group if not is_down or any(map(_had_no_instance, gap.calls))]
     return Outage(
         at=round(longest.since - zero, 9),
         seconds=round(longest.seconds, 9),
         told_after=None if told_last.told_after is None else round(told_last.told_after, 9),
-        callers=len({gap.program for gap in group}),
+        callers=len({gap.caller.program for gap in group}),
         ongoing=any(gap.ongoing for gap in group),
         reason=cause and cause.reason,
         cause=cause.text if cause else "",
-        down=cause is not None and cause.is_total,
+        down=is_down,
+        at_most=round(max(gap.at_most for gap in group), 9),
+        hit=_names(*(gap.caller for gap in hit)),
     )
+
+
+def _had_no_instance(call: Trouble) -> bool:
+    return call.cause is not None and call.cause.is_total

@@ -66,6 +66,8 @@ class Recorder:
             )
         for began, outcome, caller, trouble in calls.outcomes():
             fields: dict[str, object] = {"service": caller.service, "outcome": _OUTCOMES[outcome]}
+            if caller.name != self._name(caller.peer):
+                fields["host"] = caller.name
             if trouble is not None and trouble.cause is not None:
                 fields |= {"instance": trouble.instance, "reason": trouble.cause.reason}
             self._log.add(began - self._zero, "call", peer=self._name(caller.peer), **fields)

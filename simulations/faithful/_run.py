@@ -218,9 +218,7 @@ def _report(
     events = chapters.result()
     series = sampler.result()
     named = dict.fromkeys(service.name for service in scenario.services)
-    reach, calls = workload.calls.finish(
-        world.now - scenario.duration, series.seconds, timeline.all_clear
-    )
+    reach, calls = workload.calls.finish(world.now - scenario.duration, series.seconds)
     series.calls.extend(calls)
 
     def finish(wall: float, cpu: float) -> SimulationReport:
@@ -240,6 +238,7 @@ def _report(
             false_accusations=measures.accusations.result(),
             healing=measures.heals.result(),
             reach=reach,
+            rare_callers=workload.calls.rare_callers(world.now - scenario.duration),
             uncalled=[name for name in named if name not in workload.callers],
             lookups=measures.answers.result(),
             services=measures.answers.of_services(),

@@ -81,6 +81,10 @@ class _Segment(Packet):
         self._step = step
         self._sent_at = now
 
+    @property
+    def opens_stream(self) -> bool:
+        return self._step is _Step.SYN
+
     def arrive(self, fabric: Carrier) -> bool:
         self._call.deliver(self._step, self._sent_at)
         return True

@@ -124,8 +124,6 @@ class Timeline:
         self._zones = {f"p{peer}": world.zone(peer) for peer in range(world.capacity)}
         self.restarting = 0
         """The number of peers that a restart has stopped, and not yet started."""
-        self.all_clear: list[float] = []
-        """The times, on the mesh's clock, at which a fault ended and no other was active."""
         for number, event in enumerate(scenario.events):
             if event.at >= scenario.duration:
                 raise _TimelineEntry(number, event.action, event.at).error("the run ends first")
@@ -201,8 +199,6 @@ class Timeline:
     def _fault_ended(self, began: float) -> None:
         assert self._world.measures is not None
         self._world.measures.recovery.fault_ended(began)
-        if not self.active_faults():
-            self.all_clear.append(self._world.now)
 
     def _in_turn(self, entry: _TimelineEntry, apart: float, steps: Sequence[Undo]) -> None:
         times = [entry.at + turn * apart for turn in range(len(steps))]
@@ -306,10 +302,8 @@ class Timeline:
             case HoldAction():
                 entry.what = f"held all packets of {labels[0]}"
                 return silence(world, peers, add_rules(world, [Hold(hosts)]))
-            case BlockAction(transport=transport, above=above):
-                blocked = "UDP" if transport == "udp" else "streams"
-                size = f" above {above:,} bytes" if above else ""
-                entry.what = f"blocked {blocked} of {labels[0]}{size}"
+            case BlockAction():
+                entry.what = _block_label(action, labels[0])
                 return block(world, peers, action, hosts)
             case DisturbAction():
                 entry.what = _disturbance_label(action, labels)
@@ -529,6 +523,13 @@ def _disturbance_label(action: DisturbAction, labels: Sequence[str]) -> str:
     link = "from {} to {}" if action.one_way else "between {} and {}"
     where = link.format(*labels) if action.to else f"at {labels[0]}"
     return f"{', '.join(effects) or 'no disturbance'} {where}"
+
+
+def _block_label(action: BlockAction, label: str) -> str:
+    direction = "" if action.direction == "both" else f"{action.direction} "
+    blocked = {"udp": "UDP", "stream": "streams", "all": "connections"}[action.transport]
+    size = f" above {action.above:,} bytes" if action.above else ""
+    return f"blocked {direction}{blocked} of {label}{size}"
 
 
 def _partition_label(labels: Sequence[str], *, one_way: bool) -> str:

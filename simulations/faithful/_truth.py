@@ -278,7 +278,8 @@ class Reachability:
         self._silences = [0] * peers
         # Those of a peer that do not concern the other programs of its host.
         self._pauses = [0] * peers
-        self._streamless = [0] * peers
+        self._no_inbound = [0] * peers
+        self._no_outbound = [0] * peers
         self._class = [0] * peers
         self._direct = [[True]]
         self._path = [[True]]
@@ -325,19 +326,20 @@ class Reachability:
         self._pauses[peer] -= 1
         self.unsilence(peer)
 
-    def block_streams(self, peer: int) -> None:
-        """Add a reason why no stream passes from and to a peer; datagrams may pass."""
-        self._streamless[peer] += 1
-
-    def unblock_streams(self, peer: int) -> None:
-        """Remove one of the reasons."""
-        self._streamless[peer] -= 1
+    def block_streams(self, peers: Iterable[int], direction: str, reasons: int) -> None:
+        """Add reasons, or remove them if negative, why no stream opens; datagrams may pass."""
+        for peer in peers:
+            if direction != "outbound":
+                self._no_inbound[peer] += reasons
+            if direction != "inbound":
+                self._no_outbound[peer] += reasons
 
     def stream(self, one: int, other: int) -> bool:
-        """Return whether programs on two different hosts can connect, even if a peer is paused."""
-        for place in (one, other):
-            if self._streamless[place] or self._silences[place] > self._pauses[place]:
-                return False
+        """Return whether a program can connect to another host, even if a peer is paused."""
+        if self._no_outbound[one] or self._no_inbound[other]:
+            return False
+        if any(self._silences[place] > self._pauses[place] for place in (one, other)):
+            return False
         here, there = self._class[one], self._class[other]
         return self._direct[here][there] and self._direct[there][here]
 

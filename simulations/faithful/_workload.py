@@ -82,7 +82,7 @@ class Workload:
         self._callers: list[_CallerGroup] = []
         self.callers: dict[str, set[int]] = {}
         """The peers that look up each named service."""
-        self.calls = Calls(world, scenario, [*self._named, *self._names])
+        self.calls = Calls(world, scenario, [*self._named, *self._names], self._is_offered)
         self.writers = KeyWriters(world, scenario)
         self._actions: dict[str, Callable[[Random], None]] = {
             "registrations": self._on_registration,
@@ -133,8 +133,10 @@ class Workload:
         self._programs.connect()
         for stream in _STREAMS:
             self._plan_next(stream)
-        for caller in self._callers:
-            self._plan_call(caller)
+        for group in self._callers:
+            self._plan_call(group)
+            for caller in group.callers:
+                self.calls.add_caller(caller)
 
     def has_programs(self, peer: int) -> bool:
         """Return whether the host of a peer that has ended still runs instances or callers."""
@@ -280,8 +282,11 @@ class Workload:
         if peer is not None and self._world.measures is not None:
             answer = self._world.measures.answers.look_up(peer, service)
             self._note("lookup", peer, service, f"{len(answer.found)} {answer.wrong}")
-        if self._offered[self._offer(service, caller.peer)]:
+        if self._is_offered(caller):
             self.calls.call(caller, answer)
+
+    def _is_offered(self, caller: Caller) -> bool:
+        return self._offered[self._offer(caller.service, caller.peer)] > 0
 
     # Instances
 

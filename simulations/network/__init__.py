@@ -35,6 +35,7 @@ from ._rules import (
     Corruption as Corruption,
     Cut as Cut,
     Duplication as Duplication,
+    Firewall as Firewall,
     Hold as Hold,
     Lag as Lag,
     Loss as Loss,

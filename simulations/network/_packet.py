@@ -91,6 +91,11 @@ class Packet:
         """Bytes on the wire with headers; at most one full packet."""
         return min(len(self.data) + _HEADERS[self.kind.value], MTU)
 
+    @property
+    def opens_stream(self) -> bool:
+        """Whether it is a SYN, which asks for a new connection."""
+        return False
+
     def arrive(self, fabric: Carrier) -> bool:
         """Deliver the packet; return False if no process listens at its destination."""
         raise NotImplementedError

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from math import inf
 from typing import Final
 
-from ._packet import DROP, HELD, Carrier, Datagram, Packet, PacketKind, Rule, Verdict
+from ._packet import DROP, HELD, Address, Carrier, Datagram, Packet, PacketKind, Rule, Verdict
 
 # The hosts in a rule's scope, and checks of its parameters.
 #
@@ -153,6 +153,44 @@ class Block(ScopedRule):
         if packet.kind is self._kind and self._concerns(packet) and packet.size > self._above:
             return DROP
         return None
+
+
+# In seconds: how long a firewall lets replies to a datagram pass (nf_conntrack_udp_timeout).
+_UDP_FLOW_TIMEOUT: Final = 30.0
+
+
+class Firewall(Rule):
+    """A stateful firewall at each host: no connection opens in one direction, but replies pass.
+
+    Datagrams in that direction pass only as replies. With `kind` it is for one transport.
+    """
+
+    __slots__ = ("_hosts", "_inbound", "_kind", "_sent_at")
+
+    def __init__(
+        self, hosts: Iterable[str], *, inbound: bool, kind: PacketKind | str | None = None
+    ) -> None:
+        self._hosts = hosts_of(hosts) or frozenset()
+        self._inbound = inbound
+        self._kind = None if kind is None else PacketKind(kind)
+        # The latest datagram in the open direction, by its source and destination.
+        self._sent_at: dict[tuple[Address, Address], float] = {}
+
+    def judge(self, packet: Packet, fabric: Carrier) -> Verdict:
+        source, destination = packet.source, packet.destination
+        if source[0] == destination[0] or self._kind not in (None, packet.kind):
+            return None
+        closed_end, open_end = (destination, source) if self._inbound else (source, destination)
+        is_filtered = closed_end[0] in self._hosts
+        if packet.kind is PacketKind.STREAM:
+            return DROP if is_filtered and packet.opens_stream else None
+        now = fabric.clock.now
+        is_reply = now - self._sent_at.get((destination, source), -inf) < _UDP_FLOW_TIMEOUT
+        passes = is_reply or not is_filtered
+        # The sender's firewall sees a datagram even if the receiver's drops it.
+        if open_end[0] in self._hosts and (passes or self._inbound):
+            self._sent_at[source, destination] = now
+        return None if passes else DROP
 
 
 class Hold(ScopedRule):

@@ -85,6 +85,10 @@ class _StreamPacket(Packet):
         self.sequence = sequence
         self.timeout = SYN_TIMEOUT if step is _Step.SYN else PIECE_TIMEOUT
 
+    @property
+    def opens_stream(self) -> bool:
+        return self.step is _Step.SYN
+
     def arrive(self, fabric: Carrier) -> bool:
         return self._to._arrived(self)
 

@@ -50,6 +50,7 @@ from ._results import (
     Model as Model,
     Outage as Outage,
     ProcessorTime as ProcessorTime,
+    RareCallers as RareCallers,
     Reach as Reach,
     Recovery as Recovery,
     RegionLoss as RegionLoss,

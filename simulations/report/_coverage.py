@@ -24,9 +24,7 @@ def callers_gap(report: SimulationReport, rows: Sequence[Reach]) -> str:
 
 
 def calls_gap(report: SimulationReport, rows: Sequence[Reach]) -> str:
-    """Return why these rows have not observed all faults; empty if they have."""
-    if gap := callers_gap(report, rows):
-        return gap
+    """Return the fault during which these rows made no call; empty if there is none."""
     seconds = report.series.seconds
     series = {(calls.service, calls.zone): calls for calls in report.series.calls}
     for service, group in _observers(report, rows).items():

@@ -5,9 +5,17 @@ from dataclasses import asdict, replace
 
 from gossamer.simulations.scenario import OF_REGIONS, OF_WRITES, Expectation
 
-from ._coverage import calls_gap, lookups_gap
+from ._coverage import callers_gap, calls_gap, lookups_gap
 from ._durations import Duration
-from ._results import Checked, LookupTotals, Reach, RegionTotals, ServiceLookups, SimulationReport
+from ._results import (
+    Checked,
+    LookupTotals,
+    RareCallers,
+    Reach,
+    RegionTotals,
+    ServiceLookups,
+    SimulationReport,
+)
 
 # A value, a time that may be only a lower bound, or the reason why nothing was measured.
 _Reading = float | Duration | str
@@ -74,28 +82,43 @@ def _of_writes(wanted: Expectation, report: SimulationReport) -> _Reading:
 
 
 def _of_calls(wanted: Expectation, report: SimulationReport) -> _Reading:
-    rows = [
-        row
-        for row in report.judged_reach()
-        if wanted.service in ("", row.service) and wanted.zone in ("", row.zone)
-    ]
-    if not rows:
-        return "no calls were made"
-    worst: float = max(getattr(row, wanted.measure) for row in rows)
-    if worst <= wanted.at_most and (gap := _unobserved(wanted, report, rows)):
+    rows = [row for row in report.judged_reach() if _covers(wanted, row)]
+    rare = [row for row in report.rare_callers if _covers(wanted, row)]
+    harmless = {row.service for row in rare} - {
+        row.service for row in rare if _worst_case(wanted, row) > wanted.at_most
+    }
+    values: list[float] = [getattr(row, wanted.measure) for row in rows]
+    if wanted.measure == "outage":
+        values += [row.down.seconds for row in rare]
+    worst = max(values, default=0.0)
+    if worst <= wanted.at_most and (gap := _unobserved(wanted, report, rows, harmless)):
         return gap
     if wanted.measure == "unreached":
         return worst
     ongoing = any(outage.ongoing for row in rows for outage in row.outages)
-    return _so_far(wanted, worst, ongoing=ongoing)
+    return _so_far(wanted, worst, ongoing=ongoing or any(row.down.censored for row in rare))
 
 
-def _unobserved(wanted: Expectation, report: SimulationReport, rows: Sequence[Reach]) -> str:
-    called = {row.service for row in rows}
-    silent = [row.service for row in report.services if row.service not in called]
+def _covers(wanted: Expectation, row: Reach | RareCallers) -> bool:
+    return wanted.service in ("", row.service) and wanted.zone in ("", row.zone)
+
+
+def _worst_case(wanted: Expectation, row: RareCallers) -> float:
+    return row.at_risk if wanted.measure == "outage" else row.at_risk_share
+
+
+def _unobserved(
+    wanted: Expectation, report: SimulationReport, rows: Sequence[Reach], harmless: set[str]
+) -> str:
+    """Return why calls prove too little; `harmless` services meet the limit even without calls."""
+    if not (rows or harmless):
+        return "no calls were made"
+    known = harmless | {row.service for row in rows}
+    silent = [row.service for row in report.services if row.service not in known]
     if silent and not (wanted.service or wanted.zone):
         return f"no call of {silent[0]} was made"
-    return calls_gap(report, rows)
+    others = [row for row in rows if row.service not in harmless]
+    return callers_gap(report, rows) or calls_gap(report, others)
 
 
 def _so_far(wanted: Expectation, seconds: float, *, ongoing: bool) -> Duration:

@@ -268,6 +268,10 @@ class Outage:
     """Why most of its calls failed, such as `its 3 instances are in frankfurt, behind the cut`."""
     down: bool = False
     """Whether no instance could have served them."""
+    at_most: float | None = None
+    """Above `seconds` if chance decided, and no call was made to show when it ended."""
+    hit: list[str] = field(default_factory=list)
+    """The hosts of its callers; if it is `down`, only of those that had no instance to call."""
 
 
 @has_grown
@@ -302,6 +306,22 @@ class Reach:
     """These three are as in `Outage`, for all calls that failed or were late."""
     unobserved: list[Span] = field(default_factory=list)
     """The periods in which none of the callers ran."""
+    hit: list[str] = field(default_factory=list)
+    """The hosts of the `callers_hit`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RareCallers:
+    """What callers with less than one call per second would have got, whenever they called."""
+
+    service: str
+    zone: str
+    down: Duration
+    """The longest time in which no call of one of them could have succeeded."""
+    at_risk: float
+    """The longest time, in seconds, in which its calls were not certain to succeed."""
+    at_risk_share: float
+    """The share of all such times in the run."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -618,6 +638,7 @@ class SimulationReport:
     broadcasts: BroadcastTotals | None = None
     assumptions: list[str] = field(default_factory=list)
     """The client that the callers stand for, and the facts that the scenario does not give."""
+    rare_callers: list[RareCallers] = field(default_factory=list)
 
     def __repr__(self) -> str:
         from ._verdict import verdict  # it imports this module

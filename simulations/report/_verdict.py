@@ -7,7 +7,8 @@ Outages that mostly overlap count as one, and the sentence has the range of thei
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from ._coverage import callers_gap
@@ -127,21 +128,41 @@ def reach_findings(report: SimulationReport, *, whole: bool = False) -> list[str
 def cause_findings(report: SimulationReport, rows: Sequence[Reach] | None = None) -> list[str]:
     """Return why calls failed, the worst first: one sentence for each service and cause."""
     judged = report.judged_reach()
-    zones = _zones_of(judged)
-    groups: dict[tuple[str, str, bool], dict[str, None]] = {}
+    # By service, cause and whether it was down: the callers that were hit in each zone.
+    groups: dict[tuple[str, str, bool], dict[str, Counter[str]]] = {}
     for row in sorted(judged if rows is None else rows, key=_gravity, reverse=True):
-        outages = sorted(row.outages if is_outage(row) else (), key=lambda one: -one.seconds)
-        causes = [(outage.cause, outage.down) for outage in outages]
-        for cause, is_down in causes or [(row.cause, False)] * bool(row.unreached):
-            if cause:
-                groups.setdefault((row.service, cause, is_down), {})[row.zone] = None
+        for cause, is_down, hit in _causes(row):
+            by_zone = groups.setdefault((row.service, cause, is_down), {})
+            by_zone[row.zone] = by_zone.get(row.zone, Counter()) | Counter(hit)
     sentences = []
-    for (service, cause, is_down), hit in groups.items():
-        callers = listed(sorted(zone or "peers without a zone" for zone in hit))
-        if {*hit} == {""} or (len(hit) > 1 and len(hit) == len(zones[service])):
-            callers = "all callers"
-        sentences.append(f"{service} is {'down' if is_down else 'degraded'} for {callers}: {cause}")
+    for (service, cause, is_down), by_zone in groups.items():
+        callers = {row.zone: row.callers for row in judged if row.service == service}
+        state = "down" if is_down else "degraded"
+        sentences.append(f"{service} is {state} for {_who(by_zone, callers)}: {cause}")
     return sentences
+
+
+def _causes(row: Reach) -> list[tuple[str, bool, list[str]]]:
+    """Return each cause, whether the service was down, and who was hit; the longest first."""
+    outages = sorted(row.outages if is_outage(row) else (), key=lambda outage: -outage.seconds)
+    causes = [(outage.cause, outage.down, outage.hit) for outage in outages]
+    if row.unreached and not causes:
+        causes = [(row.cause, False, row.hit)]
+    return [cause for cause in causes if cause[0]]
+
+
+def _who(hit: Mapping[str, Counter[str]], callers: Mapping[str, int]) -> str:
+    """Name each zone in which most callers were hit, and otherwise the callers themselves."""
+    if not all(hit.values()):  # a report of an earlier version has no names
+        return f"some callers in {listed(sorted(hit))}" if all(hit) else "some callers"
+    count, total = sum(names.total() for names in hit.values()), sum(callers.values())
+    if count == total and (len(hit) > 1 or "" in hit):
+        return "all callers"
+    zones = sorted(zone for zone in hit if zone and 2 * hit[zone].total() > callers[zone])
+    hosts = [name for zone in sorted(hit) if zone not in zones for name in hit[zone]]
+    if not hosts and count == sum(callers[zone] for zone in zones):
+        return listed(zones)
+    return f"{listed(zones + hosts)} ({count:,} of {many(total, 'caller')})"
 
 
 def unobserved_findings(report: SimulationReport) -> list[str]:
@@ -175,9 +196,10 @@ def left_out_finding(left_out: str) -> str:
 
 
 def is_outage(reach: Reach) -> bool:
-    """Return whether calls failed for some time; a single failed call is no outage."""
-    failed = (reach.unreached + reach.retried) * reach.calls
-    return reach.outage >= SHORTEST_OUTAGE and failed > 1.5
+    """Return whether calls failed for some time; one call that failed by chance is no outage."""
+    failed = round((reach.unreached + reach.retried) * reach.calls)
+    was_down = any(outage.down for outage in reach.outages)
+    return reach.outage >= SHORTEST_OUTAGE and failed >= (1 if was_down else 2)
 
 
 # Who shares a sentence
@@ -305,18 +327,18 @@ def _unreachable(rows: Sequence[Reach], lasts: float, *, whole: bool) -> str:
             return f"{_missed(rows)}, for up to {longest} at a time; {told}"
         said = f"unreachable for {longest}"
     elif len(rows) > 1 and _is_brief(rows[0]):
-        said = f"unreachable for {_seconds([each.seconds for each in every])} at a time"
+        said = f"unreachable for {_lengths(every)} at a time"
     else:
         # Each item is one outage, as all rows saw it.
         outages = list(zip(*map(_outages, rows), strict=True))
         times = [
-            f"for {_seconds([each.seconds for each in same])}"
+            f"for {_lengths(same)}"
             f" (from second {min(each.at for each in same):,.0f}"
             f"{' to the end' if any(outage.ongoing for outage in same) else ''})"
             for same in outages
         ]
         if len(times) > _TIMES and not whole:
-            times = [f"for {_seconds([each.seconds for each in every])} each"]
+            times = [f"for {_lengths(every)} each"]
         often = f"{len(outages):,} times, " if len(outages) > 1 else ""
         said = f"unreachable {often}{listed(times, whole=True)}"
     if not rows[0].unreached:
@@ -334,6 +356,13 @@ def _told(times: Sequence[float | None]) -> str:
     if len({round(each) for each in known}) > 1:
         when = f"within {_seconds([max(known)])}"
     return f"lookups warned {when}" + ("" if len(known) == len(times) else ", but not always")
+
+
+def _lengths(outages: Sequence[Outage]) -> str:
+    """Return the range of their lengths, up to the latest end if that is far from certain."""
+    lengths = [outage.seconds for outage in outages]
+    latest = max(outage.at_most or 0.0 for outage in outages)
+    return _seconds([*lengths, latest] if latest > max(lengths) + _JITTER else lengths)
 
 
 # Calls come at random, so further digits of a measured time or share would be chance.

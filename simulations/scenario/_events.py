@@ -63,7 +63,7 @@ ACTIONS: Final[Mapping[str, tuple[str, ...]]] = {
     "pause": ("host",),
     "slow": ("each_ms",),
     "hold": (),
-    "block": ("transport", "above"),
+    "block": ("transport", "above", "direction"),
     "disturb": (*_DISTURBANCES, "to", "one_way"),
     "burst": (),
     "skew": ("seconds",),
@@ -291,7 +291,7 @@ def _partition(table: Table, key: str) -> CutAction:
 
 def _fault(table: Table, key: str) -> Action:
     who = _who(table, key)
-    needed = {"slow": "each_ms", "block": "transport", "skew": "seconds"}.get(key)
+    needed = {"slow": "each_ms", "skew": "seconds"}.get(key)
     if needed is not None and needed not in table:
         raise table.error(key, f"needs {needed} as well")
     match key:
@@ -300,14 +300,24 @@ def _fault(table: Table, key: str) -> Action:
                 who=who, each_ms=table.milliseconds("each_ms", 0, most=MINUTE_MS, open=True)
             )
         case "block":
-            transport = table.choice("transport", "", ("udp", "stream"))
-            return BlockAction(
-                who=who,
-                transport=cast(Literal["udp", "stream"], transport),
-                above=table.whole("above", 0, least=0, most=MTU),
-            )
+            return _block(table, who)
         case _:
             return SkewAction(who=who, seconds=table.number("seconds", 0, least=-1e9, most=1e9))
+
+
+def _block(table: Table, who: Group) -> BlockAction:
+    direction = table.choice("direction", "both", ("both", "inbound", "outbound"))
+    if direction == "both" and "transport" not in table:
+        raise table.error("block", 'needs transport as well, or direction = "inbound"')
+    if direction != "both" and "above" in table:
+        raise table.error("above", "does not work with a direction: use two events")
+    transport = table.choice("transport", "", ("udp", "stream")) if "transport" in table else "all"
+    return BlockAction(
+        who=who,
+        transport=cast(Literal["udp", "stream", "all"], transport),
+        above=table.whole("above", 0, least=0, most=MTU),
+        direction=cast(Literal["both", "inbound", "outbound"], direction),
+    )
 
 
 def _disturb(table: Table, _: PlannedMesh) -> DisturbAction:

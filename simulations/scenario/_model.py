@@ -287,13 +287,18 @@ class HoldAction:
     who: Group
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BlockAction:
-    """Packets of one transport, with more than `above` bytes, do not pass."""
+    """Packets of one transport, with more than `above` bytes, do not pass.
+
+    With a `direction`, only new connections in it are blocked, and `transport` may be `all`.
+    """
 
     who: Group
-    transport: Literal["udp", "stream"]
+    transport: Literal["udp", "stream", "all"]
     above: int = 0
+    direction: Literal["both", "inbound", "outbound"] = "both"
 
 
 @has_grown

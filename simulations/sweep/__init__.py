@@ -2,6 +2,7 @@
 
 from ._cluster import SchedulerUnreachable as SchedulerUnreachable
 from ._forks import ForkServer as ForkServer
+from ._headings import HEADINGS as HEADINGS
 from ._plan import (
     RUN_LIMIT as RUN_LIMIT,
     Run as Run,
@@ -27,6 +28,7 @@ from ._sweep import (
 )
 from ._table import (
     MEASURES as MEASURES,
+    WIDE_MEASURES as WIDE_MEASURES,
     Estimate as Estimate,
     Measure as Measure,
     Row as Row,

@@ -54,7 +54,8 @@ _TITLES: Final[Mapping[str, str]] = {
     "convergence_all_p99": "Change at all peers, p99",
     "diverged": "Runs that did not converge",
     "outage": "Longest outage of a service",
-    "unreached": "Calls without an instance, worst service",
+    "calls_failed": "Calls that failed",
+    "unreached": "Failed calls, worst service and zone",
     "missed": "Runs that missed a limit",
     "convergence_p50": "Change at reachable peers, median",
     "convergence_p99": "Change at reachable peers, p99",
@@ -65,8 +66,8 @@ _TITLES: Final[Mapping[str, str]] = {
     "detection_all_peers": "Crash known to all peers",
     "crashes_unseen": "Crashes that a reachable peer missed",
     "false_deaths": "False deaths in a run",
-    "wrong_lookups": "Lookups that were wrong",
-    "healing": "Equal digests after a partition",
+    "wrong_lookups": "Lookups that were stale",
+    "healing": "Recovery after a partition",
     "recovery": "Recovery after a fault",
     "datagrams": "Datagrams per peer",
     "bytes": "Bytes per peer",
@@ -84,8 +85,8 @@ def write_plots(table: SweepTable, directory: Path) -> list[Path]:
     if across is None:
         return []
     lines = _lines(table, across)
-    shown = [measure for measure in MEASURES if _has_data(measure, table.rows)]
-    shown.sort(key=lambda measure: list(_TITLES).index(measure.name))
+    measures = {measure.name: measure for measure in MEASURES}
+    shown = [measures[name] for name in _TITLES if _has_data(measures[name], table.rows)]
     if len(lines) > len(_LINES) or not shown:
         return []
     require_plots()

@@ -53,6 +53,9 @@ def compact(report: SimulationReport) -> Result:
         del result[name]
     for table, name in _LEFT_OUT_BELOW:
         del result[table][name]
+    for row in result["reach"]:
+        for part in (row, *row["outages"]):
+            del part["hit"]
     return result
 
 

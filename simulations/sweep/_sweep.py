@@ -17,6 +17,7 @@ from ._cluster import on_cluster
 from ._plan import Run, SweepError, SweepPlan
 from ._processes import cores, in_processes
 from ._run import Failed, Finished, Outcome
+from ._runs_csv import runs_csv
 from ._store import RunStore
 from ._table import SweepTable, tabulate
 
@@ -70,15 +71,17 @@ def run_sweep(
 ) -> SweepTable:
     """Run the missing simulations of a sweep, and return its table.
 
-    `directory` gets the results in `runs.jsonl`, each when its run ends, and the table in
-    `table.json`. Existing results are reused, so you can add values or seeds later.
+    `directory` gets the results in `runs.jsonl`, each when its run ends; then a row for each run
+    in `runs.csv`, and the table in `table.json`.
+    Existing results are reused, so you can add values or seeds later.
     A failed run is listed in the table, and does not stop the others.
     Raises `SweepError`, and the errors of the backend.
     """
     with RunStore.open(directory, plan) as store:
         failures = run_missing(plan, store, backend, watcher)
         table = tabulate(plan, store.results, failures)
-        _write_table(table, directory / "table.json")
+        _replace(directory / "table.json", json.dumps(table.as_json(), indent=2) + "\n")
+        _replace(directory / "runs.csv", runs_csv(table))
     return table
 
 
@@ -138,10 +141,10 @@ class _ProgressCounter:
         self._watcher(SweepProgress(self._runs, self._finished, self._failed, self._resumed, left))
 
 
-def _write_table(table: SweepTable, path: Path) -> None:
-    temporary = path.with_suffix(".json.new")
+def _replace(path: Path, text: str) -> None:
+    temporary = path.with_name(f"{path.name}.new")
     try:
-        temporary.write_text(json.dumps(table.as_json(), indent=2) + "\n", "utf-8")
+        temporary.write_text(text, "utf-8")
         temporary.replace(path)
     except OSError as error:
         with suppress(OSError):

@@ -105,7 +105,7 @@ class Measure:
     name: str
     what: str
     which: str
-    """The two words of its heading."""
+    """The two words of its heading in `--wide`."""
     unit: str
     path: tuple[str, ...]
     """Its path in a report's JSON; of the rows in `reach`, the largest value counts, and one missed
@@ -224,12 +224,15 @@ MEASURES: Final = (
     ),
     Measure("datagrams", "sent", "datagrams", "/s", ("traffic", "datagrams_per_peer_per_second")),
     Measure("bytes", "sent", "bytes", "B/s", ("traffic", "bytes_per_peer_per_second")),
-    # Scripts count the columns of `--wide`, so add new measures at the end.
     _time("convergence_all_p99", "all-peers", "p99", "convergence", "to_all", "p99"),
     _time("detection_all_peers", "all-peers", "crash", "detection", "to_all", "mean"),
     _time("recovery", "recovery", "max", "recovery", "times", "max"),
     Measure("diverged", "runs", "diverged", "%", ("converged",), 100),
+    Measure("calls_failed", "calls", "failed", "%", ("calls",), 100),
+    _time("convergence_all_max", "all-peers", "max", "convergence", "to_all", "max"),
 )
+WIDE_MEASURES: Final = MEASURES[:19]
+"""Scripts count the columns of `--wide`, so it gets no new ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -349,9 +352,16 @@ def _judged_reach(result: Result) -> list[Mapping[str, Any]]:
     return [row for row in result["reach"] if not named or row["service"] in named]
 
 
+def _failed_share(rows: Sequence[Mapping[str, Any]]) -> float | None:
+    calls = sum(row["calls"] for row in rows)
+    return sum(row["unreached"] * row["calls"] for row in rows) / calls if calls else None
+
+
 def _at(result: Result, path: tuple[str, ...]) -> float | None:
     if path[0] == "reach":
         return max((float(row[path[1]]) for row in _judged_reach(result)), default=None)
+    if path[0] == "calls":
+        return _failed_share(_judged_reach(result))
     if path[0] == "converged":
         return float(not result["converged"])
     if path[0] == "false_accusations" and result.get("model") == "fast":

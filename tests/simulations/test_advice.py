@@ -37,7 +37,8 @@ def test_an_instance_in_the_zone_is_proposed_after_a_run_with_it() -> None:
 
     [found] = report.advice
     assert (
-        found.change == "one more instance of pay in dublin, and prefer_zone = true for the callers"
+        found.change
+        == "one more instance of pay on p0 in dublin, and prefer_zone = true for the callers"
     )
     assert found.helps
     assert [(each.service, each.zone) for each in found.reach] == [("pay", "dublin")]

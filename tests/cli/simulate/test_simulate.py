@@ -192,16 +192,16 @@ def test_a_directory_that_cannot_be_written_is_refused_before_the_run(
     assert ended.err.count("\n") == 1
 
 
-def test_a_missing_extra_is_named_before_the_run(
+@pytest.mark.long
+def test_without_matplotlib_only_the_plots_are_missing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Without matplotlib, `--out` fails before the run, with the command that installs it."""
-    monkeypatch.setattr("gossamer.simulations.simulate", _not_to_be_called)
     monkeypatch.setitem(sys.modules, "matplotlib.figure", None)
-    ended = gossamer("simulate", "crash", "--out", str(tmp_path / "out"))
-    assert ended.code == 2
+    ended = gossamer("simulate", "propagate", "--peers", "4", "--out", str(tmp_path))
+    assert ended.code == 0
     assert "pip install 'gossamer[sim]'" in ended.err
-    assert not (tmp_path / "out").exists()
+    written = {path.name for path in tmp_path.iterdir()}
+    assert written == {"report.json", "events.jsonl", "replay.html"}
 
 
 def _not_to_be_called(*_: object, **__: object) -> None:

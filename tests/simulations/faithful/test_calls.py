@@ -138,3 +138,26 @@ def test_peers_that_come_back_are_timed_until_all_agree() -> None:
     report = run(Event(at=1, lasts=1, action=CrashAction(who=("b",))), ("p4",), duration=5.0)
 
     assert (report.starts.count, report.starts.agreed.count, report.healing.heals) == (3, 1, 0)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("transport", ["stream", "all"])
+@pytest.mark.parametrize(
+    ("behind", "direction", "fails"),
+    [
+        ("p0", "inbound", True),
+        ("p0", "outbound", False),
+        ("p3", "inbound", False),
+        ("p3", "outbound", True),
+    ],
+)
+def test_a_firewall_has_a_direction(transport, behind, direction, fails) -> None:
+    """`p3` calls `p0`."""
+    firewall = Event(
+        at=1, action=BlockAction(who=(behind,), transport=transport, direction=direction)
+    )
+
+    calls = reach(firewall, ("p0",), peers=("p3",), keep_alive=0.0, duration=4.0)
+
+    assert (calls.outage > 2.5, calls.down) == (fails, fails)
+    assert bool(calls.unreached) == fails

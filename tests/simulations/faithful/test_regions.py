@@ -87,7 +87,7 @@ def test_the_advice_puts_a_further_instance_on_another_host(tmp_path: Path) -> N
     """Beside the first one it would not help."""
     report = run(tmp_path, 'event = [{ at = 1, crash = "p0" }]', rule="", duration=4, advised=True)
     assert (report.advice[0].change, report.advice[0].helps) == (
-        "one more instance of orders in eu",
+        "one more instance of orders on p1 in eu",
         True,
     )
 

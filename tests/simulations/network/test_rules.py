@@ -25,6 +25,7 @@ from gossamer.simulations import (
     ZoneLatency,
     dial,
 )
+from gossamer.simulations.network import Firewall
 
 
 @pytest.fixture
@@ -452,3 +453,21 @@ def test_a_partition_takes_what_waits_in_a_link(world: ThreeHosts) -> None:
 
     assert world.heard == []
     assert world.fabric.dropped == 1
+
+
+@pytest.mark.parametrize("inbound", [True, False])
+def test_a_firewall_lets_datagrams_through_only_as_replies(world: ThreeHosts, inbound) -> None:
+    world.fabric.add(Firewall([A[0]], inbound=inbound))
+    opener, other = (A, B) if inbound else (B, A)
+
+    def passes(source: Address, destination: Address) -> bool:
+        world.heard.clear()
+        world.send(source, destination)
+        world.clock.run_for(1.0)
+        return bool(world.heard)
+
+    assert not passes(other, opener)
+    assert passes(opener, other)
+    assert passes(other, opener)
+    world.clock.run_for(30.0)
+    assert not passes(other, opener)

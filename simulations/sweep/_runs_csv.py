@@ -1,0 +1,49 @@
+"""The file `runs.csv`: one flat row for each run of a sweep, for pandas, R or a spreadsheet."""
+
+import csv
+from io import StringIO
+from typing import Final
+
+from ._headings import HEADINGS
+from ._plan import as_text
+from ._run import Result
+from ._table import Measure, SweepTable
+
+_SUFFIXES: Final = {"": "", "%": "_pct", "s": "_s", "ms": "_ms", "/s": "_per_s", "B/s": "_per_s"}
+
+
+def runs_csv(table: SweepTable) -> str:
+    """Return the text of the file; a cell is empty if its run did not measure that."""
+    plan = table.plan
+    columns = ["seed", "model", *map(_column, HEADINGS), "lower_bounds", "error"]
+    varied = [f"varied_{name}" if name in columns else name for name in plan.varied]
+    errors = {failure.run.fingerprint: failure.why for failure in table.failures}
+    text = StringIO()
+    writer = csv.writer(text, lineterminator="\n")
+    writer.writerow([*varied, *columns])
+    for run in plan.runs:
+        values = plan.combinations[run.combination]
+        result = table.results.get(run.fingerprint)
+        writer.writerow(
+            [
+                *(as_text(values[name]) for name in plan.varied),
+                run.scenario.seed,
+                run.model,
+                *([""] * (len(HEADINGS) + 1) if result is None else _cells(result)),
+                errors.get(run.fingerprint, ""),
+            ]
+        )
+    return text.getvalue()
+
+
+def _column(measure: Measure) -> str:
+    return "_".join(HEADINGS[measure]).replace(" ", "_") + _SUFFIXES[measure.unit]
+
+
+def _cells(result: Result) -> list[str]:
+    cells = []
+    for measure in HEADINGS:
+        value = measure.value(result)
+        cells.append("" if value is None else f"{value * measure.factor:.9g}")
+    bounds = [_column(measure) for measure in HEADINGS if measure.is_censored(result)]
+    return [*cells, " ".join(bounds)]

@@ -1,0 +1,201 @@
+"""What a summary says follows from the raw events, by a count that shares no code with it."""
+
+import csv
+import re
+from collections import Counter
+
+import pytest
+from hypothesis import given, settings, strategies as st
+
+from gossamer.cli.simulate._summary import summary_lines
+from gossamer.cli.simulate.replay._data import page_data
+from gossamer.simulations import EventLog, advise, simulate
+from gossamer.simulations.report import cause_findings, reach_findings, verdict
+from gossamer.simulations.scenario import from_document
+from gossamer.simulations.sweep import Finished, plan_of, run_sweep
+from gossamer.simulations.sweep._run import compact
+
+pytestmark = pytest.mark.long
+
+# Seconds for the mesh to list an instance again after a fault, and for a call to time out.
+RECOVERY = 3.0
+ZONES = [{"name": "east"}, {"name": "west"}]
+
+
+def scenario_of(peers, duration, home, caller, event, **more):
+    document = {
+        "peers": peers,
+        "duration": duration,
+        "workload": {"instances": 0, "lookups": 0},
+        "service": [{"name": "db", "peers": home}],
+        "caller": [{"service": "db", **caller}],
+        "event": [event],
+        **more,
+    }
+    return from_document(document, "test")
+
+
+@st.composite
+def scenarios(draw):
+    peers = draw(st.sampled_from([4, 6]))
+    home, other, *rest = draw(st.permutations([f"p{number}" for number in range(peers)]))
+    fault = draw(
+        st.sampled_from(
+            [
+                {"cut": [home, "rest"]},
+                {"cut": [home, other]},
+                {"cut": [[home, other], "rest"]},
+                {"cut_one_way": [other, home]},
+                {"crash": home, "host": True},
+                {"block": home, "transport": "stream"},
+                {"block": home, "direction": "inbound"},
+                {"disturb": other, "loss": 0.7},
+                {"errors": "db"},
+                {"hang": "db"},
+            ]
+        )
+    )
+    return scenario_of(
+        peers,
+        20,
+        draw(st.sampled_from([[home], [home], [home, rest[0]]])),
+        {"lookups": draw(st.sampled_from([0.05, 0.3, 2])), "timeout": 0.5, "retries": 1},
+        {"at": 2, "for": draw(st.sampled_from([3, 6, 10])), **fault},
+        zone=draw(st.sampled_from([[], ZONES])),
+        seed=draw(st.integers(1, 999)),
+        expect=[{"measure": "outage", "at_most": draw(st.sampled_from([2, 14]))}],
+    )
+
+
+@settings(max_examples=20, deadline=None)
+@given(scenarios())
+def test_each_sentence_follows_from_the_events(tmp_path_factory, scenario):
+    log = EventLog()
+    report = simulate(scenario, events=log)
+    calls = [event for event in log if event["kind"] == "call"]
+    failed = [call for call in calls if call["outcome"] == "unreached"]
+    zones = {event["peer"]: event["zone"] for event in log if event["kind"] == "peer"}
+    [fault] = [event for event in log if event["kind"] == "fault"]
+
+    check_counts(report, calls, failed)
+    for sentence in [*cause_findings(report), verdict(report)[1]]:
+        check_who_was_hit(sentence, calls, zones)
+    check_outages(report, calls, fault)
+    check_limit(report, failed, fault, has_one_instance=len(scenario.services[0].peers) == 1)
+    check_sweep_row(tmp_path_factory.mktemp("sweep"), scenario, report, calls, zones)
+    page = page_data(report, log)
+    assert page["verdict"] == verdict(report)
+    assert sum(page["calls"]["unreached"]) == len(failed)
+
+
+def has_trouble(call):
+    return call["outcome"] != "first" or "reason" in call
+
+
+def check_counts(report, calls, failed):
+    retried = sum(call["outcome"] == "retried" for call in calls)
+    counts = f"{len(calls)} made, {len(failed)} failed, {retried} succeeded on a retry"
+    assert dict(summary_lines(report))["calls"] == (counts if calls else "not measured")
+    word, why = verdict(report)
+    if failed and word != "FAILED":
+        assert f"but {len(failed)} call" in why
+
+
+def check_who_was_hit(sentence, calls, zones):
+    match = re.search(r"db is \w+ for (.+?)(?: \((\d+) of (\d+) callers?\))?:", sentence)
+    if match is None:
+        return
+    who, count, total = match.groups()
+    callers = {call["peer"] for call in calls}
+    hit = {call["peer"] for call in calls if has_trouble(call)}
+    if count:
+        assert int(count) <= len(hit)
+        assert int(total) == len(callers)
+    if who == "all callers":
+        assert hit == callers
+    assert set(re.findall(r"\bp\d\b", who)) <= hit
+    for zone in re.findall("east|west", who):
+        inside = {peer for peer in callers if zones[peer] == zone}
+        assert 2 * len(inside & hit) > len(inside)
+        assert count or inside <= hit
+
+
+def check_outages(report, calls, fault):
+    for outage in (outage for row in report.reach for outage in row.outages):
+        end = outage.at + outage.seconds
+        assert fault["time"] - RECOVERY <= outage.at < end <= fault["until"] + RECOVERY
+        assert outage.at_most >= outage.seconds
+        # Some caller that is named had trouble, and no prompt success, in all that time.
+        during = [call for call in calls if outage.at + 0.01 < call["time"] < end - 0.01]
+        served = {call["peer"] for call in during if not has_trouble(call)}
+        assert set(outage.hit) <= {call["peer"] for call in calls if has_trouble(call)}
+        assert set(outage.hit) - served
+
+
+def check_limit(report, failed, fault, *, has_one_instance):
+    [limit] = report.expectations
+    lasted = fault["until"] - fault["time"]
+    if lasted + RECOVERY < limit.at_most and not limit.reason.startswith("no caller"):
+        assert limit.met
+    # Without another instance, a caller reaches none between its first and last failure.
+    if fault["action"] not in ("disturb", "block") and has_one_instance:
+        for peer in {call["peer"] for call in failed}:
+            times = [call["time"] for call in failed if call["peer"] == peer]
+            assert times[-1] - times[0] <= limit.at_most or limit.status == "missed"
+
+
+def check_sweep_row(directory, scenario, report, calls, zones):
+    def backend(runs):
+        yield Finished(runs[0], compact(report))
+
+    run_sweep(plan_of("test", [({}, scenario)]), directory, backend)
+    [row] = csv.DictReader((directory / "runs.csv").read_text().splitlines())
+    made = Counter(zones[call["peer"]] for call in calls)
+    failed = Counter(zones[call["peer"]] for call in calls if call["outcome"] == "unreached")
+    assert row["seed"] == str(scenario.seed)
+    if not calls:
+        assert row["calls_failed_pct"] == ""
+        return
+    assert float(row["calls_failed_pct"]) == pytest.approx(100 * failed.total() / len(calls))
+    worst = max(failed[zone] / made[zone] for zone in made)
+    assert float(row["worst_service_calls_failed_pct"]) == pytest.approx(100 * worst)
+
+
+def one_caller_is_cut_off(seed):
+    cut = {"at": 2, "for": 12, "cut_one_way": ["p0", "p1"]}
+    return scenario_of(5, 18, "p1", {"timeout": 1}, cut, seed=seed)
+
+
+def test_one_caller_that_is_hit_is_named():
+    [cause] = cause_findings(simulate(one_caller_is_cut_off(1)))
+    assert cause.startswith("db is down for p0 (1 of 5 callers): ")
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_a_further_instance_is_tried_on_another_host(seed):
+    scenario = one_caller_is_cut_off(seed)
+    advice = advise(scenario, simulate(scenario)).advice[0]
+    assert (advice.change, advice.helps) == ("one more instance of db on p0", True)
+
+
+@pytest.mark.parametrize("seed", [1, 2, 3, 4])
+def test_a_rare_caller_sees_the_outage_that_there_was(seed):
+    """With some seeds it makes no call during the cut."""
+    limits = [{"measure": "outage", "at_most": seconds} for seconds in (20, 10)]
+    cut = {"at": 20, "for": 15, "cut": ["p0", "rest"]}
+    caller = {"peers": "p3", "lookups": 0.05}
+    report = simulate(scenario_of(4, 60, "p0", caller, cut, seed=seed, expect=limits))
+
+    assert [limit.status for limit in report.expectations] == ["met", "missed"]
+    assert 15 <= report.expectations[0].measured < 17
+
+
+def test_an_end_that_no_call_has_shown_is_a_range():
+    loss = {"at": 1, "disturb": "p3", "loss": 0.8}
+    caller = {"peers": "p3", "lookups": 0.05, "timeout": 1, "retries": 0}
+    report = simulate(scenario_of(4, 100, "p0", caller, loss, expect=[]))
+
+    [row] = report.reach
+    assert row.unreached
+    assert max(outage.at_most - outage.seconds for outage in row.outages) > 5
+    assert re.search(r"for \d+ to \d+ s", reach_findings(report)[0])

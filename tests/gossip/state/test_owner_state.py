@@ -1,4 +1,5 @@
 from itertools import islice
+from math import inf
 from random import Random
 
 import pytest
@@ -329,3 +330,12 @@ def test_an_owner_keeps_its_whole_log_among_many() -> None:
     store.append(own, [("k", b"%d" % n) for n in range(LOG_OPERATIONS)])
 
     assert own.floor == 0
+
+
+@pytest.mark.parametrize(("epoch", "departed_at"), [(5, 100.0), (6, inf)])
+def test_the_time_of_a_departure_belongs_to_its_epoch(epoch: int, departed_at: float) -> None:
+    """Leases count from it, so that of an earlier process would end those of a later one early."""
+    part = part_of([("a", b"1")])
+    part.departed_at = 100.0
+    part.replace(epoch, 2, {"a": b"2"})
+    assert part.departed_at == departed_at

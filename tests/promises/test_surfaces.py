@@ -153,3 +153,9 @@ def test_every_request_is_answered(path: Path) -> None:
         name = f"{method} {route}"
         assert name in _requests()
         assert not set(rest) - _requests()[name], name
+
+
+def test_every_setting_is_there() -> None:
+    listed = {line for path in _LISTS for line in path.read_text().splitlines() if line[0] == "="}
+    assert len(listed) > 20
+    assert listed <= set(surface.settings())

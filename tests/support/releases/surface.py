@@ -7,14 +7,17 @@ gossamer.Peer.name                               an attribute, or a name that is
 gossamer.WaitTimeout is TimeoutError             a built-in class that it inherits from
 $ status 3 --clear --reason=                     a command: its largest number of arguments, and
                                                  its options; `=` marks options with a value
+= RegistryConfig.replicas                        a setting in a table of the settings file
 POST /v1/join <addresses 200 >addresses          a request: its ?parameters, <fields, statuses,
                                                  and the >fields of its responses
 """
 
 import ast
+import dataclasses
 import inspect
 import json
 import pkgutil
+import sys
 import textwrap
 import typing
 from collections.abc import Iterator
@@ -219,7 +222,21 @@ def description() -> dict[str, Any]:
         return found
 
 
-if __name__ == "__main__":
+def settings() -> Iterator[str]:
+    """Yield one line per setting in a table; the others are the arguments of `PeerConfig`."""
+    from gossamer.gossip import GossipConfig
+    from gossamer.peers.model import DnsConfig, RegistryConfig
+
+    for config in (RegistryConfig, DnsConfig, GossipConfig):
+        yield from (f"= {config.__name__}.{field.name}" for field in dataclasses.fields(config))
+
+
+def everything() -> str:
+    """Return the whole list."""
     from gossamer.cli import main
 
-    print("\n".join([*names(), *commands(main), *requests(description())]))  # noqa: T201
+    return "\n".join([*names(), *commands(main), *settings(), *requests(description())]) + "\n"
+
+
+if __name__ == "__main__":
+    sys.stdout.write(everything())

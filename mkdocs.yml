@@ -96,6 +96,8 @@ nav:
       - Comparison: explanation/comparison.md
       - Papers: explanation/literature.md
       - A tour of the code: explanation/tour.md
+      - The life of an instance: explanation/instance-life.md
+      - Design decisions: explanation/decisions.md
 # Adds the README as home page, the table of all metrics, and the docstrings of public names.
 hooks: [tests/support/website.py]
 plugins:

@@ -4,12 +4,14 @@
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
+# The locked versions of the test tools; `LOCK=` installs the newest ones.
+LOCK ?= tests/constraints.txt
 
 # Images with Python often set it, and Python then compiles all modules anew at each start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo test test-all lint format docs references samples manifests pictures \
-	release-check long real durations lowest newest interop-own interop interop-all pyright chaos lab fuzz soak explore embed-leaks bench reality clean
+.PHONY: help demo test test-all lint format docs references public samples manifests pictures \
+	release-check long real durations coverage mutants dist lock lowest newest interop-own interop interop-all pyright chaos lab fuzz soak explore embed-leaks bench reality clean
 
 define HELP
 make demo      install in .venv, and run a live demo
@@ -19,6 +21,7 @@ make lint      only ruff, import-linter and mypy
 make format    fix and format the code with ruff
 make docs      build the documentation site in build/docs
 make references  regenerate the reference pages for commands, settings and routes
+make public    record the public names, commands and settings in tests/promises/public.txt
 make manifests regenerate deploy/kubernetes from the Helm chart
 make samples   regenerate the simulator's output in the README and the Start pages
 make pictures  take the dashboard screenshots (ALL=FOLDER: every view)
@@ -39,10 +42,15 @@ More tests:
   soak         simulated meshes with faults of all kinds (MINUTES=30, JOBS=2, SEED=N)
   explore      model checking: all orderings of a few events (see tests/README.md)
   embed-leaks  start and stop 1,000 peers in one process, and check for leaks
+  coverage     lines and branches that the tests on a virtual clock run (TESTS=... runs some)
+  mutants      change lines of the core, and see whether a test fails (COUNT=100, SEED=N)
 Measurements, on an idle machine:
   bench        compare this checkout with another (see benchmarks/README.md)
   reality      compare 32 and 64 real peers with the simulator (as root)
 Other:
+  dist         build and check the source archive and the wheel in dist/ (see RELEASING.md)
+  lock         renew tests/constraints.txt, the versions that the tests install
+  durations    after .ci/run: record the longest files of tests, so that they start first
   clean        remove .venv and everything built
 endef
 
@@ -80,6 +88,9 @@ docs: $(VENV)/.installed-docs
 references: $(VENV)/.installed
 	@$(BIN)/python tests/support/references.py
 
+public: $(VENV)/.installed-test-all
+	@$(BIN)/python tests/support/releases/surface.py > tests/promises/public.txt
+
 manifests: $(VENV)/.installed-test helm
 	@$(BIN)/python tests/support/chart.py
 
@@ -113,6 +124,34 @@ real: $(VENV)/.installed-test-all
 # After a whole `.ci/run`: records which files of tests are the longest, so that they start first.
 durations: $(VENV)/.installed-test
 	$(BIN)/python tests/support/durations.py $(wildcard build/ci/*.csv)
+
+# Code that runs only in other processes counts as not covered.
+coverage: $(VENV)/.installed-coverage
+	CI=true $(BIN)/pytest -n auto $(BY_FILE) -m "not (processes or sockets or outside_ci)" \
+		--cov --cov-context=test --cov-report=term --cov-report=html \
+		--durations-file=build/coverage.csv $(TESTS)
+
+.coverage: $(shell find peers/state gossip -name '*.py')
+	@$(MAKE) --no-print-directory coverage
+
+mutants: .coverage
+	@$(BIN)/python tests/mutation.py --count $${COUNT:-100} --seed $${SEED:-1} --jobs $${JOBS:-2}
+
+# The wheel is built from the archive, and then run in an environment of its own.
+dist: $(VENV)/.installed-dist
+	rm -rf dist build/dist
+	$(BIN)/python -m build --no-isolation
+	$(BIN)/twine check --strict dist/*
+	$(BIN)/python -m venv build/dist
+	build/dist/bin/pip install --quiet --disable-pip-version-check dist/*.whl
+	cd build/dist && bin/gossamer --version && bin/gossamer demo --for 5 >/dev/null
+
+lock: | $(BIN)/python
+	$(BIN)/python -m venv --clear build/lock
+	build/lock/bin/pip install --quiet --disable-pip-version-check --no-compile '.[coverage,dist]'
+	{ echo '# The versions that the tests install; `make lock` writes this file.'; \
+		build/lock/bin/pip list --format=freeze --exclude gossamer --exclude pip --exclude setuptools; \
+	} > tests/constraints.txt
 
 # The SDK, and what uses the dependencies most; TESTS=... runs others.
 LOWEST := tests/gossip/messages tests/gossip/envelope tests/peers/system/http \
@@ -203,7 +242,7 @@ embed-leaks: $(VENV)/.installed-test
 	@GOSSAMER_STARTS=$${STARTS:-1000} $(BIN)/pytest -rP tests/peers/features/embedding/test_leaks.py
 
 clean:
-	rm -rf $(VENV) $(VENV)-lowest build dist src/*.egg-info .mypy_cache .pytest_cache .ruff_cache .hypothesis
+	rm -rf $(VENV) $(VENV)-lowest build dist htmlcov .coverage src/*.egg-info .mypy_cache .pytest_cache .ruff_cache .hypothesis
 	find gossip peers cli simulations src tests -name __pycache__ -prune -exec rm -rf {} +
 
 # The install is editable, so only a change of pyproject.toml asks for a new one.
@@ -214,7 +253,8 @@ $(VENV)/.installed: pyproject.toml | $(BIN)/python
 
 $(VENV)/.installed-%: pyproject.toml | $(BIN)/python
 	@echo "Installing gossamer with its extra '$*' into $(VENV) ..."
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[$*]'
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check \
+		$(if $(LOCK),--constraint $(LOCK)) --editable '.[$*]'
 	@touch $(VENV)/.installed $@
 
 # An environment of its own, made anew, so that no later version stays from an earlier one.

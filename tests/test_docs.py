@@ -25,7 +25,8 @@ from gossamer.peers import format_address
 _ROOT = Path(__file__).resolve().parents[1]
 _PAGES = [_ROOT / "README.md", *manual_pages()]
 _CONTRIBUTOR_PAGES = [
-    _ROOT / name for name in ("CONTRIBUTING.md", "tests/README.md", "benchmarks/README.md")
+    _ROOT / f"{name}.md"
+    for name in ("CONTRIBUTING", "RELEASING", "SECURITY", "tests/README", "benchmarks/README")
 ]
 
 
@@ -162,6 +163,15 @@ def test_the_tour_leads_to_code_that_is_there() -> None:
     assert len(stops) >= 10
     for path, name in stops:
         assert re.search(rf"(def|class) {name}", (_ROOT / path).read_text()), f"{path}: {name}"
+
+
+def test_the_pages_on_the_registry_name_its_packages_and_files() -> None:
+    registry = _ROOT / "peers/state/registry"
+    files = re.findall(r"`(\w+/_\w+\.py)`", manual_page("instance-life.md").read_text())
+    assert len(files) >= 10
+    assert not [file for file in files if not (registry / file).exists()]
+    packages = re.findall(r"^\| `(\w+)/` \|", manual_page("tour.md").read_text(), re.MULTILINE)
+    assert set(packages) == {path.parent.name for path in registry.glob("*/__init__.py")}
 
 
 def test_files_of_the_repository_that_the_pages_name_exist() -> None:

@@ -43,6 +43,7 @@ The words are those of `Facts` and its types. A test compares `decide` with this
     HELLO       RETURNING, SEED, OTHER, successor, not aside                   ADMIT
     HELLO       RETURNING, not NO_SEED, OTHER, not fresh/not was_member        SEED_IN_OTHER_MESH
     HELLO/ASK   NEW/FOUNDER/RETURNING/MOVED, meets_third                       WAIT
+    HELLO/ASK   dropped, NO_SEED, not joining, not THIS_LIFE                   KEEP_APART
     HELLO/ASK   NO_MESH/SAME                                                   ADMIT
     HELLO/ASK   SPLIT, joining                                                 REJOIN
     HELLO/ASK   SPLIT, INVITING, not aside                                     REJOIN
@@ -153,6 +154,8 @@ class Facts:
     """Whether a split moved the other peer together with this one."""
     successor: bool
     """Whether this peer's seeds founded the other mesh after it had lost them."""
+    dropped: bool
+    """Whether the other peer is in the mesh that this one has dropped, to follow its seeds."""
     was_member: bool
     """Whether the other peer, by name and address, was in the mesh that this one remembers."""
     # What the other peer says in its greeting; `Meeting` explains these flags.
@@ -276,10 +279,19 @@ def _compare_memory(facts: Facts) -> Admission | None:
     return Admission.ADMIT if seeds_restarted and not facts.aside else Admission.SEED_IN_OTHER_MESH
 
 
+def _leads_back(facts: Facts) -> bool:
+    """Whether an exchange with the old mesh has outlasted this peer's move to another one."""
+    if not facts.dropped or facts.joining:
+        return False
+    return facts.seed is SeedRole.NO_SEED and facts.listed is not Listed.THIS_LIFE
+
+
 def _exchange_state(facts: Facts) -> Admission:
     """Decide whether state may travel, which makes one mesh of two."""
     if facts.standing not in _IN_MESH and facts.meets_third:
         return Admission.WAIT  # a lone peer joins one mesh at a time
+    if _leads_back(facts):
+        return Admission.KEEP_APART
     if facts.theirs not in _STRANGE:
         return Admission.ADMIT
     if facts.theirs is TheirMesh.SPLIT:

@@ -231,6 +231,7 @@ class MeshAdmission(Component):
             meets_third=self._is_meeting_others(theirs),
             companion=address in seeds.companions,
             successor=is_successor,
+            dropped=self._mesh_ids.have_dropped(theirs),
             was_member=update is not None and seeds.remembers(update),
             intended=Meeting.INTENDED in said,
             careful=Meeting.CAREFUL in said,

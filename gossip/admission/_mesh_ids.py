@@ -42,7 +42,8 @@ class MeshIds:
         joined a mesh before it received this id."""
         self.remembered = bool(self.all)
         """Whether the ids are from an earlier life, and no peer of that mesh was met since."""
-        self._was_moved = False
+        # The ids of an earlier life, after this peer's seeds have led it to another mesh.
+        self._dropped: tuple[int, ...] = ()
         # By mesh id, and the name and address of a founder.
         self._founded_at: dict[tuple[int, str, Address], float] = {}
 
@@ -65,7 +66,7 @@ class MeshIds:
 
     def founders(self, now: float) -> tuple[Founder, ...]:
         """Return the known founders of this mesh."""
-        if self._was_moved:
+        if self._dropped:
             return ()  # its earlier mesh must not take this one for a successor
         return tuple(
             Founder(mesh_id, name, address, max(0, int((now - when) * 1000)))
@@ -99,8 +100,12 @@ class MeshIds:
 
     def forget(self) -> None:
         """Drop all ids, as if this peer never had an earlier life."""
+        self._dropped = self.all
         self.share(())
-        self._was_moved = True
+
+    def have_dropped(self, theirs: Sequence[int]) -> bool:
+        """Whether a peer with these ids is in the mesh that this one remembered, and has left."""
+        return set(self.all).isdisjoint(theirs) and not set(self._dropped).isdisjoint(theirs)
 
     def strange(self, theirs: Sequence[int]) -> bool:
         """Whether a peer with these ids belongs to another mesh."""

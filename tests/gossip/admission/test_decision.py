@@ -141,7 +141,9 @@ def test_a_moved_peer_does_not_bring_its_old_mesh_to_a_seed() -> None:
 
 def test_the_members_of_one_mesh_always_meet() -> None:
     """No seed, visit or flag keeps them from an exchange."""
-    _for_all_facts(lambda facts: not _fits(facts, "MEMBER, SAME") or decide(facts) in _GOES_ON)
+    # Only a peer without a mesh is held back, and no peer has dropped its present mesh.
+    members = "MEMBER, SAME, not held_back, not dropped"
+    _for_all_facts(lambda facts: not _fits(facts, members) or decide(facts) in _GOES_ON)
 
 
 def test_a_greeting_claims_no_wish_that_no_operator_had() -> None:

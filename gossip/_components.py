@@ -21,6 +21,7 @@ from .join import (
     JoinDiagnosis,
     Joining,
     JoinRefusal,
+    LateOwners,
     MeshMerge,
     PartitionHealing,
     SplitCoordinator,
@@ -197,6 +198,7 @@ class Components:
             context, self.exchanges, self.seeds, self.contacts, self.joining
         )
         self.young_mesh = YoungMesh(context, self.seeds, now, restarted=earlier_mesh is not None)
+        self.late_owners = LateOwners(context, self.local_member, restarted=bool(mesh_ids.all))
         self.healing = PartitionHealing(
             context,
             self.membership,

@@ -314,7 +314,7 @@ class Gossip:
             components.out_of_reach.reason,
             components.overload.reason,
             *components.paths.reasons,
-            components.missing.reason,
+            components.missing.reason or components.late_owners.reason,
             components.local_state.reason,
         )
         return tuple(each for each in found if each is not None)
@@ -528,6 +528,10 @@ class Gossip:
     def doubt_keys(self, reason: Reason | None) -> None:
         """Set the reason why keys would be lost if this peer stopped; None if they are safe."""
         self._components.local_state.doubt(reason)
+
+    def await_owners(self, now: float, *, awaits: bool) -> None:
+        """Set whether this peer's disk has instances of owners that may still start."""
+        self._components.late_owners.announce(now, awaits=awaits)
 
     def warn_newcomers(self, lost: int, names: Collection[str]) -> None:
         """Set how many members this peer has lost, in case it is cut off, and their names.

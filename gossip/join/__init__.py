@@ -2,6 +2,7 @@
 
 from ._join_diagnosis import JoinDiagnosis as JoinDiagnosis
 from ._joining import Joining as Joining, JoinRefusal as JoinRefusal
+from ._late_owners import LateOwners as LateOwners
 from ._mesh_merge import MeshMerge as MeshMerge
 from ._partition_healing import PartitionHealing as PartitionHealing
 from ._split import (

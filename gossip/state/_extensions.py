@@ -71,6 +71,8 @@ class MemberFlags(IntFlag):
     spreading by zones may miss members."""
     HAS_DISK = 16
     """The member has a data directory, so its records outlive a restart."""
+    AWAITS_OWNERS = 32
+    """The member has restarted, and its disk has instances whose owners it has not met yet."""
 
 
 OWN_CAPABILITIES = ~Capability(0)

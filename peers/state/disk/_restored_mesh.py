@@ -7,12 +7,13 @@ The core itself does not have the records from disk, so it never sends outdated 
 Records from disk end when this peer has joined and the mesh has their owner. The others stay for
 some seconds more, because their owners may be starting too, for instance after a loss of power.
 If so many are missing that this peer may be cut off, they stay as long as preserved instances do.
+Newcomers lack these records, and mark their responses for those seconds (gossip/join).
 
 The records of many owners end in slices, one in each turn. For the registry, this peer has joined
 only with the last slice: until then, lookups may show instances that the mesh no longer has.
 """
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import islice
 from math import ceil, inf
 
@@ -32,7 +33,13 @@ from gossamer.gossip import (
     Status,
 )
 from gossamer.peers.model import RegistryConfig
-from gossamer.peers.state.records import MemberFromDisk, SharedClock, StateFromDisk
+from gossamer.peers.state.records import (
+    INSTANCES,
+    MemberFromDisk,
+    SharedClock,
+    StateFromDisk,
+    family_of,
+)
 
 from ._content import KeptPart
 from ._journal import Disk
@@ -72,6 +79,9 @@ class RestoredMesh:
                     self._members[owner] = _as_member(owner, part.epoch, address, now)
         self._delays_join = len(self._members) > _SLICE
         self._next_slice = inf
+        # The owners of instances on the disk, for which newcomers wait, and until when they do.
+        self._late = {owner for owner, part in self._parts.items() if _has_instances(part)}
+        self._late_until = inf
 
     @property
     def kept(self) -> Mapping[str, Member]:
@@ -90,6 +100,7 @@ class RestoredMesh:
     def show(self, registry: Follower, now: float) -> None:
         """Send the records from disk to the registry that reads the mesh through this object."""
         self._registry = registry
+        self._gossip.await_owners(now, awaits=bool(self._late))
         registry.handle_all([_changed(part, {}) for part in self._parts.values()], now)
 
     # As a follower of the core, which must receive events after the registry
@@ -97,10 +108,12 @@ class RestoredMesh:
     @property
     def deadline(self) -> float:
         """When to call `tick` next."""
-        return min(self._ends_at, self._next_slice) if self._members else inf
+        return min(self._ends_at, self._next_slice, self._late_until) if self._members else inf
 
     def tick(self, now: float) -> None:
         """Drop a slice of the records that are too old, or whose owners the mesh has."""
+        if now >= self._late_until:
+            self._stop_awaiting(self._parts, now)
         if now >= self._ends_at:
             self._forget(list(islice(self._members, _SLICE)), now)
         elif now >= self._next_slice:
@@ -118,6 +131,8 @@ class RestoredMesh:
             self._unmet = {name: at for name, at in self._unmet.items() if name not in known}
             wait = self._config.preserve_for if self._may_be_cut_off() else 0.0
             self._ends_at = min(self._ends_at, now + max(wait, _FOR_LATE_ONES))
+            if self._late:
+                self._late_until = min(self._late_until, now + _FOR_LATE_ONES)
             if self._next_slice == inf:
                 self._forget_known(now)
 
@@ -136,7 +151,14 @@ class RestoredMesh:
         share = ceil(self._config.preserve_share * (1 + living + missing))
         return not living or missing >= max(2, share)
 
+    def _stop_awaiting(self, owners: Iterable[str], now: float) -> None:
+        self._late.difference_update(owners)
+        if not self._late:
+            self._late_until = inf
+            self._gossip.await_owners(now, awaits=False)
+
     def _forget(self, owners: Sequence[str], now: float) -> None:
+        self._stop_awaiting(owners, now)
         gone = [self._parts.pop(owner) for owner in owners]
         for owner in owners:
             del self._members[owner]
@@ -227,6 +249,10 @@ class RestoredMesh:
     def renew(self, owner: str, mark: bytes, within: float, now: float) -> None:
         """Notify another owner that a lease was renewed here."""
         self._gossip.renew(owner, mark, within, now)
+
+
+def _has_instances(part: OwnerState) -> bool:
+    return any(family_of(key) == INSTANCES for key in part.records)
 
 
 def _restore(owner: str, kept: KeptPart) -> OwnerState:

@@ -14,6 +14,7 @@ The words are those of `Facts` and its types. A test compares `decide` with this
     step        conditions                                                     result
     ----------  -------------------------------------------------------------  -----------------
     any         NO_GREETING                                                    ADMIT
+    OPEN/HELLO  held_back                                                      WAIT_FOR_LOOKUP
 
     OPEN        SPLIT, not remembered, not joining                             REFUSE
     OPEN        PROVISIONAL/MEMBER, NO_MESH/SAME/careful/not intended          ADMIT
@@ -148,6 +149,8 @@ class Facts:
     """Whether this peer stands aside, because its name is taken."""
     seeds_first: bool
     """Whether this process has just started, and has not tried all its seeds yet."""
+    held_back: bool
+    """Whether this peer waits for a seed name, and the other is just as empty (_seed_wait.py)."""
     meets_third: bool
     """Whether this peer is in an exchange with a mesh to which the other peer does not belong."""
     companion: bool
@@ -194,6 +197,8 @@ def decide(facts: Facts) -> Admission:
     """Return what this peer does about the other one."""
     if facts.theirs is TheirMesh.NO_GREETING:
         return Admission.ADMIT
+    if facts.step in (Step.OPEN, Step.HELLO) and facts.held_back:
+        return Admission.WAIT_FOR_LOOKUP
     match facts.step:
         case Step.OPEN:
             if facts.theirs is TheirMesh.SPLIT and not (facts.remembered or facts.joining):

@@ -25,6 +25,7 @@ from ._decision import (
 )
 from ._handshake import Handshake, Refusal, may_read
 from ._mesh_ids import MeshIds, are_strange
+from ._seed_wait import SeedWait
 from ._seeds import APART_RETRY_LAST, Seeds
 from ._visits import MeshVisits
 
@@ -68,6 +69,7 @@ class MeshAdmission(Component):
         self._mesh_ids = mesh_ids
         self._seeds = seeds
         self._visits = visits
+        self.seed_wait = SeedWait(context, mesh_ids, seeds, now)
         self._seeds_first_until = now + SEEDS_FIRST
         self.lost = 0
         """From how many lost members this peer may be cut off; newcomers receive this number."""
@@ -90,6 +92,8 @@ class MeshAdmission(Component):
             meeting |= Meeting.MERGED
         if self._mesh_ids.remembered:
             meeting |= Meeting.REMEMBERED
+        if self.seed_wait.is_tentative(now):
+            meeting |= Meeting.TENTATIVE
         seeks_seed = self._seeds.history.may_lead_to_successor(exchange.address)
         meeting |= declare_intent(
             self._seeds.role(exchange.address),
@@ -130,7 +134,7 @@ class MeshAdmission(Component):
         is_member = name in rows and rows[name].status.living
         return self.lost if is_member else self.lost - 1
 
-    def meet(self, exchange: Encounter) -> bool:
+    def meet(self, exchange: Encounter, now: float) -> bool:
         """Note that this peer is about to exchange state with an admitted peer.
 
         Return whether its mesh may still refuse this one: a newcomer, or a peer of another mesh.
@@ -139,6 +143,7 @@ class MeshAdmission(Component):
         self._meetings = [each for each in self._meetings if not each.finished]
         self._meetings.append(exchange)
         ids, greeting = self._mesh_ids, exchange.greeting
+        self.seed_wait.meet(greeting, now)
         is_newcomer = ids.remembered or not ids.all
         if ids.remembered:
             ids.adopt_if_empty(())
@@ -162,6 +167,7 @@ class MeshAdmission(Component):
         told = exchange.address if update is None else update.address
         address = told if step is Step.OPEN else exchange.address
         theirs = () if exchange.greeting is None else exchange.greeting.mesh_ids
+        self._seeds.history.heard_from(address)
         match decide(self._gather_facts(step, exchange.greeting, update, address, now)):
             case Admission.ADMIT:
                 return None
@@ -228,6 +234,7 @@ class MeshAdmission(Component):
             visit=self._visits.result(theirs, now),
             aside=self._me.aside,
             seeds_first=now < self._seeds_first_until and not seeds.were_tried,
+            held_back=self.seed_wait.holds_back(greeting, now),
             meets_third=self._is_meeting_others(theirs),
             companion=address in seeds.companions,
             successor=is_successor,

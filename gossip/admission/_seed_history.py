@@ -46,6 +46,8 @@ class _Seed:
         self.is_name = _IP_ADDRESS.fullmatch(text) is None
         self.addresses: frozenset[Address] = frozenset()
         self.first_led_at = inf
+        # Whether a peer has spoken from one of its addresses, even if the two did not meet.
+        self.has_responded = False
         # The members at its addresses, as of the last time that it led to any.
         self.sightings: dict[Address, _Sighting] = {}
         self.names = BoundedMap[str, None](_NAMES_LIMIT)
@@ -129,6 +131,16 @@ class SeedHistory(Component):
         for seed in self._seeds.values():
             if row is not None and address in seed.addresses:
                 seed.led_to(address, row, now)
+
+    def heard_from(self, address: Address) -> None:
+        """Note that a peer is at an address, even if it is no member."""
+        for seed in self._seeds.values():
+            seed.has_responded |= address in seed.addresses
+
+    def is_silent_name(self, text: str) -> bool:
+        """Whether a seed is a name behind which no other peer has appeared yet."""
+        seed = self._seeds[text]
+        return seed.is_name and not (seed.has_responded or seed.sightings)
 
     @property
     def has_led_to_member(self) -> bool:

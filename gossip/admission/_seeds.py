@@ -184,6 +184,15 @@ class Seeds(Component):
         """Whether a seed has no address, because its name is wrong or does not resolve yet."""
         return any(not found.addresses for found in self._given.values())
 
+    def silent_names(self) -> list[str]:
+        """Return the seed names that have led to no peer so far, not even to this one."""
+        return [
+            text
+            for text, resolved in self._given.items()
+            if self.history.is_silent_name(text)
+            and not any(self._seeds[address].is_self for address in resolved.addresses)
+        ]
+
     def replace(self, given: Given, joined: Collection[str], now: float) -> bool:
         """Replace the seeds; return whether there are new ones.
 

@@ -129,6 +129,8 @@ class Meeting(IntFlag):
     """The sender has the ids from an earlier life, and drops them if it joins another mesh."""
     JOINING = 32
     """An operator told the sender to merge its mesh with the other one."""
+    TENTATIVE = 64
+    """The sender's mesh was founded without a seed name's peers, which may have stored state."""
 
 
 _BY_CHANCE = Meeting(0)

@@ -336,7 +336,7 @@ class SyncExchange(Exchange):
             return False
         self.peer = update.name
         self._to_epoch = update.epoch
-        self._members.meet(self._handshake.admit(me), now, waits=self._admission.meet(self))
+        self._members.meet(self._handshake.admit(me), now, waits=self._admission.meet(self, now))
         self._members.note_obituary(update, now)
         self._handshake.adopt_uptime(self.greeting, now)
         return True

@@ -16,6 +16,7 @@ from ._cbor import (
     whole as whole,
 )
 from ._config import (
+    DEFAULT_BOOTSTRAP_WAIT as DEFAULT_BOOTSTRAP_WAIT,
     NAME_LIMIT as NAME_LIMIT,
     PACKET_LEAST as PACKET_LEAST,
     PART_BYTES as PART_BYTES,

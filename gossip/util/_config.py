@@ -8,6 +8,8 @@ from ._formatting import show_value
 
 Profile = Literal["local", "lan", "wan"]
 
+DEFAULT_BOOTSTRAP_WAIT = 10.0
+
 # Differences from the defaults below, which are the profile `lan`.
 _PROFILES: dict[str, dict[str, Any]] = {
     "lan": {},
@@ -143,8 +145,9 @@ class GossipConfig:
     senders: int = 4096
     """Senders with their own rate limit; the rest share one."""
 
-    bootstrap_wait: float = 10.0
-    """Start a new mesh if no seed resolves to another peer in this time."""
+    bootstrap_wait: float = DEFAULT_BOOTSTRAP_WAIT
+    """Start a new mesh if no seed resolves to another peer in this time. With another value than
+    the default, empty peers that meet each other also wait this long for each seed name."""
     leave_timeout: float = 1.0
     """Wait for acks of a leave."""
     drain: float = 0.1

@@ -63,7 +63,8 @@ class PeerConfig:
     line). A list, or comma-separated."""
 
     bootstrap_wait: float = 10.0
-    """Start a new mesh if no seed resolves to another peer in this time."""
+    """Start a new mesh if no seed resolves to another peer in this time. With another value than
+    the default, empty peers that meet each other also wait this long for each seed name."""
 
     cluster: str = "default"
     """Name of the mesh; peers of other clusters are ignored."""

@@ -57,6 +57,22 @@ def test_the_port_for_probes_needs_no_token_and_has_no_registry(tmp_path, shows_
         assert request(probes, "/v1/leave", "POST")[0] == 404
 
 
+def test_a_probe_can_require_more_than_data_from_disk(tmp_path):
+    probes, data = f"127.0.0.1:{free_port()}", ("--data-dir", str(tmp_path / "data"))
+    with peers_in(tmp_path) as peers:
+        seed = peers.start("seed")
+        assert gossamer("register", "orders", "--port", "80", http=seed.http).code == 0
+        flags = (*data, "--join", seed.gossip, "--probes", probes)
+        peer = peers.start("one", *flags)
+        eventually(lambda: request(probes, "/health/ready?joined=true")[0] == 200, 30)
+        peer.signal(signal.SIGTERM)
+        peer.wait()
+        seed.kill()
+        peers.start("one", *flags)
+        eventually(lambda: request(probes, "/health/ready")[0] == 200, 30)
+        assert request(probes, "/health/ready?joined=true")[0] == 503
+
+
 def children(pid):
     return [int(word) for word in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 

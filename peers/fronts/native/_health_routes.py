@@ -39,6 +39,9 @@ class ReadyJson(TypedDict):
 _SOURCES = Parameter(
     "sources", "Whether to wait also until each source has registered its first list.", bool
 )
+_JOINED = Parameter(
+    "joined", "Whether data from disk is not enough, and the peer must have joined.", bool
+)
 
 
 class HealthRoutes:
@@ -50,7 +53,7 @@ class HealthRoutes:
     def routes(self) -> list[Route]:
         """Return the routes."""
         live = Contract(answer=LiveJson, is_strict=False)
-        ready = Contract(query=(_SOURCES,), answer=ReadyJson, is_strict=False)
+        ready = Contract(query=(_SOURCES, _JOINED), answer=ReadyJson, is_strict=False)
         return [
             Route("GET", "/health/live", self._live, live, is_open=True),
             Route("GET", "/health/ready", self._ready, ready, is_open=True),
@@ -67,10 +70,11 @@ class HealthRoutes:
         start in order wait for it.
         """
         waits_for_sources = read_flag(request.arguments, "sources")
+        needs_join = read_flag(request.arguments, "joined")
         condition = self._condition()
         if condition.leaving:
             raise HttpError(503, "The peer is leaving; use another one.")
-        if not condition.answers:
+        if not (condition.joined if needs_join else condition.answers):
             why = "; ".join(reason.text for reason in condition.reasons)
             doubt = show_reasons(condition.reasons)
             raise HttpError(503, why or "this peer has not joined the mesh yet", document=doubt)

@@ -12,6 +12,9 @@ class SourceState(NamedTuple):
     """The version of the list that the peer has registered; 0 if it is unknown."""
     is_current: bool = False
     """Whether the peer follows the changes of the list."""
+    origin: str = ""
+    """The same at all peers that read one API, even if they name or select its entries differently;
+    empty if there are no others."""
 
 
 class SourceReplica(NamedTuple):

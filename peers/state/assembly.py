@@ -170,7 +170,7 @@ class PeerState:
             disk,
             registry.noops,
             now,
-            preserved=registry.preserved_owners,
+            preserved=lambda: [*registry.preserved_owners(), *registry.sources.awaited_replicas()],
             awaited=lambda: restored.awaited,
             last_mark=self.broadcasts.last_mark,
         )

@@ -246,6 +246,9 @@ class SourceLink(Protocol):
     def replicas(self, group: str) -> Sequence[SourceReplica]:
         """Return the other peers of a group, including departed ones whose records remain."""
 
+    def relatives(self, group: str, origin: str) -> Sequence[SourceReplica]:
+        """Return the peers of an origin that are in other groups, as `replicas` does."""
+
     def subjects(self, replica: str) -> Sequence[tuple[str, str]]:
         """Return the instances of a replica and of this peer."""
 

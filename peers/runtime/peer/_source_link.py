@@ -33,6 +33,9 @@ class PeerSourceLink:
     def replicas(self, group: str) -> Sequence[SourceReplica]:
         return self._registry.sources.replicas(self._source, group, self._life.now)
 
+    def relatives(self, group: str, origin: str) -> Sequence[SourceReplica]:
+        return self._registry.sources.relatives(self._source, group, origin, self._life.now)
+
     def subjects(self, replica: str) -> Sequence[tuple[str, str]]:
         return self._registry.sources.subjects(replica)
 

@@ -15,4 +15,4 @@ from ._remote import (
     ApiUnavailable as ApiUnavailable,
     RemoteSource as RemoteSource,
 )
-from ._remote_reconciler import RemoteReconciler as RemoteReconciler
+from ._remote_reconciler import Leftovers as Leftovers, RemoteReconciler as RemoteReconciler

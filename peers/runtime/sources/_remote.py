@@ -19,7 +19,7 @@ from gossamer.peers.model.api import Metric, SourceCatalog
 from gossamer.peers.system.http_client import HttpExchange, encode_request
 from gossamer.peers.system.log import logger
 
-from ._remote_reconciler import RemoteReconciler
+from ._remote_reconciler import Leftovers, RemoteReconciler
 
 # Reads JSON from the HTTP APIs of other systems: one document, or a stream of them.
 
@@ -278,9 +278,13 @@ class RemoteSource(ABC):
         """Return the instances that have failed, of those that ended before this peer saw them."""
         return ()
 
-    def _group(self) -> str:
-        """Return the `SourceState.group`."""
-        return ""
+    def _find_obsolete(self, _leftovers: Leftovers, /) -> Leftovers:
+        """Return the instances of a peer with other settings that the present list rules out."""
+        return {}
+
+    def _group_and_origin(self) -> tuple[str, str]:
+        """Return these two fields of `SourceState`."""
+        return "", ""
 
     async def serve(
         self,
@@ -290,9 +294,14 @@ class RemoteSource(ABC):
     ) -> None:
         """Register the services until cancelled; it has started before the API has answered."""
         self._reconciler = reconciler = RemoteReconciler(
-            catalog, self.name, peer=self._peer, relist=self._relist, find_failed=self._find_failed
+            catalog,
+            self.name,
+            peer=self._peer,
+            relist=self._relist,
+            find_failed=self._find_failed,
+            find_obsolete=self._find_obsolete,
         )
-        reconciler.group = self._group()
+        reconciler.group, reconciler.origin = self._group_and_origin()
         async with trio.open_nursery() as nursery:
             await nursery.start(reconciler.serve)
             task_status.started()

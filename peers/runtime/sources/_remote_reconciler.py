@@ -8,6 +8,8 @@ A connection can die unnoticed, so even a source that seems current may have an 
   again. If that fails or takes long, it copies the other's records, below their timestamps. So the
   newest list survives the replica that read it.
 - Departed replicas cannot do that, so the others deregister what only those still have.
+- A departed peer may have read the same API with other settings. Of its instances, they deregister
+  those that the source knows to be obsolete.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -19,7 +21,7 @@ import trio
 from gossamer.peers.model import GossamerError, Instance, SourceReplica, SourceState
 from gossamer.peers.model.api import SourceCatalog
 
-from ._reconciler import CHANGED, LOOKED_AT, Held, OfferKey, Reconciler, SourceInstance
+from ._reconciler import CHANGED, LOOKED_AT, Held, OfferKey, Reconciler, SourceInstance, Subject
 
 # In seconds after a contradiction. Usually, the API reports the same change within the first time.
 _RELIST_AFTER = 1.0
@@ -29,6 +31,9 @@ _CHECK_EVERY = 5.0
 _RECHECK_EVERY = 0.5
 # In seconds. A member that has just crashed confirms nothing.
 _REPLICATE_WITHIN = 3.0
+
+Leftovers = dict[Subject, Instance]
+"""The instances that only a departed peer has."""
 
 
 class RemoteReconciler(Reconciler):
@@ -42,16 +47,19 @@ class RemoteReconciler(Reconciler):
         peer: str,
         relist: Callable[[], object],
         find_failed: Callable[[Sequence[Instance]], Awaitable[Sequence[Instance]]],
+        find_obsolete: Callable[[Leftovers], Leftovers] = lambda _: {},
     ) -> None:
         """`relist` asks the source to read its whole list soon.
 
         `find_failed` returns those of a departed replica's instances that have ended unasked.
+        `find_obsolete` returns those of another group's instances that the present list rules out.
         """
         super().__init__(catalog, source, peer=peer)
         self._link = catalog._source_link(source)
         self._relist = relist
         self._find_failed = find_failed
-        self.group = ""
+        self._find_obsolete = find_obsolete
+        self.group = self.origin = ""
         """As in `SourceState`."""
         self.is_ready = False
         """Whether the first list is registered, and the mesh has it."""
@@ -128,7 +136,8 @@ class RemoteReconciler(Reconciler):
     def _publish(self) -> None:
         is_current = self._is_readable and self._offers is not None and self._first_pass.is_set()
         with suppress(GossamerError):  # the next step tries again
-            self._link.publish(SourceState(self.group, self._registered_version, is_current))
+            version = self._registered_version
+            self._link.publish(SourceState(self.group, version, is_current, self.origin))
 
     async def _step(self) -> bool:
         """Do what is due; return False while the mesh contradicts the list."""
@@ -208,18 +217,30 @@ class RemoteReconciler(Reconciler):
             if replica.is_listed
             if not replica.is_live or (not replica.is_current and replica.version > version)
         ]
-        if not version or obsolete == self._swept:
+        relatives = [
+            relative
+            for relative in self._link.relatives(self.group, self.origin)
+            if relative.is_listed and not relative.is_live
+            if relative.version <= self._read_version
+        ]
+        if not version or obsolete + relatives == self._swept:
             return
-        self._swept = obsolete
+        self._swept = obsolete + relatives
         for replica in obsolete:
-            await self._end_leftovers(replica.peer)
+            await self._end_all(replica.peer, await self._leftovers(replica.peer))
+        for relative in relatives:
+            leftovers = await self._leftovers(relative.peer)
+            await self._end_all(relative.peer, self._find_obsolete(leftovers))
 
-    async def _end_leftovers(self, replica: str) -> None:
+    async def _leftovers(self, replica: str) -> Leftovers:
         leftovers = {}
         for subject in self._link.subjects(replica):
             if (instance := self._link.leftover(replica, subject)) is not None:
                 leftovers[subject] = instance
             await self._take_turns(LOOKED_AT)
+        return leftovers
+
+    async def _end_all(self, replica: str, leftovers: Leftovers) -> None:
         failed = await self._find_failed([*leftovers.values()]) if leftovers else ()
         for subject, instance in leftovers.items():
             # The replica may have returned meanwhile, with a new list.

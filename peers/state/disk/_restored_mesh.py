@@ -8,12 +8,14 @@ Records from disk end when this peer has joined and the mesh has their owner. Th
 some seconds more, because their owners may be starting too, for instance after a loss of power.
 If so many are missing that this peer may be cut off, they stay as long as preserved instances do.
 Newcomers lack these records, and mark their responses for those seconds (gossip/join).
+Replicas of a source return under new names, so their records end when any replica is current.
 
 The records of many owners end in slices, one in each turn. For the registry, this peer has joined
 only with the last slice: until then, lookups may show instances that the mesh no longer has.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from itertools import islice
 from math import ceil, inf
 
@@ -32,12 +34,16 @@ from gossamer.gossip import (
     Reason,
     Status,
 )
-from gossamer.peers.model import RegistryConfig
+from gossamer.peers.model import OWN_SOURCES, RegistryConfig, SourceState
 from gossamer.peers.state.records import (
     INSTANCES,
+    SOURCE_STATES,
     MemberFromDisk,
+    RecordRefused,
+    RecordUnknown,
     SharedClock,
     StateFromDisk,
+    decode_source_state,
     family_of,
 )
 
@@ -82,6 +88,11 @@ class RestoredMesh:
         # The owners of instances on the disk, for which newcomers wait, and until when they do.
         self._late = {owner for owner, part in self._parts.items() if _has_instances(part)}
         self._late_until = inf
+        # The owners that were replicas of a source, by the key of its state and its origin.
+        self._replicas: dict[tuple[str, str], list[str]] = {}
+        for owner, restored in self._parts.items():
+            for key, state in _source_states(restored):
+                self._replicas.setdefault((key, state.origin), []).append(owner)
 
     @property
     def kept(self) -> Mapping[str, Member]:
@@ -123,6 +134,8 @@ class RestoredMesh:
         """Drop the records of owners that the mesh has; drop all if this peer left the mesh."""
         if self._members and any(isinstance(event, MeshLeft) for event in events):
             self.drop(now)
+        if self._replicas and self._members:
+            self._forget_succeeded(events, now)
         # Most turns only change records, and what follows takes longer in a larger mesh.
         is_usual = self._has_compared and all(type(each) is PartChanged for each in events)
         if self._members and self._gossip.joined and not is_usual:
@@ -135,6 +148,15 @@ class RestoredMesh:
                 self._late_until = min(self._late_until, now + _FOR_LATE_ONES)
             if self._next_slice == inf:
                 self._forget_known(now)
+
+    def _forget_succeeded(self, events: Sequence[Event], now: float) -> None:
+        """Drop the records of replicas as soon as the mesh has a current one, under any name."""
+        members, parts = self._gossip.members, self._gossip.parts
+        for owner in dict.fromkeys(event.owner for event in events if type(event) is PartChanged):
+            is_live = owner == self.name or (owner in members and members[owner].status.living)
+            for key, state in _source_states(parts[owner]) if is_live and owner in parts else ():
+                replicas = self._replicas.pop((key, state.origin), ()) if state.is_current else ()
+                self._forget([name for name in replicas if name in self._members], now)
 
     def _forget_known(self, now: float) -> None:
         known = self._gossip.members
@@ -253,6 +275,15 @@ class RestoredMesh:
 
 def _has_instances(part: OwnerState) -> bool:
     return any(family_of(key) == INSTANCES for key in part.records)
+
+
+def _source_states(part: OwnerState) -> Iterator[tuple[str, SourceState]]:
+    """Yield the key and the state of each source of an owner that can have replicas."""
+    for source in OWN_SOURCES:
+        key = f"{SOURCE_STATES}\n{source}"
+        with suppress(KeyError, RecordRefused, RecordUnknown):
+            if (state := decode_source_state(part.records[key])).origin:
+                yield key, state
 
 
 def _restore(owner: str, kept: KeptPart) -> OwnerState:

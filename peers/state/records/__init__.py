@@ -110,6 +110,10 @@ from ._replication_protocol import (
     Replication as Replication,
     StateFromDisk as StateFromDisk,
 )
+from ._source_state_format import (
+    decode_source_state as decode_source_state,
+    encode_source_state as encode_source_state,
+)
 from ._stamps import (
     REACH_MS as REACH_MS,
     SharedClock as SharedClock,

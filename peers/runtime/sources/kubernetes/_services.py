@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from gossamer.peers.model import Instance, KnownStatus, Registration
-from gossamer.peers.runtime.sources import SourceInstance
+from gossamer.peers.runtime.sources import Leftovers, SourceInstance
 
 # Reads EndpointSlices.
 #
@@ -136,6 +136,28 @@ def pod_of(instance: Instance) -> tuple[str, str]:
     """Return the namespace and the name of an instance's pod; the inverse of `Slice.id`."""
     namespace, cluster = (instance.metadata.get(key, "") for key in ("namespace", "cluster"))
     return namespace, instance.id.removeprefix(f"{cluster}.").removeprefix(f"{namespace}.")
+
+
+def find_obsolete(leftovers: Leftovers, slices: Iterable[Slice], namespace: str) -> Leftovers:
+    """Return the instances, named by other settings, whose pods are gone or have a new id.
+
+    The slices are those of one namespace, or of all if it is empty.
+    """
+    # For each running pod, with its address: its services under the present naming.
+    services: defaultdict[tuple[str, str, str], set[str]] = defaultdict(set)
+    for piece in slices:
+        for index, endpoint in enumerate(piece.endpoints):
+            if not endpoint.is_terminating:
+                offers = (piece.offers(port)[index] for port in piece.ports if piece.is_allowed)
+                pod = piece.namespace, endpoint.name, endpoint.address
+                services[pod].update(offer.subject[0] for offer in offers)
+
+    def is_obsolete(service: str, instance: Instance) -> bool:
+        pod = *pod_of(instance), instance.address
+        is_visible = namespace in ("", pod[0])
+        return is_visible and (pod not in services or service in services[pod])
+
+    return {key: instance for key, instance in leftovers.items() if is_obsolete(key[0], instance)}
 
 
 def read_slice(piece: Mapping[str, Any], naming: Naming = DEFAULT_NAMING) -> Slice:

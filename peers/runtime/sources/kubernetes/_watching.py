@@ -21,6 +21,7 @@ from gossamer.peers.runtime.sources import (
     ApiRefusal,
     ApiStream,
     ApiUnavailable,
+    Leftovers,
     RemoteReconciler,
     RemoteSource,
 )
@@ -34,6 +35,7 @@ from ._services import (
     Naming,
     Slice,
     assemble_all,
+    find_obsolete,
     find_unlabelled,
     merge,
     name_clashes,
@@ -101,10 +103,18 @@ class KubernetesSource(RemoteSource):
     async def _find_failed(self, ended: Sequence[Instance], /) -> Sequence[Instance]:
         return await self._pod_ends.find_failed(ended)
 
-    def _group(self) -> str:
+    def _find_obsolete(self, leftovers: Leftovers, /) -> Leftovers:
+        namespace = self._scope.rpartition("/")[2]
+        return find_obsolete(leftovers, self._slices.values(), namespace)
+
+    def _group_and_origin(self) -> tuple[str, str]:
         with suppress(ApiUnavailable):  # the next request reports it
             self._identity = self._identity or self._cluster.identity()
-        parts = self._identity, self._scope, self._naming.cluster, *sorted(self._naming.namespaces)
+        # The origin is the group of the default settings, so it covers peers that publish none.
+        return self._group(self._scope, self._naming), self._group("", DEFAULT_NAMING)
+
+    def _group(self, scope: str, naming: Naming) -> str:
+        parts = self._identity, scope, naming.cluster, *sorted(naming.namespaces)
         return sha256("\0".join(parts).encode()).hexdigest()[:16]
 
     async def _follow(self, reconciler: RemoteReconciler) -> None:
@@ -113,7 +123,7 @@ class KubernetesSource(RemoteSource):
                 with reconciler.listing():
                     await self._list()
                     await self._pod_ends.inspect(self._slices.values())
-                    reconciler.group = self._group()
+                    reconciler.group, reconciler.origin = self._group_and_origin()
                     self._offer_all(reconciler)
             else:
                 await self._watch(reconciler)

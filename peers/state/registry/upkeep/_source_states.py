@@ -1,6 +1,6 @@
 """The states of remote sources: a live owner may have instances from a list that is out of date.
 
-For each remote source, a peer publishes the record `[FORM, group, version, is current]`.
+For each remote source, a peer publishes a `SourceState`.
 Instances are stale while neither their owner nor a live replica is current; lookups of their
 services then have the reason `source-stale`.
 `peers/runtime/sources/_remote_reconciler.py` has the rules by which replicas act on these records.
@@ -9,17 +9,16 @@ services then have the reason `source-stale`.
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from gossamer.gossip import Reason, Status, encode
+from gossamer.gossip import Reason, Status
 from gossamer.peers.model import OWN_SOURCES, Instance, SourceReplica, SourceState
 from gossamer.peers.state.records import (
-    FORM,
     SOURCE_STATES,
     InstanceKey,
     Record,
     RecordRefused,
     Replication,
-    read_items,
-    read_whole,
+    decode_source_state,
+    encode_source_state,
     standby_stamp,
 )
 from gossamer.peers.state.registry.entries import (
@@ -31,8 +30,6 @@ from gossamer.peers.state.registry.entries import (
 from gossamer.peers.state.registry.ownership import Contested, Notify, OwnChange, OwnRecords
 from gossamer.peers.state.registry.view import RegistryView
 from gossamer.peers.state.registry.writes import with_owner
-
-_MAX_VERSION = 2**63 - 1
 
 
 class SourceStates(dict[tuple[str, str], SourceState]):
@@ -49,10 +46,10 @@ class SourceStates(dict[tuple[str, str], SourceState]):
         self.pop((owner, source), None)
         if value is None:
             return
-        (_, group, version, is_current), _ = read_items(value, 4)
-        if type(group) is not str or type(is_current) is not bool or not source.isidentifier():
+        state = decode_source_state(value)
+        if not source.isidentifier():
             raise RecordRefused("the state of a source is malformed")
-        self[owner, source] = SourceState(group, read_whole(version, _MAX_VERSION), is_current)
+        self[owner, source] = state
 
     def awaits_list(self, owner: str, source: str) -> bool:
         """Whether a peer has a source that has not read a list yet."""
@@ -76,9 +73,10 @@ class Sources:
 
     def publish(self, source: str, state: SourceState, now: float) -> None:
         """Publish the state of an own source; raises `RecordTooLarge`."""
+        state = state._replace(origin=state.origin or state.group)
         if self._states.get((self._mesh.name, source)) != state:
             key = f"{SOURCE_STATES}\n{source}"
-            self._mesh.publish(key, encode([FORM, *state]), now)
+            self._mesh.publish(key, encode_source_state(state), now)
             self._view.reader.read_own((key,), now)
 
     def member_changed(self, name: str) -> None:
@@ -100,10 +98,43 @@ class Sources:
 
     def replicas(self, source: str, group: str, now: float) -> list[SourceReplica]:
         """Return the other peers of a group, including departed ones whose records remain."""
+        names = [peer for peer, state in self._others(source) if group and state.group == group]
+        return self._describe(source, names, now)
+
+    def relatives(self, source: str, group: str, origin: str, now: float) -> list[SourceReplica]:
+        """Return the peers that read the same API as a group, but with other settings."""
+        names = [
+            peer
+            for peer, state in self._others(source)
+            if origin and state.origin == origin and state.group != group
+        ]
+        return self._describe(source, names, now)
+
+    def awaited_replicas(self) -> list[str]:
+        """Return the departed replicas whose instances are listed until a successor is current."""
+        view = self._view
+        succeeded = {
+            state.origin
+            for (peer, _), state in self._states.items()
+            if state.is_current and view.is_here(peer)
+        }
+        return [
+            peer
+            for (peer, _), state in self._states.items()
+            if state.origin and state.origin not in succeeded
+            if any(view.find(subject) for subject in view.instances_of(peer))
+        ]
+
+    def _others(self, source: str) -> Iterator[tuple[str, SourceState]]:
+        for (peer, its_source), state in self._states.items():
+            if its_source == source and peer != self._mesh.name:
+                yield peer, state
+
+    def _describe(self, source: str, names: list[str], now: float) -> list[SourceReplica]:
         replicas = []
-        for (name, its_source), state in self._states.items() if group else ():
-            owner = self._view.owner(name)
-            if (its_source, state.group) != (source, group) or name == self._mesh.name or not owner:
+        for name in names:
+            owner, state = self._view.owner(name), self._states[name, source]
+            if owner is None:
                 continue
             is_live = owner.status is OwnerStatus.HERE
             grace = owner.grace_for(source)

@@ -51,7 +51,9 @@ class Replica:
         (account / "token").write_text(self.name)
         cluster = PlainCluster(self.world.api.address, account)
         self.world.monkeypatch.setattr(Cluster, "around", lambda: cluster)
-        self.peer = await self.world.town.start(self.number, kubernetes=True, restart_grace=900)
+        self.peer = await self.world.town.start(
+            self.number, kubernetes=True, restart_grace=900, **self.world.naming
+        )
 
     async def stop(self):
         """Stop as a signal does."""
@@ -87,7 +89,7 @@ class World:
     def __init__(self, town, api, rng, monkeypatch):
         self.town, self.api, self.rng, self.monkeypatch = town, api, rng, monkeypatch
         self.replicas, self.pods = {}, {}
-        self.read = set()
+        self.read, self.naming = set(), {}
         self._numbers, self._addresses = count(2), count(1)
         answer = api.server.answer
 
@@ -245,6 +247,86 @@ async def test_lookups_equal_the_newest_list_of_any_replica(seed, api, autojump_
         await trio.sleep(NOTICED + 10)
         await world.check()
         await world.leave()
+
+
+NAMINGS = [
+    {},
+    {"kubernetes_cluster": "eu"},
+    {"kubernetes_cluster": "us", "kubernetes_namespaces": ["shop", "other"]},
+    {"kubernetes_namespaces": ["shop=store"]},
+]
+
+
+def listed_up(peer):
+    """Return the addresses of the instances that are UP, by namespace."""
+    lookups = (peer.lookup("orders", namespace=name, all=True) for name in (None, "store"))
+    return [sorted(i.address for i in lookup if i.status == "UP") for lookup in lookups]
+
+
+@pytest.mark.parametrize("seed", sampled(range(10), in_ci=range(1)))
+async def test_no_change_of_naming_keeps_a_deleted_pod_up(seed, api, autojump_clock, monkeypatch):
+    schedule_by_seed(monkeypatch, seed)
+    rng = random.Random(seed)
+    async with open_town(seed) as town:
+        world = World(town, api, rng, monkeypatch)
+        observer = await town.start(1)
+        for step in (world.change_pod, world.change_pod, world.change_pod, world.add):
+            await step()
+        for naming in rng.sample(NAMINGS, len(NAMINGS)):
+            world.naming = naming
+            await world.roll()
+            for _ in range(3):
+                await world.change_pod()
+                await trio.sleep(3)
+                running = {address for address, _ in world.pods.values()}
+                ready = {address for address, is_ready in world.pods.values() if is_ready}
+                default, store = listed_up(observer)
+                assert ready <= set(store if naming == NAMINGS[-1] else default)
+                assert {*default, *store} <= running
+                current = store if naming == NAMINGS[-1] else default
+                assert len(current) == len(ready)
+
+
+async def test_a_replica_leaves_the_running_pods_of_other_namespaces(
+    api, autojump_clock, monkeypatch
+):
+    api.put(piece("a", endpoint(1)))
+    async with open_town() as town:
+        world = World(town, api, random.Random(0), monkeypatch)
+        observer, _ = await town.start(1), await world.add()
+        world.naming = {"kubernetes_namespaces": ["other"]}
+        await world.roll()
+        await trio.sleep(SETTLED)
+        assert listed_up(observer) == [["10.1.0.1"], []]
+        api.put(piece("a"))
+        await until(lambda: listed_up(observer) == [[], []], 2)
+
+
+@pytest.mark.parametrize("is_graceful", [True, False])
+async def test_after_a_cold_start_a_disk_stands_in_until_a_replica_is_current(
+    is_graceful, api, tmp_path, autojump_clock, monkeypatch
+):
+    api.put(piece("a", endpoint(1)))
+    async with open_town() as town:
+        world = World(town, api, None, monkeypatch)
+        seed, replica = await town.start(1, data_dir=tmp_path / "seed"), await world.add()
+        await trio.sleep(70)
+        if is_graceful:
+            await replica.stop()
+            await seed.leave()
+        for peer in (seed, replica.peer):
+            peer.abort()
+            await peer.left()
+        api.put(piece("a", endpoint(2)))
+
+        seed, node = await town.start(1, data_dir=tmp_path / "seed"), await town.start(9)
+        await node.joined()
+        await trio.sleep(10)
+        assert listed_up(seed) == [["10.1.0.1"], []]
+        assert [reason.code for reason in node.lookup("orders").reasons] == ["missing-part"]
+        await world.add()
+        await until(lambda: listed_up(seed) == listed_up(node) == [["10.1.0.2"], []], 3)
+        await until(lambda: not (seed.condition().reasons or node.condition().reasons), 3)
 
 
 class Host:

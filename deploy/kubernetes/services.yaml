@@ -9,11 +9,19 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: gossamer-services
+  labels:
+    app.kubernetes.io/component: services
+    app.kubernetes.io/name: gossamer
+    app.kubernetes.io/version: 0.15.0
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: gossamer-services
+  labels:
+    app.kubernetes.io/component: services
+    app.kubernetes.io/name: gossamer
+    app.kubernetes.io/version: 0.15.0
 rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -31,6 +39,10 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: gossamer-services
+  labels:
+    app.kubernetes.io/component: services
+    app.kubernetes.io/name: gossamer
+    app.kubernetes.io/version: 0.15.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -45,6 +57,10 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: gossamer-services
+  labels:
+    app.kubernetes.io/component: services
+    app.kubernetes.io/name: gossamer
+    app.kubernetes.io/version: 0.15.0
 spec:
   # Each replica registers all Services.
   replicas: 2
@@ -58,7 +74,9 @@ spec:
     metadata:
       labels:
         app: gossamer-services
+        app.kubernetes.io/component: services
         app.kubernetes.io/name: gossamer
+        app.kubernetes.io/version: 0.15.0
     spec:
       containers:
         - name: peer
@@ -66,12 +84,14 @@ spec:
           args:
             - run
             - --join=gossamer:7940
+            - --join=gossamer-node:7940
+            # Wait for the seeds' stored data, instead of founding an empty mesh.
+            - --bootstrap-wait=24h
             - --key-file=/etc/gossamer/mesh.key
             - --probes=0.0.0.0:8762
             - --probes=[::]:8762
             - --kubernetes
             - --restart-grace=600
-            - --bootstrap-wait=24h
           env:
             - name: GOSSAMER_NAME
               valueFrom:
@@ -82,15 +102,21 @@ spec:
             - {name: gossip-tcp, containerPort: 7940, protocol: TCP}
             - {name: probes, containerPort: 8762}
           startupProbe:
-            httpGet: {path: /health/live, port: probes}
+            httpGet: {path: "/health/live", port: probes}
+            failureThreshold: 150
             periodSeconds: 2
             timeoutSeconds: 10
-            failureThreshold: 150
           # Restart a peer only if it does not respond, not if it is alone.
           livenessProbe:
-            httpGet: {path: /health/live, port: probes}
+            httpGet: {path: "/health/live", port: probes}
             periodSeconds: 30
             timeoutSeconds: 20
+          # `joined` stops a rollout at a peer that cannot join, even if it has data on its disk.
+          readinessProbe:
+            httpGet: {path: "/health/ready?joined=true&sources=true", port: probes}
+            failureThreshold: 6
+            periodSeconds: 5
+            timeoutSeconds: 10
           resources:
             requests:
               cpu: 100m
@@ -102,11 +128,15 @@ spec:
               drop: [ALL]
           volumeMounts:
             - {name: key, mountPath: /etc/gossamer, readOnly: true}
-          # Unlike /health/ready, this stops a rollout at a peer that cannot join.
-          readinessProbe:
-            exec:
-              command: [gossamer, ready, --sources, "--http=http://127.0.0.1:8762"]
-            timeoutSeconds: 10
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app: gossamer-services
+              topologyKey: kubernetes.io/hostname
+            weight: 50
       automountServiceAccountToken: true
       enableServiceLinks: false
       securityContext:
@@ -119,6 +149,12 @@ spec:
           type: RuntimeDefault
       serviceAccountName: gossamer-services
       topologySpreadConstraints:
+      - labelSelector:
+          matchLabels:
+            app: gossamer-services
+        maxSkew: 1
+        topologyKey: topology.kubernetes.io/zone
+        whenUnsatisfiable: ScheduleAnyway
       - labelSelector:
           matchLabels:
             app: gossamer-services
@@ -136,6 +172,10 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: gossamer-services
+  labels:
+    app.kubernetes.io/component: services
+    app.kubernetes.io/name: gossamer
+    app.kubernetes.io/version: 0.15.0
 spec:
   maxUnavailable: 1
   # Otherwise pods that never become ready would block the drain of their nodes.

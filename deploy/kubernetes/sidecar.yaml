@@ -5,6 +5,10 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: orders
+  labels:
+    app.kubernetes.io/component: sidecar
+    app.kubernetes.io/name: gossamer
+    app.kubernetes.io/version: 0.15.0
 spec:
   replicas: 2
   selector:
@@ -24,6 +28,9 @@ spec:
           args:
             - run
             - --join=gossamer:7940
+            - --join=gossamer-node:7940
+            # Wait for the seeds' stored data, instead of founding an empty mesh.
+            - --bootstrap-wait=24h
             - --key-file=/etc/gossamer/mesh.key
             - --probes=0.0.0.0:8762
             - --probes=[::]:8762
@@ -37,13 +44,13 @@ spec:
             - {name: gossip-tcp, containerPort: 7940, protocol: TCP}
             - {name: probes, containerPort: 8762}
           startupProbe:
-            httpGet: {path: /health/live, port: probes}
+            httpGet: {path: "/health/live", port: probes}
+            failureThreshold: 150
             periodSeconds: 2
             timeoutSeconds: 10
-            failureThreshold: 150
           # Restart a peer only if it does not respond, not if it is alone.
           livenessProbe:
-            httpGet: {path: /health/live, port: probes}
+            httpGet: {path: "/health/live", port: probes}
             periodSeconds: 30
             timeoutSeconds: 20
           resources:

@@ -5,6 +5,10 @@ apiVersion: v1
 kind: Service
 metadata:
   name: gossamer
+  labels:
+    app.kubernetes.io/component: seed
+    app.kubernetes.io/name: gossamer
+    app.kubernetes.io/version: 0.15.0
 spec:
   # Headless: the name resolves to the addresses of all peers, even if they are not ready.  A peer
   # is ready only after it has found another one, so otherwise none would ever be ready.
@@ -20,8 +24,15 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: gossamer
+  labels:
+    app.kubernetes.io/component: seed
+    app.kubernetes.io/name: gossamer
+    app.kubernetes.io/version: 0.15.0
 spec:
   serviceName: gossamer
+  # With Parallel, a seed whose volume is lost does not block the others.  If Kubernetes refuses to
+  # change this field, first run: kubectl delete statefulset gossamer --cascade=orphan
+  podManagementPolicy: Parallel
   replicas: 3
   selector:
     matchLabels:
@@ -30,7 +41,9 @@ spec:
     metadata:
       labels:
         app: gossamer
+        app.kubernetes.io/component: seed
         app.kubernetes.io/name: gossamer
+        app.kubernetes.io/version: 0.15.0
     spec:
       containers:
         - name: peer
@@ -52,15 +65,21 @@ spec:
             - {name: gossip-tcp, containerPort: 7940, protocol: TCP}
             - {name: probes, containerPort: 8762}
           startupProbe:
-            httpGet: {path: /health/live, port: probes}
+            httpGet: {path: "/health/live", port: probes}
+            failureThreshold: 150
             periodSeconds: 2
             timeoutSeconds: 10
-            failureThreshold: 150
           # Restart a peer only if it does not respond, not if it is alone.
           livenessProbe:
-            httpGet: {path: /health/live, port: probes}
+            httpGet: {path: "/health/live", port: probes}
             periodSeconds: 30
             timeoutSeconds: 20
+          # `joined` stops a rollout at a peer that cannot join, even if it has data on its disk.
+          readinessProbe:
+            httpGet: {path: "/health/ready?joined=true&sources=true", port: probes}
+            failureThreshold: 6
+            periodSeconds: 5
+            timeoutSeconds: 10
           resources:
             requests:
               cpu: 100m
@@ -73,11 +92,15 @@ spec:
           volumeMounts:
             - {name: key, mountPath: /etc/gossamer, readOnly: true}
             - {name: data, mountPath: /var/lib/gossamer}
-          # Unlike /health/ready, this stops a rollout at a peer that cannot join.
-          readinessProbe:
-            exec:
-              command: [gossamer, ready, --sources, "--http=http://127.0.0.1:8762"]
-            timeoutSeconds: 10
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app: gossamer
+              topologyKey: kubernetes.io/hostname
+            weight: 50
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -89,6 +112,12 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       topologySpreadConstraints:
+      - labelSelector:
+          matchLabels:
+            app: gossamer
+        maxSkew: 1
+        topologyKey: topology.kubernetes.io/zone
+        whenUnsatisfiable: ScheduleAnyway
       - labelSelector:
           matchLabels:
             app: gossamer
@@ -114,6 +143,10 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: gossamer
+  labels:
+    app.kubernetes.io/component: seed
+    app.kubernetes.io/name: gossamer
+    app.kubernetes.io/version: 0.15.0
 spec:
   maxUnavailable: 1
   # Otherwise pods that never become ready would block the drain of their nodes.

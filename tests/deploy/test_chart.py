@@ -1,5 +1,8 @@
 """The Helm chart without a cluster; tests/interop/test_chart.py installs it."""
 
+import shutil
+import subprocess
+
 import pytest
 import yaml
 from chart import CHART, MANIFESTS, helm, needs_helm, plain_manifests, render
@@ -10,8 +13,17 @@ from gossamer.cli.commands.run import run
 
 pytestmark = [pytest.mark.processes, pytest.mark.extras]
 
+INTERFACES = {
+    "dns": {(8600, "UDP"), (8600, "TCP")},
+    "consul": {(8500, "TCP")},
+    "nacos": {(8848, "TCP"), (9848, "TCP")},
+    "xds": {(15010, "TCP")},
+}
+ALL_ON = {name: {"enabled": True} for name in INTERFACES}
 EVERYTHING = {
     "image": {"repository": "registry.example/gossamer", "tag": 20261228, "pullPolicy": "Always"},
+    "commonLabels": {"team": "a"},
+    "readinessProbe": {"periodSeconds": 20},
     "imagePullSecrets": [{"name": "registry"}],
     "keySecret": "key",
     "tokenSecret": "123",
@@ -24,9 +36,13 @@ EVERYTHING = {
     "metrics": {"showServices": True},
     "podSecurityContext": {"runAsUser": None, "runAsGroup": None, "fsGroup": None},
     "podAnnotations": {"prometheus.io/port": "8762"},
-    "seeds": {"storageClassName": "fast", "podSpec": {"topologySpreadConstraints": []}},
+    "seeds": {"storageClassName": "fast", "podSpec": {"topologySpreadConstraints": []}, **ALL_ON},
     "services": {"namespaces": ["*=*", "default"], "clusterWide": False},
-    "nodes": {"networkPolicy": {"namespaces": ["*", "007"]}, "podSpec": {"hostNetwork": True}},
+    "nodes": {
+        "networkPolicy": {"namespaces": ["*", "007"]},
+        "podSpec": {"hostNetwork": True},
+        **ALL_ON,
+    },
     "sidecar": {"enabled": True},
 }
 
@@ -60,6 +76,72 @@ def test_all_values_together_give_valid_objects_and_command_lines():
             peer = peer_container(item)
             assert peer["image"] == "registry.example/gossamer:20261228"
             run.make_context("run", peer["args"][1:])
+
+
+def ports(items, number="port"):
+    return {(item[number], item.get("protocol", "TCP")) for item in items}
+
+
+@needs_helm
+@pytest.mark.parametrize("interface", INTERFACES)
+def test_one_switch_sets_the_flag_the_port_and_the_policy(interface):
+    switch = {interface: {"enabled": True}}
+    release = objects({"nodes": switch, "seeds": switch})
+    for workload, service, others in (
+        ("DaemonSet/gossamer-node", "Service/gossamer-http", {(8761, "TCP")}),
+        ("StatefulSet/gossamer", "Service/gossamer-central", set()),
+    ):
+        peer, expected = peer_container(release[workload]), INTERFACES[interface] | others
+        policy = release[f"NetworkPolicy/{workload.partition('/')[2]}"]
+        assert f"--{interface}=0.0.0.0:{min(INTERFACES[interface])[0]}" in peer["args"]
+        assert ports(release[service]["spec"]["ports"]) == expected
+        assert ports(policy["spec"]["ingress"][1]["ports"]) == expected
+        targets = {port["targetPort"] for port in release[service]["spec"]["ports"]}
+        named = [port for port in peer["ports"] if port["name"] in targets]
+        assert ports(named, "containerPort") == expected
+
+
+@needs_helm
+def test_all_objects_have_labels_and_the_users_change_no_selector():
+    digest = f"sha256:{'0' * 64}"
+    values = {"commonLabels": {"team": "a"}, "podLabels": {"app": "x", "tier": "1"}}
+    for name, item in objects({**values, "image": {"digest": digest}}, namespace="mesh").items():
+        metadata = item["metadata"]
+        assert metadata.get("namespace") == (None if name.startswith("Cluster") else "mesh")
+        assert metadata["labels"]["app.kubernetes.io/instance"] == "gossamer"
+        assert metadata["labels"]["team"] == "a"
+        if item["kind"] in WORKLOADS:
+            labels = item["spec"]["template"]["metadata"]["labels"]
+            assert item["spec"]["selector"] == {"matchLabels": {"app": metadata["name"]}}
+            assert (labels["app"], labels["team"], labels["tier"]) == (metadata["name"], "a", "1")
+            assert peer_container(item)["image"] == f"gossamer:{__version__}@{digest}"
+
+
+@needs_helm
+def test_the_defaults_of_the_last_chart_give_the_same_objects(tmp_path):
+    """`helm upgrade --reuse-values` uses them in place of this chart's."""
+    show = ["git", "-C", CHART, "show", "3008464a:./values.yaml"]
+    old = subprocess.run(show, capture_output=True, text=True, check=False)
+    if old.returncode:
+        pytest.skip("needs the history of the repository")
+    chart = shutil.copytree(CHART, tmp_path / "gossamer")
+    (chart / "values.yaml").write_text(old.stdout)
+    assert helm("template", "gossamer", str(chart), "--namespace=default") == render()
+
+
+@needs_helm
+@pytest.mark.parametrize(
+    ("values", "waits", "surge"),
+    [
+        ({}, True, "10%"),
+        ({"seeds": {"enabled": False}}, False, "10%"),
+        ({"seeds": {"replicas": 0}, "nodes": {"podSpec": {"hostNetwork": True}}}, False, 0),
+    ],
+)
+def test_nodes_wait_for_seeds_that_exist_and_surge_on_ports_of_their_own(values, waits, surge):
+    nodes = objects(values)["DaemonSet/gossamer-node"]
+    assert ("--bootstrap-wait=24h" in peer_container(nodes)["args"]) == waits
+    assert nodes["spec"]["updateStrategy"]["rollingUpdate"]["maxSurge"] == surge
 
 
 @needs_helm

@@ -57,6 +57,15 @@ def test_the_key_is_readable_for_the_peer_alone(name: str) -> None:
     assert key["defaultMode"] == 0o400
 
 
+@pytest.mark.parametrize("name", PEERS)
+def test_no_probe_starts_a_process(name: str) -> None:
+    """Starting Python every few seconds costs several times as much as an idle peer."""
+    container = peer_container(manifests()[name])
+    probes = [probe for field, probe in container.items() if field.endswith("Probe")]
+    assert probes
+    assert all("httpGet" in probe for probe in probes)
+
+
 def _template(name: str) -> dict[str, Any]:
     template = manifests()[name]["spec"]["template"]
     assert isinstance(template, dict)

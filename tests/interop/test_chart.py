@@ -89,7 +89,8 @@ class Site:
 
     def get(self, service):
         """Return the lookup that a pod gets from the peer of its node."""
-        (peer,) = self.kubelet.pods("gossamer-node")
+        # During a rollout, the old peer serves until the new one is ready.
+        peer = max(self.kubelet.pods("gossamer-node"), key=lambda pod: pod.is_ready)
         return json.loads(peer.get(8761, f"/v1/services/{service}", self.token)[1])
 
     def lookup(self, service="redis"):
@@ -144,8 +145,9 @@ def test_replicas_are_rolled_evicted_and_cut_off(open_site):
     site = open_site("mesh")
     site.kubelet.pending.add("gossamer")
     site.install(seeds={"replicas": 1})
-    site.await_rollout("daemonset/gossamer-node")
-    throughout(lambda: not any(pod.is_ready for pod in site.kubelet.pods(REPLICAS)), SETTLE)
+    eventually(lambda: site.kubelet.pods("gossamer-node"), LIMIT)
+    waiting = (REPLICAS, "gossamer-node")
+    throughout(lambda: not any(p.is_ready for a in waiting for p in site.kubelet.pods(a)), SETTLE)
     site.kubelet.pending.clear()
     site.await_rollout()
     site.await_lookup(FIRST)
@@ -237,6 +239,7 @@ def test_the_manifests_apply_over_those_of_the_last_release(open_site, tmp_path)
     site.await_rollout(*workloads)
     site.await_lookup(FIRST)
     with site.unchanged(FIRST):
+        site.kubectl("delete", "statefulset", "gossamer", "--cascade=orphan")
         site.kubectl("apply", f"--filename={MANIFESTS}")
         site.await_rollout(*workloads)
         throughout(site.lookup, SETTLE)
@@ -249,7 +252,8 @@ def test_the_manifests_apply_over_those_of_the_last_release(open_site, tmp_path)
 def test_the_daemonset_works_alone_and_finds_seeds_that_come_later(open_site):
     """The plain manifests in another namespace: replicas wait until the binding is corrected."""
     site = open_site("mesh")
-    site.kubectl("apply", f"--filename={MANIFESTS}/daemonset.yaml")
+    alone = re.sub(r".*- --bootstrap-wait.*\n", "", (MANIFESTS / "daemonset.yaml").read_text())
+    site.kubectl("apply", "--filename=-", told=alone)
     site.await_rollout()
     assert not site.reasons()
     site.kubectl("apply", f"--filename={MANIFESTS}/statefulset.yaml")

@@ -15,6 +15,11 @@ MANIFESTS: Final = _ROOT / "deploy" / "kubernetes"
 _HELM: Final = shutil.which(_ROOT / "build/interop/helm/bin/helm") or shutil.which("helm")
 _HEADER: Final = "# Generated from deploy/helm/gossamer by `make manifests`.\n"
 _DOCUMENT: Final = re.compile(r"^---\n# Source: gossamer/templates/(\S+)\n", re.MULTILINE)
+# The plain manifests belong to no release, and apply to any namespace.
+_OF_RELEASE: Final = re.compile(
+    r"^(  namespace| +app\.kubernetes\.io/(instance|managed-by)| +helm\.sh/chart): .*\n",
+    re.MULTILINE,
+)
 _POLICY: Final = re.compile(r"^kind: (NetworkPolicy|PodDisruptionBudget)$", re.MULTILINE)
 
 needs_helm = pytest.mark.skipif(
@@ -44,7 +49,7 @@ def render(values: object = None, release: str = "gossamer", namespace: str = "d
 
 def plain_manifests() -> dict[Path, str]:
     """Return the text of each plain manifest; it has the name of its template."""
-    _, *parts = _DOCUMENT.split(render({"sidecar": {"enabled": True}}))
+    _, *parts = _DOCUMENT.split(_OF_RELEASE.sub("", render({"sidecar": {"enabled": True}})))
     files: dict[Path, list[str]] = {}
     for name, document in zip(parts[::2], parts[1::2], strict=True):
         files.setdefault(MANIFESTS / name, []).append(document.strip() + "\n")

@@ -6,6 +6,8 @@ image:
   repository: gossamer
   # Default: the chart's appVersion.
   tag: ""
+  # Such as "sha256:...".  It takes precedence over the tag.
+  digest: ""
   pullPolicy: ""
 imagePullSecrets: []
 
@@ -20,6 +22,7 @@ tokenSecret: ""
 
 # For several clusters in one mesh: a name for this cluster, such as "eu", which begins the names
 # of its peers and the ids of its pods; and seeds outside this release, such as "10.0.0.7:7940".
+# Existing seeds keep their names.
 clusterName: ""
 join: []
 
@@ -44,6 +47,14 @@ podSecurityContext:
   seccompProfile:
     type: RuntimeDefault
 podAnnotations: {}
+# Labels for all objects and pods, and for the peers' pods only.
+commonLabels: {}
+podLabels: {}
+
+# The timing of the peers' probes, such as {periodSeconds: 10}.
+startupProbe: {}
+livenessProbe: {}
+readinessProbe: {}
 
 # In each of the next three sections, `podSpec` adds or replaces fields of the pods, such as
 # nodeSelector, tolerations, affinity, priorityClassName and hostNetwork.
@@ -55,6 +66,18 @@ seeds:
   storage: 1Gi
   # Default: the cluster's default class.
   storageClassName: ""
+  # Default: that of the running StatefulSet, or else Parallel.
+  podManagementPolicy: ""
+  # To use the seeds as central peers, at NAME-central.NAMESPACE.  The ports are as for `nodes`.
+  http: {enabled: false}
+  dns: {enabled: false}
+  consul: {enabled: false}
+  nacos: {enabled: false}
+  xds: {enabled: false}
+  # As for `nodes`, if an interface is enabled.
+  networkPolicy:
+    enabled: true
+    namespaces: []
   resources:
     requests: {cpu: 100m, memory: 128Mi}
   extraArgs: []
@@ -81,15 +104,23 @@ services:
 # A peer on each node, where pods look up and register: http://NAME-http.NAMESPACE:8761
 nodes:
   enabled: true
-  # With Local, a node has no peer while its pod is replaced.  With Cluster, pods use any peer.
+  # More interfaces of the same Service.
+  dns: {enabled: false}     # 8600, UDP and TCP
+  consul: {enabled: false}  # 8500
+  nacos: {enabled: false}   # 8848 and 9848
+  xds: {enabled: false}     # 15010
+  # With Local, pods use the peer of their node.  With Cluster, they use any peer.
   internalTrafficPolicy: Local
+  # Default: start each new pod before the old one stops, except with podSpec.hostNetwork.
+  updateStrategy: {}
   networkPolicy:
     enabled: true
-    # Whose pods may use HTTP, besides the release's own namespace; "*" means all.
+    # Whose pods may use the interfaces, besides the release's own namespace; "*" means all.
     namespaces: []
   resources:
     requests: {cpu: 100m, memory: 128Mi}
   extraArgs: []
+  # These pods tolerate all taints, unless you set tolerations here.
   podSpec: {}
 
 # An example to copy from: the Deployment `orders`, with a peer in each pod.

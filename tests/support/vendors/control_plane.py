@@ -28,7 +28,10 @@ _HOST = "127.0.0.1"
 _ADMIN = "admin-of-the-test"
 _START_LIMIT = 180.0
 _ENDPOINT_CONTROLLERS = ("endpointslice", "endpointslice-mirroring")
-_WORKLOAD_CONTROLLERS = ("daemonset", "deployment", "disruption", "replicaset", "statefulset")
+_WORKLOAD_CONTROLLERS = (
+    *("daemonset", "deployment", "disruption", "replicaset", "statefulset"),
+    "garbage-collector",  # completes a deletion that orphans the pods
+)
 
 needs_control_plane = pytest.mark.skipif(
     not PROGRAMS.exists(),

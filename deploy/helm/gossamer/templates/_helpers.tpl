@@ -1,5 +1,9 @@
 {{/*
-Templates that take a dict get `root` (the chart's context) and `values` (the workload's section).
+Most templates take a workload: a dict of `root` (the chart's context), `values` (its section),
+`component` and `app` (its name).
+
+`helm upgrade --reuse-values` also reuses the defaults of the earlier chart. So each value that was
+added after 0.14.0 may be missing, and has its default here.
 */}}
 
 {{/* The prefix of all names.  It leaves room for the suffixes that controllers append. */}}
@@ -8,11 +12,34 @@ Templates that take a dict get `root` (the chart's context) and `values` (the wo
 {{- .Values.fullnameOverride | default $release | replace "." "-" | trunc 36 | trimSuffix "-" -}}
 {{- end }}
 
-{{/* The metadata of a pod; takes `app`. */}}
+{{/* The chart's labels win over the user's, since selectors and upgrades depend on them. */}}
+{{- define "gossamer.labels" -}}
+{{- $root := .root -}}
+{{- $labels := dict
+  "app.kubernetes.io/name" "gossamer"
+  "app.kubernetes.io/instance" $root.Release.Name
+  "app.kubernetes.io/component" .component
+  "app.kubernetes.io/version" $root.Chart.AppVersion
+  "app.kubernetes.io/managed-by" $root.Release.Service
+  "helm.sh/chart" (printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace "+" "_") -}}
+{{- toYaml (merge $labels (.labels | default dict) ($root.Values.commonLabels | default dict)) -}}
+{{- end }}
+
+{{/* The metadata of an object; optionally takes `name` in place of the app's, and `isGlobal`. */}}
+{{- define "gossamer.metadata" -}}
+metadata:
+  name: {{ .name | default .app }}
+  {{- if not .isGlobal }}
+  namespace: {{ .root.Release.Namespace | quote }}
+  {{- end }}
+  labels:
+    {{- include "gossamer.labels" . | nindent 4 }}
+{{- end }}
+
 {{- define "gossamer.podMetadata" -}}
+{{- $labels := merge (dict "app" .app) (.root.Values.podLabels | default dict) -}}
 labels:
-  app: {{ .app }}
-  app.kubernetes.io/name: gossamer
+  {{- include "gossamer.labels" (dict "root" .root "component" .component "labels" $labels) | nindent 2 }}
 {{- with .root.Values.podAnnotations }}
 annotations:
   {{- toYaml . | nindent 2 }}
@@ -52,45 +79,55 @@ volumes:
   {{- end }}
 {{- end }}
 
-{{/* Prefer different nodes for the pods of an app; takes its name. */}}
+{{/* Prefer different zones and nodes for the pods of an app; takes its name. */}}
 {{- define "gossamer.spread" -}}
 topologySpreadConstraints:
-  - topologyKey: kubernetes.io/hostname
+  {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
+  - topologyKey: {{ . }}
     maxSkew: 1
     whenUnsatisfiable: ScheduleAnyway
     labelSelector:
       matchLabels:
-        app: {{ . }}
+        app: {{ $ }}
+  {{- end }}
+{{- /* The scheduler applies neither constraint to nodes that have no zone. */}}
+affinity:
+  podAntiAffinity:
+    preferredDuringSchedulingIgnoredDuringExecution:
+      - weight: 50
+        podAffinityTerm:
+          topologyKey: kubernetes.io/hostname
+          labelSelector:
+            matchLabels:
+              app: {{ . }}
 {{- end }}
 
-{{/* Allow one eviction at a time; takes the app's name. */}}
+{{/* Allow one eviction at a time. */}}
 {{- define "gossamer.disruptionBudget" -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ . }}
+{{ include "gossamer.metadata" . }}
 spec:
   maxUnavailable: 1
   # Otherwise pods that never become ready would block the drain of their nodes.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
-      app: {{ . }}
+      app: {{ .app }}
 {{- end }}
 
-{{/* The Service through which peers join the pods of an app; takes its name. */}}
+{{/* The Service through which peers join the pods of a workload. */}}
 {{- define "gossamer.gossipService" -}}
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ . }}
+{{ include "gossamer.metadata" . }}
 spec:
   # Headless: the name resolves to the addresses of all peers, even if they are not ready.  A peer
   # is ready only after it has found another one, so otherwise none would ever be ready.
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    app: {{ . }}
+    app: {{ .app }}
   ports:
     - {name: gossip-udp, port: 7940, protocol: UDP}
     - {name: gossip-tcp, port: 7940, protocol: TCP}
@@ -104,29 +141,41 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
-{{/*
-The peer's container.  It takes `args`, and optionally `nameField` (the pod's field that names the
-peer), `servesHttp` and `hasData`.
-*/}}
-{{- define "gossamer.peer" -}}
+{{/* The options with which a workload finds its mesh, as a YAML list. */}}
+{{- define "gossamer.joinArgs" -}}
 {{- $values := .root.Values -}}
 {{- $name := include "gossamer.name" .root -}}
-{{- $seeds := $values.join -}}
-{{- if $values.seeds.enabled }}{{ $seeds = prepend $seeds (printf "%s:7940" $name) }}{{ end -}}
-{{- if and $values.nodes.enabled (or .servesHttp (not $seeds)) -}}
+{{- $hasSeeds := $values.seeds.enabled -}}
+{{- $seeds := $values.join | default list -}}
+{{- if $hasSeeds }}{{ $seeds = prepend $seeds (printf "%s:7940" $name) }}{{ end -}}
+{{- $follows := and $hasSeeds (ne .component "seed") -}}
+{{- /* The nodes' peers still have the mesh when no seed can start. */ -}}
+{{- if and $values.nodes.enabled (or $follows (eq .component "node") (not $seeds)) -}}
 {{- $seeds = append $seeds (printf "%s-node:7940" $name) -}}
 {{- end -}}
 {{- if not $seeds }}{{ fail "The peers need seeds: set seeds.enabled, nodes.enabled or join." }}{{ end -}}
+{{- range $seeds }}
+- --join={{ . }}
+{{- end }}
+{{- /* A replica that founded a mesh of its own would be ready, and replace one that has joined. */}}
+{{- if or (and $follows $values.seeds.replicas) (eq .component "services") }}
+# Wait for the seeds' stored data, instead of founding an empty mesh.
+- --bootstrap-wait=24h
+{{- end }}
+{{- end }}
+
+{{/* The peer's container; takes `args`, and optionally `namePrefix` in place of clusterName. */}}
+{{- define "gossamer.peer" -}}
+{{- $values := .root.Values -}}
+{{- $interfaces := include "gossamer.interfaces" . | fromYaml -}}
 name: peer
-image: "{{ $values.image.repository }}:{{ include "gossamer.tag" .root }}"
+image: {{ include "gossamer.image" .root | quote }}
 {{- with $values.image.pullPolicy }}
 imagePullPolicy: {{ . }}
 {{- end }}
 args:
   - run
-  {{- range $seeds }}
-  - --join={{ . }}
-  {{- end }}
+  {{- include "gossamer.joinArgs" . | trim | nindent 2 }}
   - --key-file=/etc/gossamer/mesh.key
   {{- if $values.tokenSecret }}
   - --http-token-file=/etc/gossamer-tokens/tokens.toml
@@ -136,23 +185,23 @@ args:
   {{- if $values.metrics.showServices }}
   - --probes-show-services
   {{- end }}
-  {{- if .servesHttp }}
-  - --http=0.0.0.0:8761
-  - --http=[::]:8761
+  {{- range $flag, $ports := $interfaces }}
+  - --{{ $flag }}=0.0.0.0:{{ (first $ports).port }}
+  - --{{ $flag }}=[::]:{{ (first $ports).port }}
   {{- end }}
   {{- with concat .args ($values.extraArgs | default list) (.values.extraArgs | default list) }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
 env:
-  {{- $field := dict "fieldRef" (dict "fieldPath" (.nameField | default "metadata.name")) }}
-  {{- if $values.clusterName }}
+  {{- $podName := dict "fieldRef" (dict "fieldPath" "metadata.name") }}
+  {{- with hasKey . "namePrefix" | ternary .namePrefix $values.clusterName }}
   - name: LOCAL_NAME
-    valueFrom: {{- toYaml $field | nindent 6 }}
+    valueFrom: {{- toYaml $podName | nindent 6 }}
   - name: GOSSAMER_NAME
-    value: "{{ $values.clusterName }}-$(LOCAL_NAME)"
+    value: "{{ . }}-$(LOCAL_NAME)"
   {{- else }}
   - name: GOSSAMER_NAME
-    valueFrom: {{- toYaml $field | nindent 6 }}
+    valueFrom: {{- toYaml $podName | nindent 6 }}
   {{- end }}
   {{- with $values.extraEnv }}
   {{- toYaml . | nindent 2 }}
@@ -160,20 +209,32 @@ env:
 ports:
   - {name: gossip-udp, containerPort: 7940, protocol: UDP}
   - {name: gossip-tcp, containerPort: 7940, protocol: TCP}
-  {{- if .servesHttp }}
-  - {name: http, containerPort: 8761}
+  {{- range $interfaces }}
+  {{- range . }}
+  - {name: {{ .name }}, containerPort: {{ .port }}, protocol: {{ .protocol }}}
+  {{- end }}
   {{- end }}
   - {name: probes, containerPort: 8762}
-startupProbe:
-  httpGet: {path: /health/live, port: probes}
-  periodSeconds: 2
-  timeoutSeconds: 10
-  failureThreshold: 150
+{{- $startup := dict "periodSeconds" 2 "timeoutSeconds" 10 "failureThreshold" 150 }}
+{{ include "gossamer.probe" (list .root "startupProbe" "/health/live" $startup) }}
 # Restart a peer only if it does not respond, not if it is alone.
-livenessProbe:
-  httpGet: {path: /health/live, port: probes}
-  periodSeconds: 30
-  timeoutSeconds: 20
+{{- $liveness := dict "periodSeconds" 30 "timeoutSeconds" 20 }}
+{{ include "gossamer.probe" (list .root "livenessProbe" "/health/live" $liveness) }}
+{{- if ne .component "sidecar" }}
+# `joined` stops a rollout at a peer that cannot join, even if it has data on its disk.
+{{- $readiness := dict "periodSeconds" 5 "timeoutSeconds" 10 "failureThreshold" 6 }}
+{{ include "gossamer.probe" (list .root "readinessProbe" "/health/ready?joined=true&sources=true" $readiness) }}
+{{- end }}
+{{- if $interfaces }}
+# Keep serving until the Service sends its calls to another pod.
+lifecycle:
+  preStop:
+    {{- if semverCompare ">=1.30-0" .root.Capabilities.KubeVersion.Version }}
+    sleep: {seconds: 10}
+    {{- else }}
+    exec: {command: [sleep, "10"]}
+    {{- end }}
+{{- end }}
 resources:
   {{- toYaml .values.resources | nindent 2 }}
 {{ include "gossamer.containerSecurity" . }}
@@ -182,7 +243,7 @@ volumeMounts:
   {{- if $values.tokenSecret }}
   - {name: tokens, mountPath: /etc/gossamer-tokens, readOnly: true}
   {{- end }}
-  {{- if .hasData }}
+  {{- if eq .component "seed" }}
   - {name: data, mountPath: /var/lib/gossamer}
   {{- end }}
   {{- with $values.extraVolumeMounts }}
@@ -190,16 +251,18 @@ volumeMounts:
   {{- end }}
 {{- end }}
 
-{{- define "gossamer.tag" -}}
-{{- $tag := .Values.image.tag | default .Chart.AppVersion -}}
-{{- /* Helm reads the numbers of a values file as floats, and would print 2.0261228e+07. */ -}}
-{{- kindIs "string" $tag | ternary $tag (int64 $tag) -}}
+{{/* Takes a list: the chart's context, the probe's field, its path, and its default timing. */}}
+{{- define "gossamer.probe" -}}
+{{- $field := index . 1 -}}
+{{- $probe := mergeOverwrite (index . 3) (get (first .).Values $field | default dict) -}}
+{{ $field }}:
+  httpGet: {path: {{ index . 2 | quote }}, port: probes}
+  {{- toYaml $probe | nindent 2 }}
 {{- end }}
 
-{{- define "gossamer.readinessProbe" -}}
-# Unlike /health/ready, this stops a rollout at a peer that cannot join.
-readinessProbe:
-  exec:
-    command: [gossamer, ready, --sources, "--http=http://127.0.0.1:8762"]
-  timeoutSeconds: 10
+{{- define "gossamer.image" -}}
+{{- $image := .Values.image -}}
+{{- $tag := $image.tag | default .Chart.AppVersion -}}
+{{- /* Helm reads the numbers of a values file as floats, and would print 2.0261228e+07. */ -}}
+{{ $image.repository }}:{{ kindIs "string" $tag | ternary $tag (int64 $tag) }}{{ with $image.digest }}@{{ . }}{{ end }}
 {{- end }}

@@ -2,28 +2,38 @@
 {{- $values := .Values.nodes }}
 {{- $name := include "gossamer.name" . }}
 {{- $app := printf "%s-node" $name }}
-{{- /* A new pod has a new name, but the node keeps its name. */}}
-{{- $workload := dict "root" . "values" $values "app" $app "args" list "servesHttp" true "nameField" "spec.nodeName" -}}
+{{- $workload := dict "root" . "values" $values "component" "node" "app" $app "args" list }}
+{{- $_ := set $workload "fields" (dict "tolerations" (list (dict "operator" "Exists"))) -}}
 # One peer on each node.  The pods of a node register and look up at http://{{ $name }}-http:8761.
-# These peers join each other, and the seeds if there are any.  They need the same Secret.
+# These peers join the seeds and each other, and need the same Secret.
+# To run them without seeds, delete their option --bootstrap-wait.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ $name }}-http
+{{ include "gossamer.metadata" (merge (dict "name" (printf "%s-http" $name)) $workload) }}
 spec:
   selector:
     app: {{ $app }}
-  ports:
-    - {name: http, port: 8761}
+  {{- include "gossamer.clientPorts" $workload | nindent 2 }}
   internalTrafficPolicy: {{ $values.internalTrafficPolicy }}
 ---
-{{ include "gossamer.gossipService" $app }}
+{{ include "gossamer.gossipService" $workload }}
 ---
 apiVersion: apps/v1
 kind: DaemonSet
-metadata:
-  name: {{ $app }}
+{{ include "gossamer.metadata" $workload }}
 spec:
+  updateStrategy:
+    {{- if $values.updateStrategy }}
+    {{- toYaml $values.updateStrategy | nindent 4 }}
+    {{- else if ($values.podSpec).hostNetwork }}
+    # Two pods cannot share the node's ports.
+    type: RollingUpdate
+    rollingUpdate: {maxUnavailable: 1, maxSurge: 0}
+    {{- else }}
+    # A node's peer stops only after its successor is ready.
+    type: RollingUpdate
+    rollingUpdate: {maxUnavailable: 0, maxSurge: 10%}
+    {{- end }}
   selector:
     matchLabels:
       app: {{ $app }}
@@ -33,36 +43,9 @@ spec:
     spec:
       containers:
         - {{ include "gossamer.peer" $workload | indent 10 | trim }}
-          {{- include "gossamer.readinessProbe" . | nindent 10 }}
       {{- include "gossamer.podSpec" $workload | nindent 6 }}
 {{- if $values.networkPolicy.enabled }}
 ---
-# Tokens are optional, so HTTP is open only to the pods named here.  The key protects gossip.
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: {{ $app }}
-spec:
-  podSelector:
-    matchLabels:
-      app: {{ $app }}
-  ingress:
-    - ports:
-        - {port: 7940, endPort: 7960, protocol: UDP}
-        - {port: 7940, endPort: 7960, protocol: TCP}
-        - {port: 8762, protocol: TCP}
-    - from:
-        - podSelector: {}
-        {{- range $values.networkPolicy.namespaces }}
-        {{- if eq . "*" }}
-        - namespaceSelector: {}
-        {{- else }}
-        - namespaceSelector:
-            matchLabels:
-              kubernetes.io/metadata.name: {{ . | quote }}
-        {{- end }}
-        {{- end }}
-      ports:
-        - {port: 8761, protocol: TCP}
+{{ include "gossamer.networkPolicy" $workload }}
 {{- end }}
 {{- end }}

@@ -2,16 +2,15 @@
 {{- $values := .Values.services }}
 {{- $app := printf "%s-services" (include "gossamer.name" .) }}
 {{- $args := list "--kubernetes" (printf "--restart-grace=%d" (int $values.restartGrace)) }}
-{{- /* A replica that founded a mesh of its own would be ready, and replace one that has joined. */}}
-{{- $args = append $args "--bootstrap-wait=24h" }}
 {{- with .Values.clusterName }}{{ $args = append $args (printf "--kubernetes-cluster=%s" .) }}{{ end }}
 {{- range $values.namespaces }}{{ $args = append $args (printf "--kubernetes-namespaces=%s" .) }}{{ end }}
 {{- $fields := dict "serviceAccountName" $app "automountServiceAccountToken" true }}
 {{- $fields = merge $fields (include "gossamer.spread" $app | fromYaml) }}
-{{- $workload := dict "root" . "values" $values "app" $app "args" $args "fields" $fields }}
+{{- $workload := dict "root" . "values" $values "component" "services" "app" $app "args" $args "fields" $fields }}
 {{- $kind := ternary "ClusterRole" "Role" $values.clusterWide }}
 {{- /* Releases of one name in several namespaces must not share a ClusterRole. */}}
-{{- $role := ternary $app (printf "%s:%s" $app .Release.Namespace) (eq .Release.Namespace "default") -}}
+{{- $role := ternary $app (printf "%s:%s" $app .Release.Namespace) (eq .Release.Namespace "default") }}
+{{- $ofRole := merge (dict "name" $role "isGlobal" $values.clusterWide) $workload -}}
 # Peers that join the seeds, and register each Service that has the label `gossamer/service`:
 #
 #   kubectl label service orders gossamer/service=
@@ -20,13 +19,11 @@
 # Service has several ports, set the label `gossamer/port` to the name of the port for callers.
 apiVersion: v1
 kind: ServiceAccount
-metadata:
-  name: {{ $app }}
+{{ include "gossamer.metadata" $workload }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $kind }}
-metadata:
-  name: {{ $role }}
+{{ include "gossamer.metadata" $ofRole }}
 rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -44,8 +41,7 @@ rules:
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $kind }}Binding
-metadata:
-  name: {{ $role }}
+{{ include "gossamer.metadata" $ofRole }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: {{ $kind }}
@@ -58,8 +54,7 @@ subjects:
 ---
 apiVersion: apps/v1
 kind: Deployment
-metadata:
-  name: {{ $app }}
+{{ include "gossamer.metadata" $workload }}
 spec:
   # Each replica registers all Services.
   replicas: {{ $values.replicas }}
@@ -75,8 +70,7 @@ spec:
     spec:
       containers:
         - {{ include "gossamer.peer" $workload | indent 10 | trim }}
-          {{- include "gossamer.readinessProbe" . | nindent 10 }}
       {{- include "gossamer.podSpec" $workload | nindent 6 }}
 ---
-{{ include "gossamer.disruptionBudget" $app }}
+{{ include "gossamer.disruptionBudget" $workload }}
 {{- end }}

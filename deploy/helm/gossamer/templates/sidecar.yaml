@@ -1,11 +1,10 @@
 {{- if .Values.sidecar.enabled }}
-{{- $workload := dict "root" . "values" .Values.sidecar "args" list -}}
+{{- $workload := dict "root" . "values" .Values.sidecar "component" "sidecar" "app" "orders" "args" list -}}
 # A service with a peer in the same pod, which joins the seeds.
 # The containers share a loopback interface: the service uses the peer at http://127.0.0.1:8761.
 apiVersion: apps/v1
 kind: Deployment
-metadata:
-  name: orders
+{{ include "gossamer.metadata" $workload }}
 spec:
   replicas: 2
   selector:

@@ -32,7 +32,8 @@ nav:
   - Guides:
       - Run:
           - Deploy with systemd: guides/run/deploy.md
-          - Containers and Kubernetes: guides/run/containers.md
+          - Containers: guides/run/containers.md
+          - Kubernetes: guides/run/kubernetes.md
           - My service is missing: guides/run/missing-service.md
           - Troubleshooting: guides/run/troubleshooting.md
           - Run peers: guides/run/peers.md

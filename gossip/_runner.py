@@ -26,6 +26,10 @@ from .util import STRICT, Backoff, Quarantine
 # In seconds.
 _FIRST_REST = 0.1
 _LONGEST_REST = 5.0
+# With the pauses between them, this many ticks take a minute. A count ignores a suspended host.
+MAX_FAILED_TICKS = 18
+# How often followers may act on the core in one turn, and thereby cause more events.
+MAX_ROUNDS = 10_000
 
 
 class Follower(Protocol):
@@ -86,12 +90,29 @@ class _EventBatch(list[Event]):
             yield event
 
 
+class _Rest:
+    """The pause of a follower whose ticks fail."""
+
+    __slots__ = ("_backoff", "failures", "follower", "until")
+
+    def __init__(self, follower: Follower) -> None:
+        self.follower = follower
+        self.failures = 0
+        self.until = 0.0
+        self._backoff = Backoff(_FIRST_REST, _LONGEST_REST)
+
+    def prolong(self, now: float) -> None:
+        self.failures += 1
+        self.until = now + self._backoff.next_delay()
+
+
 class _FollowerGuard:
     """Calls followers so that an error in one affects neither the others nor the peer.
 
     A follower whose tick fails is paused, with exponential backoff.
     So is one that set an error aside but did not move its deadline.
     Otherwise it would be called again immediately, forever.
+    After `MAX_FAILED_TICKS` in a row it is stuck, until a tick succeeds or none is due.
     """
 
     __slots__ = ("_clock", "_gossip", "_quarantine", "_rests")
@@ -100,8 +121,13 @@ class _FollowerGuard:
         self._gossip = gossip
         self._clock = clock
         self._quarantine = quarantine
-        # By the follower's id: the end of its pause, and its backoff.
-        self._rests: dict[int, tuple[float, Backoff]] = {}
+        self._rests: dict[int, _Rest] = {}  # by the follower's id
+
+    @property
+    def stuck(self) -> tuple[str, ...]:
+        """The names of the followers that are stuck."""
+        rests = tuple(self._rests.values())
+        return tuple(_name(rest.follower) for rest in rests if rest.failures >= MAX_FAILED_TICKS)
 
     def hand(self, follower: Follower, batch: _EventBatch, now: float) -> None:
         """Hand events to a follower, skipping those on which it fails."""
@@ -139,8 +165,7 @@ class _FollowerGuard:
             self._quarantine.set_aside(error, _name(follower))
             has_failed = True
         if has_failed:
-            _, backoff = self._rests.get(id(follower), (0.0, Backoff(_FIRST_REST, _LONGEST_REST)))
-            self._rests[id(follower)] = now + backoff.next_delay(), backoff
+            self._rests.setdefault(id(follower), _Rest(follower)).prolong(now)
         else:
             self._rests.pop(id(follower), None)
 
@@ -152,7 +177,11 @@ class _FollowerGuard:
             self._quarantine.set_aside(error, _name(follower))
             return self._clock() + _FIRST_REST
         rest = self._rests.get(id(follower))
-        return deadline if rest is None else max(deadline, rest[0])
+        if rest is None:
+            return deadline
+        if deadline > rest.until:  # an event has ended the work that failed
+            del self._rests[id(follower)]
+        return max(deadline, rest.until)
 
     def _set_aside(self, error: Exception, follower: Follower, event: Event) -> None:
         if isinstance(event, PartChanged) and event.changes:
@@ -181,6 +210,7 @@ class Runner:
     Errors of followers go to `quarantine`.
     If it raises an error again, `drain` or `tick` raises it too, and the remaining followers miss
     the events of that turn.
+    They also raise if a turn has more than `MAX_ROUNDS`.
     A driver must not continue after that.
     """
 
@@ -225,6 +255,11 @@ class Runner:
         """Whether a turn is under way."""
         return self._draining
 
+    @property
+    def stuck(self) -> tuple[str, ...]:
+        """The followers whose due work has kept failing for a minute; any thread may read it."""
+        return self._guard.stuck
+
     def tick(self, now: float) -> float:
         """Run what is due in the core, then in the followers; return the next deadline."""
         self._gossip.tick(now, None if self._wall is None else self._wall())
@@ -252,7 +287,7 @@ class Runner:
         """
         if self._draining:
             return self.deadline
-        self._draining = True
+        self._draining, rounds = True, 0
         # One long function, because a simulated mesh calls it for each datagram.
         try:
             while True:
@@ -269,6 +304,9 @@ class Runner:
                     self._call(exchange)
                 if not (output.events or output.calls):
                     break  # otherwise a follower, or a call that failed, may have acted on the core
+                rounds += 1
+                if rounds > MAX_ROUNDS:
+                    raise RuntimeError(f"a turn does not end: {output.events or output.calls}")
         finally:
             self._draining = False
         if self._ask_followers:

@@ -224,3 +224,12 @@ def test_a_follower_that_fails_again_rests_for_longer() -> None:
 
     follower.is_repaired = True
     assert bench.runner.tick(now) == inf
+
+
+def test_a_turn_that_never_ends_raises() -> None:
+    """A follower that causes an event for each event must not block the driver."""
+    bench = Bench()
+    bench.followers.append(Observer(lambda *_: bench.core.events.append(Joined())))
+    bench.core.events.append(Joined())
+    with pytest.raises(RuntimeError, match="a turn does not end"):
+        bench.runner.drain()

@@ -60,7 +60,9 @@ class HealthRoutes:
         ]
 
     def _live(self, _: Request) -> Response:
-        """Return 200 while the peer runs."""
+        """Return 200 while the peer runs, and 503 if it is stuck and needs a restart."""
+        if stuck := self._condition().stuck:
+            raise HttpError(503, f"{' and '.join(stuck)} cannot make progress: restart this peer")
         return json_response({"status": "live"})
 
     def _ready(self, request: Request) -> Response:

@@ -63,6 +63,8 @@ class Condition:
     """Unix seconds in the mesh's time, which all hosts share."""
     awaited_sources: tuple[str, ...] = ()
     """Its sources that have not registered their first list yet."""
+    stuck: tuple[str, ...] = ()
+    """Its components whose queued work has kept failing for a minute; it needs a restart then."""
 
     @property
     def answers(self) -> bool:

@@ -86,6 +86,8 @@ _ANSWER = 3.0
 _LASTING = 1.5
 # In seconds: how long `started` waits, since other regions may be out of reach, and its steps.
 _START, _START_STEP = 5.0, 0.05
+# How often the two cores may act on each other after one input.
+MAX_HANDOVERS = 10_000
 
 
 class _BridgeLog(logging.LoggerAdapter[logging.Logger]):
@@ -301,12 +303,13 @@ class BridgePort:
             return
         self._is_flushing = True
         try:
-            while True:
+            for _ in range(MAX_HANDOVERS):
                 acts = second.has_output
                 second.drain()
                 if not acts:
                     return
                 first, second = second, first
+            raise RuntimeError("the two cores of this bridge keep changing each other")
         finally:
             self._is_flushing = False
 

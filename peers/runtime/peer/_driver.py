@@ -278,6 +278,11 @@ class Driver:
         """Whether it does not run, or is about to end with an error."""
         return self._nursery is None or self._failure is not None
 
+    @property
+    def stuck(self) -> tuple[str, ...]:
+        """As `Runner.stuck`."""
+        return self._runner.stuck
+
     def stop(self) -> None:
         """Send nothing more."""
         self.after_fork()

@@ -144,6 +144,17 @@ class Lifecycle:
         return self._departed.is_set()
 
     @property
+    def leave_time(self) -> float:
+        """The seconds from `request_leave` until the peer stops, at most."""
+        settings = self._gossip.config
+        return _HAND_OVER + settings.leave_timeout + _LEAVE_SLACK + settings.drain
+
+    @property
+    def stuck(self) -> tuple[str, ...]:
+        """The followers whose due work keeps failing; any thread may read it."""
+        return self._driver.stuck + (() if self.bridge is None else self.bridge.driver.stuck)
+
+    @property
     def now(self) -> float:
         """The time on the loop's clock; any thread may read it, also after the loop has ended."""
         return self._clock.current_time()

@@ -201,6 +201,7 @@ class Peer(Lookups, Actions, Broadcasting):
             awaited_sources=tuple(
                 source.name for source in self._fronts.sources if not source.is_ready
             ),
+            stuck=self._life.stuck,
         )
 
     def _source_link(self, source: str) -> SourceLink:

@@ -33,6 +33,8 @@ from ._store import KeyValueStore
 # Requests that wait or run, and keys for which one runs; each of these uses one stream at a time.
 REQUESTS_MOST = 1024
 KEYS_AT_ONCE = 8
+# For one key in one tick; a request that finishes may add the next one.
+MAX_STEPS = 16 * REQUESTS_MOST
 # In seconds: the time for one question, and the pauses between attempts.
 _CALL = 1.0
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.002, 0.1
@@ -159,7 +161,9 @@ class CompareAndSet:
             self.deadline = min(self.deadline, *(each.ends_at for each in queue))
 
     def _advance(self, key: str) -> None:
-        while queue := self._queues.get(key):
+        for _ in range(MAX_STEPS):
+            if not (queue := self._queues.get(key)):
+                return
             if key not in self._turns:
                 if len(self._turns) >= KEYS_AT_ONCE:
                     return
@@ -177,8 +181,15 @@ class CompareAndSet:
                 self._finish(key, queue[0], None)
             except GossamerError as error:
                 self._finish(key, queue[0], error)
+            except Exception:
+                # The steps have ended, which the next tick would take for a success.
+                queue[0].obstacle = f"peer {self._gossip.name} had an internal error"
+                self._finish(key, queue[0], _undecided(queue[0]))
+                self.deadline = self._now
+                raise
             else:
                 turn.waits_for = wanted if isinstance(wanted, QuestionCall) else self._now + wanted
+        self.deadline = self._now
 
     def _finish(self, key: str, request: Request, error: GossamerError | None) -> None:
         queue = self._queues.pop(key)

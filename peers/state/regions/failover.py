@@ -242,8 +242,10 @@ class Failover:
         while self._holds.next <= now:
             self._due[self._holds.pop()] = None
         for service in list(islice(self._due, _SLICE)):
-            self._apply_rule(service)
-            del self._due[service]
+            try:
+                self._apply_rule(service)
+            finally:  # a service that fails must not stay first in the queue
+                del self._due[service]
             if state := self._ruled.get(service):
                 self._decide(service, state, now)
 

@@ -167,6 +167,8 @@ class BesideEureka:
         """Return the routes for probes."""
 
         def show_live(_: Request) -> Response:
+            if catalog.condition().stuck:
+                return json_response({"status": "DOWN"}, 503)
             return json_response({"status": "UP"})
 
         def show_ready(request: Request) -> Response:

@@ -380,3 +380,16 @@ async def test_no_addition_to_a_counter_is_lost(killed, monkeypatch, autojump_cl
         await mesh.agreed()
         total = int(mesh.peers[0].kv.get("sum").text)
         assert 48 <= total <= 48 + (0 if killed is None else found["unanswered"])
+
+
+async def test_an_internal_error_is_not_reported_as_a_success(autojump_clock, monkeypatch):
+    def fail_in_a_later_tick(*_):
+        yield 0.1
+        raise ZeroDivisionError
+
+    async with memory_mesh(1) as mesh:
+        await trio.sleep(2)
+        with monkeypatch.context() as patch:
+            patch.setattr(compare_and_set.CompareAndSet, "_attempt", fail_in_a_later_tick)
+            assert await outcome(mesh.peers[0], "a", "1", 0) in {"refused", "unanswered"}
+        assert await outcome(mesh.peers[0], "a", "1", 0) == "written"

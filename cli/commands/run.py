@@ -17,7 +17,7 @@ from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import DEFAULT_HTTP
 from gossamer.cli.common.completion import suggest_directories, suggest_files, suggest_words
 from gossamer.cli.common.daemon import notify_ready
-from gossamer.cli.common.failures import INTERRUPTED, UserError
+from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.local_mesh import (
     JOIN_LOCAL_MESH,
     is_default_port_taken,
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
     from gossamer.peers import Peer, PeerConfig
     from gossamer.peers.runtime.peer import Reloader
 
-_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _SECTIONS = {
     "Common options": ("name", "join", "bind", "http", "data_dir", "key_file", "zone", "config"),
     "Mesh and network": ("advertise", "cluster", "profile", "bootstrap_wait", "restart_grace"),
@@ -409,6 +408,9 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
 
 # In seconds: the longest delay of a bridge's line `ready`.
 _BRIDGE_START = 5.0
+# A stuck peer exits after this many checks, which are this many seconds apart.
+MAX_STUCK_CHECKS = 3
+_STUCK_INTERVAL = 10.0
 # The settings that variables gave to the peer of this process.
 _variables: dict[str, Any] = {}
 
@@ -485,20 +487,23 @@ async def _live(
 ) -> None:
     import trio
 
+    from gossamer.cli.common.watchdog import exit_if_spinning, stop_on_signal
     from gossamer.peers import GossamerError, Unavailable, collect_rarely, open_peer
     from gossamer.peers.runtime.peer import follow_settings, restart_grace
     from gossamer.peers.system.process import installation
 
     # Under `nohup` the signal is ignored, and the peer outlives its terminal.
     ends_with_terminal = signal.getsignal(signal.SIGHUP) != signal.SIG_IGN and _has_terminal()
+    scope = trio.CancelScope()
     # Open them first: SIGHUP would end the process while the peer starts.
     with (
-        trio.open_signal_receiver(*_SIGNALS) as signals,
+        stop_on_signal(scope.cancel),
+        scope,
+        exit_if_spinning(),
         trio.open_signal_receiver(signal.SIGHUP) as hangups,
         trio.open_signal_receiver(signal.SIGUSR1, signal.SIGUSR2) as unused,
     ):
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_stop_on_signal, signals, nursery.cancel_scope)
             nursery.start_soon(_log_ignored, unused)
             # Cancelling `open_peer` makes the peer leave gracefully.
             try:
@@ -511,6 +516,7 @@ async def _live(
                         nursery.cancel_scope,
                         ends_with_terminal,
                     )
+                    nursery.start_soon(_exit_if_stuck, peer)
                     collect_rarely()
                     if settings.bridge is not None:  # scripts ask about regions at once
                         with trio.move_on_after(_BRIDGE_START), suppress(Unavailable):
@@ -538,12 +544,19 @@ def _start_error(error: BaseException, settings: PeerConfig) -> UserError:
     return refusal
 
 
-async def _stop_on_signal(signals: AsyncIterator[int], scope: trio.CancelScope) -> None:
-    async for _ in signals:
-        for each in _SIGNALS:
-            signal.signal(each, _stop_at_once)
-        scope.cancel()
-        return
+async def _exit_if_stuck(peer: Peer) -> None:
+    """Raise if the peer is no longer live, since systemd has no probe for that."""
+    import trio
+
+    failed_checks = 0
+    while failed_checks < MAX_STUCK_CHECKS:
+        await trio.sleep(_STUCK_INTERVAL)
+        stuck = peer.condition().stuck
+        failed_checks = failed_checks + 1 if stuck else 0
+    raise click.ClickException(
+        f"A bug in gossamer: {' and '.join(stuck)} cannot make progress, so this peer exits."
+        " Please report it with the errors in the log."
+    )
 
 
 async def _reload_on_hangup(
@@ -575,11 +588,6 @@ def _has_terminal() -> bool:
     except OSError:
         return False
     return True
-
-
-# A second signal means: do not wait for anything, not even for the event loop, which may hang.
-def _stop_at_once(_number: int, _frame: object) -> None:
-    os._exit(INTERRUPTED)
 
 
 def _announce(peer: Peer, as_json: bool) -> None:

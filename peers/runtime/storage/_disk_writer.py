@@ -87,6 +87,8 @@ class DiskWriter:
         self._synced = 0
         self._waiting = 0
         self._is_over = False
+        self.is_closing = False
+        """Whether the event loop waits for the disk, as it does only to close the files."""
         self._wanted = trio.Event()
         self._hurried = trio.Event()
         self._tried = trio.Event()
@@ -167,6 +169,7 @@ class DiskWriter:
                 await self._write_own()
                 await self._write_all(self.journal.view_batches(trio.current_time()))
                 await self.worker.do(self._end_here)
+            self.is_closing = True
             self._sign()
             self._is_over = True
             self._tried.set()
@@ -174,10 +177,14 @@ class DiskWriter:
 
     def close(self) -> None:
         """Close the file, unless a write hangs; may be called twice."""
-        if not self.worker.is_busy:
-            self._second.close()
-            if self._file is not None:
-                self._file.close()
+        self.is_closing = True
+        try:
+            if not self.worker.is_busy:
+                self._second.close()
+                if self._file is not None:
+                    self._file.close()
+        finally:
+            self.is_closing = False
 
     def _end_here(self) -> None:
         with suppress(sqlite3.Error, OSError):  # leases then count from an earlier write

@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from gossamer.peers.model import Check, Instance
+from gossamer.peers.model import Check, Instance, Unavailable
 from gossamer.peers.model.failing import COUNT_INTERVAL, FailingRule
 from gossamer.peers.sdk.checks import ProgramCheck
 from gossamer.peers.system.log import logger
@@ -224,7 +224,8 @@ class Listing:
         if self._reconciler is not None:
             self._reconciler.stop()
         else:
-            self.peer.drain(grace=self._grace)
+            with suppress(Unavailable):  # the server must stop even if its peer is stuck
+                self.peer.drain(grace=self._grace)
 
 
 def _has_changed_code(since: float) -> bool:

@@ -217,6 +217,7 @@ class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
         """Leave gracefully, and stop the peer's thread; idempotent.
 
         If an error has already stopped the peer, raises that error.
+        If the thread makes no progress for 20 s, logs its stack, and returns without it.
         """
         atexit.unregister(self.close)
         self._end()
@@ -273,7 +274,7 @@ def await_start(thread: PeerThread[Held]) -> tuple[Held, ThreadBridge]:
 
 
 def end(thread: PeerThread[Held]) -> None:
-    """Make the peers of a thread leave, and return when the thread has ended."""
+    """Make the peers of a thread leave, and return when the thread has ended or is given up."""
     ended = thread.stop()
     # A second Ctrl-C ends the program here, and the thread with it.
     wait([ended])

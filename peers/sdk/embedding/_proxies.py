@@ -284,7 +284,8 @@ class ProxiedAsyncMethod(Generic[Target, Given, Result]):
                     failure = (late.format if isinstance(late, str) else late)(**given.arguments)
                     raise WaitTimeout(f"{failure} after {limit:g} s: wait longer") from None
 
-            return wait(lambda: bridge.start(bounded, _at_end(self._row)))
+            is_watch = self._name == "wait" and timeout is None
+            return wait(lambda: bridge.start(bounded, _at_end(self._row), is_watch=is_watch))
 
         return _shown_as(patient, self._describe())
 

@@ -20,6 +20,7 @@ from gossamer.peers.runtime.settings import PeerConfig, check_config
 from gossamer.peers.system.log import log_thread
 
 from ._thread_bridge import ThreadBridge
+from ._watchdog import Watchdog
 
 Held = TypeVar("Held")
 
@@ -31,7 +32,10 @@ def peer_thread(config: PeerConfig, network: Network | None) -> "PeerThread[Peer
     require_threads(config.name)
     # A network in memory runs in one loop of trio, and so must all its peers.
     loop: trio.lowlevel.TrioToken | None = getattr(network, "loop", None)
-    return PeerThread(config.name, partial(open_peer, config, network=network), loop)
+    opening = partial(open_peer, config, network=network)
+    if loop is None:
+        return WatchedPeerThread(config.name, opening)
+    return PeerThread(config.name, opening, loop)
 
 
 class PeerThread(Generic[Held]):
@@ -94,6 +98,9 @@ class PeerThread(Generic[Held]):
         if not self.started.done():
             self.started.set_exception(error or trio.RunFinishedError())
             error = None
+        self._finish(error)
+
+    def _finish(self, error: BaseException | None) -> None:
         if error is None:
             self.ended.set_result(None)
         else:
@@ -116,6 +123,66 @@ class PeerThread(Generic[Held]):
             async with self._opening() as held:
                 self.started.set_result((held, bridge))
                 await trio.sleep_forever()
+
+
+class WatchedPeerThread(PeerThread[Peer]):
+    """The thread of one peer, which a `Watchdog` gives up if it is stuck.
+
+    Test meshes have none, since a debugger may stop their thread.
+    """
+
+    _is_abandoned = False
+
+    def join(self) -> None:
+        """As `PeerThread.join`, unless the thread was given up."""
+        if not self._is_abandoned:
+            super().join()
+
+    def _run(self) -> None:
+        self._watchdog = Watchdog(self._name, self._thread, self)
+        super()._run()
+
+    async def _serve(self) -> None:
+        self._watchdog.start()
+        await super()._serve()
+
+    def _finish(self, error: BaseException | None) -> None:
+        self._watchdog.stop()
+        if not self._is_abandoned:
+            super()._finish(error)
+
+    # The methods of `Watched`
+
+    @property
+    def is_closing(self) -> bool:
+        return self._is_stopping
+
+    @property
+    def is_writing(self) -> bool:
+        disk = None if self._peer is None else self._peer._life.disk
+        return disk is not None and disk.is_closing
+
+    @property
+    def leave_time(self) -> float:
+        return 0.0 if self._peer is None else self._peer._life.leave_time
+
+    def ping(self) -> bool:
+        return self._bridge is None or self._bridge.ping()
+
+    def fail_calls(self) -> None:
+        if self._bridge is not None:
+            self._bridge.fail_calls()
+
+    def abandon(self) -> None:
+        self._is_abandoned = True
+        if self._bridge is not None:
+            self._bridge.abandon()
+        self.ended.set_result(None)
+
+    @property
+    def _peer(self) -> Peer | None:
+        has_started = self.started.done() and self.started.exception() is None
+        return self.started.result()[0] if has_started else None
 
 
 # Ends peers in a process that starts its program a second time and then only waits for it.

@@ -10,6 +10,7 @@ import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
+from functools import partial
 from typing import Any, TypeVar
 
 import trio
@@ -33,6 +34,11 @@ class ThreadBridge:
         self._token = trio.lowlevel.current_trio_token()
         self._thread = threading.get_ident()
         self._process = os.getpid()
+        # The calls that wait for the thread, with their `at_end`; watches are apart.
+        self._calls: dict[Future[Any], Any] = {}
+        self._watches: dict[Future[Any], Any] = {}
+        self._has_responded = True
+        self._is_stuck = self._is_abandoned = False
 
     def call(
         self, function: Callable[[], Result], at_end: Result = RAISE, *, reads: bool = False
@@ -43,14 +49,17 @@ class ThreadBridge:
         """
         if threading.get_ident() == self._thread and self.is_here:
             return function()
+        self._refuse_if_stuck()
         outcome = Future[Result]()
 
         def run() -> None:
+            if outcome.done():
+                return  # its caller got an error, because this thread was stuck
             try:
-                outcome.set_result(function())
+                _set_result(outcome, function())
             # The caller gets every error; here it would end trio's loop.
             except BaseException as error:  # noqa: BLE001
-                outcome.set_exception(error)
+                _fail(outcome, error)
 
         try:
             self._enter(run)
@@ -60,20 +69,30 @@ class ThreadBridge:
             if at_end is RAISE:
                 raise
             return at_end
-        return outcome.result()
+        self._calls[outcome] = at_end
+        try:
+            return outcome.result()
+        finally:
+            del self._calls[outcome]
 
     def start(
-        self, function: Callable[[], Awaitable[Result]], at_end: Result = RAISE
+        self,
+        function: Callable[[], Awaitable[Result]],
+        at_end: Result = RAISE,
+        *,
+        is_watch: bool = False,
     ) -> Future[Result]:
-        """Run an asynchronous function in the peer's thread; cancelling the future cancels it."""
+        """Run an asynchronous function in the peer's thread; cancelling the future cancels it.
+
+        A watch keeps waiting while the thread is stuck: an error would end its iterator.
+        """
+        if not is_watch:
+            self._refuse_if_stuck()
         outcome = Future[Result]()
         scope = trio.CancelScope()
-
-        def end(error: Unavailable) -> None:
-            if at_end is RAISE:
-                _fail(outcome, error)
-            else:
-                _set_result(outcome, at_end)
+        end = partial(_end, outcome, at_end)
+        waiting = self._watches if is_watch else self._calls
+        waiting[outcome] = at_end
 
         async def run() -> None:
             try:
@@ -92,7 +111,8 @@ class ThreadBridge:
                 end(self._over())
 
         def stop_waiting(outcome: Future[Result]) -> None:
-            if outcome.cancelled():
+            del waiting[outcome]
+            if outcome.cancelled() or self._is_stuck:
                 self.post(scope.cancel)
 
         try:
@@ -112,10 +132,46 @@ class ThreadBridge:
         """Whether the peer's thread runs in this process; it does not in a forked one."""
         return os.getpid() == self._process
 
+    # For the watchdog
+
+    def ping(self) -> bool:
+        """Ping the loop; return whether it has responded since the last call."""
+        has_responded, self._has_responded = self._has_responded, False
+        if has_responded:
+            self._is_stuck = False  # the response may have come just before `fail_calls`
+            self.post(self._respond)
+        return has_responded
+
+    def fail_calls(self) -> None:
+        """Make calls raise `Unavailable` until the loop responds to the last ping."""
+        self._is_stuck = True
+        for outcome in self._calls.copy():
+            _fail(outcome, self._stuck())
+
+    def abandon(self) -> None:
+        """End all calls and watches as if the thread had ended."""
+        self._is_abandoned = True
+        for outcome, at_end in (self._calls.copy() | self._watches.copy()).items():
+            _end(outcome, at_end, self._over())
+
+    def _respond(self) -> None:
+        self._has_responded, self._is_stuck = True, False
+
+    def _refuse_if_stuck(self) -> None:
+        if self._is_stuck and not (self._has_responded or self._is_abandoned):
+            raise self._stuck()
+
+    def _stuck(self) -> Unavailable:
+        return Unavailable(
+            f"peer {self._name} is stuck, and its log has the cause: restart this program"
+        )
+
     # Every callback that trio accepts runs before its loop ends.
     def _enter(self, callback: Callable[[], object]) -> None:
         if not self.is_here:
             raise forked(self._name)
+        if self._is_abandoned:
+            raise self._over()
         try:
             self._token.run_sync_soon(callback)
         except trio.RunFinishedError:
@@ -125,6 +181,13 @@ class ThreadBridge:
         return Unavailable(
             f"peer {self._name} has stopped, and its thread has exited: open another"
         )
+
+
+def _end(outcome: Future[Result], at_end: Result, error: Unavailable) -> None:
+    if at_end is RAISE:
+        _fail(outcome, error)
+    else:
+        _set_result(outcome, at_end)
 
 
 # The caller may have cancelled the future in the same moment.

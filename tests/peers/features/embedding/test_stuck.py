@@ -1,0 +1,131 @@
+"""A program can exit although its peer's thread is stuck; a slow close is not cut short."""
+
+import asyncio
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import pytest
+import trio
+from real.processes import eventually
+
+from gossamer.asyncio import open_peer
+from gossamer.peers import PeerConfig, Unavailable, start_peer
+from gossamer.peers.runtime.storage._database import RegistryFile
+from gossamer.peers.sdk.embedding import _watchdog
+
+pytestmark = pytest.mark.sockets
+
+CONFIG = PeerConfig(name="a", bind="127.0.0.1:0")
+# In seconds. Tests stop waiting as soon as the condition is true.
+LIMIT = 20.0
+STALL = 0.3
+
+
+@pytest.fixture
+def released(monkeypatch):
+    """Ends the blocking of a peer's thread; the watchdog is quick meanwhile."""
+    monkeypatch.setattr(_watchdog, "_CHECK_INTERVAL", STALL / 10)
+    event, threads = threading.Event(), set(threading.enumerate())
+    yield event
+    event.set()
+    for thread in set(threading.enumerate()) - threads:
+        if thread.name == "gossamer a":
+            thread.join(LIMIT)
+
+
+@pytest.fixture
+def block(monkeypatch, released):
+    """Blocks the loop of a peer."""
+
+    def planted_bug():
+        released.wait(LIMIT)
+
+    def block_loop(peer):
+        peer._bridge.post(planted_bug)
+        monkeypatch.setattr(_watchdog, "MAX_STALL", STALL)
+
+    return block_loop
+
+
+def test_close_gives_up_with_the_stack_and_ends_watches(block, caplog):
+    peer = start_peer(CONFIG)
+    with ThreadPoolExecutor() as pool:
+        watch = peer.watch("orders")
+        next(watch)
+        watching = pool.submit(list, watch)
+        block(peer)
+        peer.close()
+        assert watching.result(LIMIT) == []
+    assert "gave up closing this peer" in caplog.text
+    assert "in planted_bug" in caplog.text
+    peer.close()
+
+
+def test_the_block_of_an_asyncio_program_ends(block, caplog):
+    async def main():
+        async with open_peer(CONFIG) as peer:
+            block(peer)
+            with pytest.raises(Unavailable, match="is stuck"):
+                await peer.drain()
+
+    asyncio.run(main())
+    assert "gave up closing this peer" in caplog.text
+
+
+def test_calls_fail_only_while_the_thread_is_stuck_and_watches_go_on(
+    block, released, caplog, monkeypatch
+):
+    peer = start_peer(CONFIG)
+    with ThreadPoolExecutor() as pool:
+        watch = peer.watch("orders")
+        next(watch)
+        watching = pool.submit(next, watch)
+        block(peer)
+        with pytest.raises(Unavailable, match="is stuck"):
+            peer.register("refused", port=80)
+        monkeypatch.setattr(_watchdog, "MAX_STALL", LIMIT)
+        released.set()
+        eventually(lambda: not peer._bridge._is_stuck, LIMIT)
+        peer.register("orders", port=80)
+        assert len(watching.result(LIMIT)) == 1
+    assert not peer.knows("refused")
+    peer.close()
+    assert caplog.text.count("this peer is stuck") == 1
+
+
+def test_close_gives_up_on_a_task_that_never_ends(released, caplog, monkeypatch):
+    peer = start_peer(CONFIG)
+
+    async def ignore_cancellation():
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(released.wait, LIMIT)
+
+    peer._bridge.call(lambda: peer._target._life.start_soon(ignore_cancellation))
+    monkeypatch.setattr(_watchdog, "MAX_CLEANUP", STALL - peer._target._life.leave_time)
+    peer.close()
+    assert "it has not stopped within" in caplog.text
+
+
+def test_close_waits_for_a_slow_disk(released, caplog, monkeypatch, tmp_path):
+    peer, close, closed = start_peer(CONFIG.merge(data_dir=tmp_path)), RegistryFile.close, []
+
+    def close_slowly(file):
+        with monkeypatch.context() as patch:
+            patch.setattr(_watchdog, "MAX_STALL", STALL)
+            time.sleep(0 if closed else 3 * STALL)
+            closed.append(close(file))
+
+    monkeypatch.setattr(RegistryFile, "close", close_slowly)
+    peer.close()
+    assert closed
+    assert "gave up" not in caplog.text
+
+
+def test_close_waits_for_a_long_drain(released, caplog, monkeypatch):
+    peer = start_peer(CONFIG)
+    peer._target._life.before_leaving(partial(trio.sleep, 3 * STALL))
+    monkeypatch.setattr(_watchdog, "MAX_CLEANUP", STALL)
+    peer.close()
+    assert "gave up" not in caplog.text

@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import pytest
 from campaigns.containment import NotContained, strictly
+from tests.chaos.internal_errors import find_internal_errors
 from virtual.planted import PlantedError, collecting
 
 from gossamer.gossip import Quarantine
@@ -36,3 +37,9 @@ def test_a_loop_that_catches_errors_is_interrupted():
 @pytest.mark.parametrize("seed", [0])
 def test_a_test_with_a_seed_runs_under_the_rule(seed):
     assert Quarantine.set_aside is not _SET_ASIDE
+
+
+def test_a_bug_in_the_log_of_a_real_peer_fails(tmp_path):
+    (tmp_path / "a.1.log").write_text("INFO serving\n")
+    (tmp_path / "b.1.log").write_text("INFO serving\nERROR a bug in gossamer: registry fails\n")
+    assert [breach.subject for breach in find_internal_errors(tmp_path)] == ["b.1"]

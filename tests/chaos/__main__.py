@@ -25,6 +25,7 @@ from .faults import KINDS, Faults, wait_until_ready
 from .history import History, Round
 from .hosts import CannotRun, Site, require_tools
 from .interfaces import READS, send
+from .internal_errors import find_internal_errors
 
 _BUILD = Path(__file__).parents[2] / "build" / "chaos"
 _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -192,7 +193,7 @@ def main() -> int:
         site.build(cleanup)
         clients = Clients(site, options.seed)
         cleanup.callback(clients.ended.set)
-        breaches = run(site, clients, options)
+        breaches = run(site, clients, options) + find_internal_errors(site.logs)
         clients.ended.set()
         tell(history, breaches)
         if not breaches:

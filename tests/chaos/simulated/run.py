@@ -10,6 +10,7 @@ from tests.chaos.agreement import come_to_rest, has_right_members
 from tests.chaos.checker import Breach, disagreement, judge
 from tests.chaos.faults import KINDS as REAL_KINDS, PARTIAL, SPLITS, Faults
 from tests.chaos.history import History, Round
+from tests.chaos.internal_errors import NO_ERROR
 
 from .ballast import Bystanders, forcing_paths
 from .clients import SERVICE, SimulatedClients, read
@@ -17,7 +18,6 @@ from .plan import Plan, Turn
 from .site import SimulatedHost, SimulatedSite
 
 KINDS = [*(kind for kind in REAL_KINDS if kind != "full"), "restart", "clock"]
-NO_ERROR = "No peer has an internal error, or loops."
 _TRACE_INTERVAL = 0.05
 
 

@@ -29,6 +29,7 @@ from gossamer.peers.state.disk import (
     StoredIdentity,
     WriteBatch,
 )
+from gossamer.peers.system.files import waiting_for_disk
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import Supervisor, when_forked
 
@@ -87,8 +88,6 @@ class DiskWriter:
         self._synced = 0
         self._waiting = 0
         self._is_over = False
-        self.is_closing = False
-        """Whether the event loop waits for the disk, as it does only to close the files."""
         self._wanted = trio.Event()
         self._hurried = trio.Event()
         self._tried = trio.Event()
@@ -169,22 +168,18 @@ class DiskWriter:
                 await self._write_own()
                 await self._write_all(self.journal.view_batches(trio.current_time()))
                 await self.worker.do(self._end_here)
-            self.is_closing = True
             self._sign()
             self._is_over = True
             self._tried.set()
             self.close()
 
+    @waiting_for_disk()
     def close(self) -> None:
         """Close the file, unless a write hangs; may be called twice."""
-        self.is_closing = True
-        try:
-            if not self.worker.is_busy:
-                self._second.close()
-                if self._file is not None:
-                    self._file.close()
-        finally:
-            self.is_closing = False
+        if not self.worker.is_busy:
+            self._second.close()
+            if self._file is not None:
+                self._file.close()
 
     def _end_here(self) -> None:
         with suppress(sqlite3.Error, OSError):  # leases then count from an earlier write
@@ -244,6 +239,7 @@ class DiskWriter:
             self._sign()
             await trio.sleep(SIGN_INTERVAL)
 
+    @waiting_for_disk()
     def _sign(self) -> None:
         try:
             # Without the worker, because this only changes some bytes in the system's cache.

@@ -158,13 +158,9 @@ class WatchedPeerThread(PeerThread[Peer]):
         return self._is_stopping
 
     @property
-    def is_writing(self) -> bool:
-        disk = None if self._peer is None else self._peer._life.disk
-        return disk is not None and disk.is_closing
-
-    @property
     def leave_time(self) -> float:
-        return 0.0 if self._peer is None else self._peer._life.leave_time
+        has_started = self.started.done() and self.started.exception() is None
+        return self.started.result()[0]._life.leave_time if has_started else 0.0
 
     def ping(self) -> bool:
         return self._bridge is None or self._bridge.ping()
@@ -178,11 +174,6 @@ class WatchedPeerThread(PeerThread[Peer]):
         if self._bridge is not None:
             self._bridge.abandon()
         self.ended.set_result(None)
-
-    @property
-    def _peer(self) -> Peer | None:
-        has_started = self.started.done() and self.started.exception() is None
-        return self.started.result()[0] if has_started else None
 
 
 # Ends peers in a process that starts its program a second time and then only waits for it.

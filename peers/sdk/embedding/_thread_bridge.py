@@ -61,6 +61,7 @@ class ThreadBridge:
             except BaseException as error:  # noqa: BLE001
                 _fail(outcome, error)
 
+        self._calls[outcome] = at_end  # first, so that `abandon` cannot miss it
         try:
             self._enter(run)
         except Unavailable:
@@ -69,8 +70,7 @@ class ThreadBridge:
             if at_end is RAISE:
                 raise
             return at_end
-        self._calls[outcome] = at_end
-        try:
+        else:
             return outcome.result()
         finally:
             del self._calls[outcome]
@@ -136,11 +136,11 @@ class ThreadBridge:
 
     def ping(self) -> bool:
         """Ping the loop; return whether it has responded since the last call."""
-        has_responded, self._has_responded = self._has_responded, False
-        if has_responded:
-            self._is_stuck = False  # the response may have come just before `fail_calls`
-            self.post(self._respond)
-        return has_responded
+        if not self._has_responded:
+            return False
+        self._is_stuck = self._has_responded = False
+        self.post(self._respond)
+        return True
 
     def fail_calls(self) -> None:
         """Make calls raise `Unavailable` until the loop responds to the last ping."""
@@ -155,7 +155,7 @@ class ThreadBridge:
             _end(outcome, at_end, self._over())
 
     def _respond(self) -> None:
-        self._has_responded, self._is_stuck = True, False
+        self._has_responded = True
 
     def _refuse_if_stuck(self) -> None:
         if self._is_stuck and not (self._has_responded or self._is_abandoned):

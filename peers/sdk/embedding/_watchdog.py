@@ -6,7 +6,7 @@ seconds, so the time in which the process is suspended does not count.
 - After `MAX_STALL` without a pass of the loop, it logs the stack, and waiting calls raise
   `Unavailable`. If the loop runs again, so do calls.
 - A close is then given up. So is one that takes `MAX_CLEANUP` longer than leaving can.
-- The last writes to the data directory block the loop, and may take `MAX_DISK_WAIT`.
+- A few writes, such as the last ones, block the loop. They may take `MAX_DISK_WAIT`.
 """
 
 import sys
@@ -14,6 +14,7 @@ import threading
 import traceback
 from typing import Protocol
 
+from gossamer.peers.system.files import waits_for_disk
 from gossamer.peers.system.log import logger
 
 # All in seconds.
@@ -29,10 +30,6 @@ class Watched(Protocol):
     @property
     def is_closing(self) -> bool:
         """Whether the program has asked the peer to leave."""
-
-    @property
-    def is_writing(self) -> bool:
-        """Whether its loop waits for the disk."""
 
     @property
     def leave_time(self) -> float:
@@ -59,8 +56,9 @@ class Watchdog:
         self._checker = threading.Thread(
             target=self._run, name=f"gossamer watches {name}", daemon=True
         )
-        # In seconds: since the last pass of the loop, and since the close began.
-        self._silent_for = self._closing_for = 0.0
+        # In seconds: since the last pass of the loop, without and with a wait for the disk,
+        # and since the close began.
+        self._silent_for = self._writing_for = self._closing_for = 0.0
         self._has_reported = False
 
     def start(self) -> None:
@@ -80,11 +78,12 @@ class Watchdog:
     def _check(self) -> None:
         watched = self._watched
         if watched.ping():
-            self._silent_for, self._has_reported = 0.0, False
+            self._silent_for, self._writing_for, self._has_reported = 0.0, 0.0, False
+        elif waits_for_disk(self._thread) and self._writing_for < MAX_DISK_WAIT:
+            self._writing_for += _CHECK_INTERVAL
+            return
         else:
             self._silent_for += _CHECK_INTERVAL
-        if watched.is_writing and self._silent_for < MAX_DISK_WAIT:
-            return
         if watched.is_closing:
             self._closing_for += _CHECK_INTERVAL
         if self._silent_for >= MAX_STALL:

@@ -1,5 +1,6 @@
 """Files that are read and replaced as a whole, also those with secrets."""
 
+from ._disk_waits import waiting_for_disk as waiting_for_disk, waits_for_disk as waits_for_disk
 from ._safe_files import (
     SecretFiles as SecretFiles,
     read_file as read_file,

@@ -25,6 +25,8 @@ from gossamer.gossip import frozen
 from gossamer.peers.inputs import at_home
 from gossamer.peers.model import BadText, ConfigError, parse_toml
 
+from ._disk_waits import waiting_for_disk
+
 _log = logging.getLogger("gossamer")
 
 # A temporary file is named `.NAME.TOKEN.partial`.
@@ -52,6 +54,7 @@ def read_file(path: Path, most: int) -> bytes:
     return data
 
 
+@waiting_for_disk()
 def write_whole(
     path: Path,
     text: str,
@@ -185,6 +188,7 @@ def _lock(descriptor: int, *, wait: bool) -> bool:
     return True
 
 
+@waiting_for_disk()
 def sync_directory(directory: Path) -> None:
     """Make new file names durable, on systems that can."""
     try:

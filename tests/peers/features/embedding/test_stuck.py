@@ -1,6 +1,7 @@
 """A program can exit although its peer's thread is stuck; a slow close is not cut short."""
 
 import asyncio
+import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -121,6 +122,21 @@ def test_close_waits_for_a_slow_disk(released, caplog, monkeypatch, tmp_path):
     peer.close()
     assert closed
     assert "gave up" not in caplog.text
+
+
+def test_a_slow_disk_at_the_start_is_no_stall(released, caplog, monkeypatch, tmp_path):
+    fsync, synced = os.fsync, []
+
+    def sync_slowly(descriptor):
+        with monkeypatch.context() as patch:
+            patch.setattr(_watchdog, "MAX_STALL", STALL)
+            time.sleep(0 if synced else 3 * STALL)
+            synced.append(fsync(descriptor))
+
+    monkeypatch.setattr(os, "fsync", sync_slowly)
+    start_peer(CONFIG.merge(data_dir=tmp_path)).close()
+    assert synced
+    assert "is stuck" not in caplog.text
 
 
 def test_close_waits_for_a_long_drain(released, caplog, monkeypatch):

@@ -10,6 +10,7 @@ import urllib.request
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from functools import partial
+from itertools import combinations
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
@@ -70,6 +71,18 @@ def test_an_instance_that_fails_every_call_is_ejected(peers: Peers, shop: Shop) 
     caller = shop.caller(xds)
     eventually(lambda: "broken" in caller.output.read_text(), LIMIT)
     eventually(lambda: caller.hears("a", "b"), LIMIT)
+
+
+@outside_ci
+@pytest.mark.parametrize("shop", ["grpcio"], indirect=True)
+def test_grpc_keeps_two_of_three_servers_that_find_nothing(peers: Peers, shop: Shop) -> None:
+    xds, names = free_address(), ["empty-1", "empty-2", "empty-3"]
+    register(peers.start("peer", "--xds", xds), *shop.instances(*names))
+    caller, results = shop.caller(xds), [f"failed: NOT_FOUND: {name}" for name in names]
+    eventually(lambda: caller.hears(*results), LIMIT)
+    # All three are ejected at the same moment, as far as the limit allows.
+    eventually(lambda: not caller.hears(*results), LIMIT)
+    eventually(lambda: any(caller.hears(*pair) for pair in combinations(results, 2)), 4)
 
 
 @outside_ci

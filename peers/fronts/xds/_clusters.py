@@ -36,26 +36,37 @@ _THRESHOLDS: Final = {
     "maxRequests": 10_000,
     "retryBudget": {"budgetPercent": {"value": 20.0}, "minRetryConcurrency": 100},
 }
-# An instance that fails gets no calls for a while. gRPC ignores the rules for failures in a row.
-# The success rate is off: one of three instances cannot be 1.9 deviations below the mean.
+# An instance that fails gets no calls for a while.
 _OUTLIERS: Final = {
+    # One of three instances cannot be 1.9 deviations below the mean success rate.
+    "enforcingSuccessRate": 0,
+    "enforcingFailurePercentage": 100,
+    # With 1, gRPC would eject the only instance of a service.
+    "failurePercentageMinimumHosts": 2,
+    "baseEjectionTime": "5s",
+    "maxEjectionTime": "30s",
+}
+_ENVOY_OUTLIERS: Final = {
+    **_OUTLIERS,
     "splitExternalLocalOriginErrors": True,
     "consecutiveLocalOriginFailure": 3,
     "enforcingConsecutive5xx": 0,
-    "enforcingSuccessRate": 0,
     "enforcingLocalOriginSuccessRate": 0,
     "consecutiveGatewayFailure": 5,
     "enforcingConsecutiveGatewayFailure": 100,
-    # High, because gRPC counts every status but OK, such as NOT_FOUND.
     "failurePercentageThreshold": 85,
-    "enforcingFailurePercentage": 100,
     "failurePercentageRequestVolume": 3,
-    # With 1, gRPC would eject the only instance of a service.
-    "failurePercentageMinimumHosts": 2,
     "interval": "2s",
-    "baseEjectionTime": "5s",
-    "maxEjectionTime": "30s",
     "maxEjectionPercent": 50,
+}
+# A last resort, because gRPC counts every status but OK as a failure, even NOT_FOUND (gRFC A50).
+_GRPC_OUTLIERS: Final = {
+    **_OUTLIERS,
+    "failurePercentageThreshold": 99,
+    "failurePercentageRequestVolume": 10,
+    "interval": "5s",
+    # gRPC ejects until it has reached this limit, so 50 would eject two of three servers.
+    "maxEjectionPercent": 33,
 }
 # Linux has TCP_USER_TIMEOUT. Without it, a request to a dead host is sent again for 15 minutes.
 _GIVE_UP: Final = {"level": 6, "name": 18, "intValue": 10_000, "state": "STATE_PREBIND"}
@@ -86,7 +97,7 @@ def cluster_fields(features: frozenset[str]) -> bytes:
         "type": "EDS",
         "edsClusterConfig": {"edsConfig": FROM_STREAM},
         "connectTimeout": "5s",
-        "outlierDetection": _OUTLIERS,
+        "outlierDetection": _ENVOY_OUTLIERS if ENVOY in features else _GRPC_OUTLIERS,
         # Else Envoy uses a dead instance for up to a second if another one has just come.
         "commonLbConfig": {"updateMergeWindow": "0s"},
         "circuitBreakers": {"thresholds": [_THRESHOLDS]},

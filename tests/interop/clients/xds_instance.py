@@ -1,7 +1,8 @@
 """An instance that answers with its name: `xds_instance.py NAME ADDRESS http|grpc`.
 
 It prints its address and port, and serves until it is killed. Each answer takes a while, so that
-calls are always in progress. With the name `broken`, it fails every call.
+calls are always in progress. With the name `broken`, it fails every call; with a name that begins
+with `empty`, it responds to gRPC with `NOT_FOUND`.
 """
 
 import sys
@@ -44,6 +45,8 @@ class Names(grpc.GenericRpcHandler):
 def respond(_: object, context: Any) -> bytes:
     if name == "broken":
         context.abort(grpc.StatusCode.UNAVAILABLE, name)
+    if name.startswith("empty"):
+        context.abort(grpc.StatusCode.NOT_FOUND, answer().decode())
     return answer()
 
 

@@ -29,6 +29,14 @@ async def test_grpc_gets_no_transports(autojump_clock: MockClock) -> None:
     assert "transportSocketMatches" not in await ask(CLUSTER, {"id": "a"}, scheme="https")
 
 
+async def test_grpc_may_never_eject_more_than_half(autojump_clock: MockClock) -> None:
+    """By gRFC A50, it ejects one more server while the ejected share is below the limit."""
+    limit = (await ask(CLUSTER, {"id": "a"}))["outlierDetection"]["maxEjectionPercent"]
+    for servers in range(2, 100):
+        ejected = sum(100 * before / servers < limit for before in range(servers))
+        assert 1 <= ejected <= servers / 2
+
+
 @pytest.mark.parametrize(
     ("metadata", "choice"),
     [

@@ -2,7 +2,7 @@
 
     python -m benchmarks rivals [--against DIR] [--only gossamer kinship]
 
-It takes about five minutes, and prints a table in Markdown. The first run installs kinship and
+It takes about half an hour, and prints a table in Markdown. The first run installs kinship and
 builds memberlist under build/; benchmarks/support/others.py says from where.
 The members log to build/bench/rivals.log.
 
@@ -12,7 +12,8 @@ instance for Gossamer, and in its own metadata for the others.
 
 - change: from the call that publishes until the application of another member has the version.
   Occasional changes are about a second apart; frequent ones come four times a second.
-- killed, silent: from SIGKILL or SIGSTOP until the last member has reacted, over all trials.
+- killed, silent: from SIGKILL or SIGSTOP until the last member has reacted. A cell has the median
+  and the range of 20 faults, since single ones differ by over a second.
   Callers can avoid a member once it is suspect. memberlist tells applications only of removals.
 - start: the CPU time of a process until it has joined, with the interpreter and the imports.
 - idle: the CPU time and the private memory of one member, after the mesh has formed.
@@ -23,7 +24,6 @@ the figures as "over" that timeout.
 
 import math
 import os
-import random
 import signal
 import sys
 import time
@@ -112,10 +112,10 @@ def format_incomplete(trials: Sequence[Delays]) -> str:
 
 
 def format_faults(trials: Sequence[Delays]) -> str:
-    """Return the range of the times until the last member reacted."""
+    """Return the median and the range of the times until the last member reacted."""
     times = [max(with_timeouts(delays)) for delays in trials]
-    ends = dict.fromkeys(format_seconds(end, FAULT_TIMEOUT) for end in (min(times), max(times)))
-    return " to ".join(ends) + format_incomplete(trials)
+    middle, least, most = (format_seconds(of(times), FAULT_TIMEOUT) for of in (median, min, max))
+    return f"{middle} ({least} to {most}){format_incomplete(trials)}"
 
 
 def measure_idle(mesh: Mesh) -> dict[str, str]:
@@ -145,16 +145,18 @@ def measure_changes(mesh: Mesh, kind: str, changes: int, interval: float) -> dic
 def measure_faults(mesh: Mesh, options: Namespace) -> dict[str, str]:
     """Return the rows of killed and silent processes; a new member replaces each victim."""
 
-    def trial(fault: signal.Signals) -> tuple[Delays, Delays]:
+    def trial(fault: signal.Signals, phase: float) -> tuple[Delays, Delays]:
         if len(mesh.members) < options.members:
             mesh.add_member()
         mesh.converge()
-        time.sleep(1 + random.random())  # the join settles; then any phase of the probe period
+        time.sleep(1 + phase)  # the join settles
         return mesh.fail(fault, FAULT_TIMEOUT)
 
+    # Spread evenly over the default probe period of a second.
+    phases = [number / options.faults for number in range(options.faults)]
     rows = {}
     for kind, fault in (("killed", signal.SIGKILL), ("silent", signal.SIGSTOP)):
-        avoided, removed = zip(*(trial(fault) for _ in range(options.faults)), strict=True)
+        avoided, removed = zip(*(trial(fault, phase) for phase in phases), strict=True)
         rows[f"{kind} process: all avoid it"] = format_faults(avoided)
         rows[f"{kind} process: all remove it"] = format_faults(removed)
     return rows
@@ -186,7 +188,7 @@ def main() -> None:
     parser.add_argument(
         "--changes", type=int, default=12, help="occasional; twice as many frequent"
     )
-    parser.add_argument("--faults", type=int, default=2, help="of each kind")
+    parser.add_argument("--faults", type=int, default=20, help="of each kind")
     parser.add_argument("--only", nargs="+", choices=LIBRARIES, default=LIBRARIES)
     parser.add_argument("--against", type=Path, help="another checkout, as one more column")
     options = parser.parse_args()
@@ -204,7 +206,8 @@ def main() -> None:
         say(f"| {row} | {' | '.join(column[row] for column in columns)} |")
     say(
         f"\n{options.members} members; {options.changes} occasional and {2 * options.changes}"
-        f" frequent changes; {options.faults} of each fault. LAN defaults, unencrypted, and:\n"
+        f" frequent changes; the median and range of {options.faults} faults of each kind."
+        " LAN defaults, unencrypted, and:\n"
     )
     for contender in contenders:
         if settings := ", ".join(f"`{name}={value}`" for name, value in contender.settings.items()):

@@ -2,7 +2,7 @@
 
 1. Healthy: verified, and without a mark.
 2. Suspect: its owner is alive, but the failure detector doubts it.
-3. Failing: its owner reports that it serves no request.
+3. Failing: its owner reports that it is broken.
 4. Unverified: its owner is gone.
 
 Within each tier, instances of weight 0 come last. Calls go to the best rank that has an instance;

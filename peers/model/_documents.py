@@ -111,7 +111,7 @@ class InstanceJson(TypedDict):
     suspect: NotRequired[bool]
     """Only for an instance whose owner the failure detector doubts."""
     failing: NotRequired[bool]
-    """Only for an instance whose owner reports that it serves no request."""
+    """Only for an instance whose owner reports that it is broken."""
     failing_reason: NotRequired[str]
     """Only with `failing` or `failing_requests`: its cause."""
     failing_tentative: NotRequired[bool]

@@ -129,7 +129,7 @@ class Instance(Copyable):
     suspect: bool = False
     """Whether the failure detector suspects its owner; it is then chosen only as a last resort."""
     failing: bool = False
-    """Whether its owner reports that it serves no request; callers then prefer other instances."""
+    """Whether its owner reports that it is broken; callers then prefer other instances."""
     failing_reason: str = ""
     """Why it is `failing` or fails requests, such as `no worker has loaded the application`."""
     failing_tentative: bool = False

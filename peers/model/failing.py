@@ -1,25 +1,32 @@
 """The rule that decides when a server is `failing`, without I/O: counts and time in, a mark out.
 
-- Only the absence of success marks a server: ten failed or stuck requests, and no success for 2 s.
-  Bad requests and overload add failures, but remove no successes.
-- Such a mark is a lease of 5 s, since a marked server gets no requests that could show a recovery.
-  A success clears it. Until one comes, three more failures mark it again, for twice as long, up to
-  30 s. A server that fails requests until the end of its lease stays marked without a gap.
-- Good requests may be rare among bad ones. So a mark also needs six times as many failures in a row
-  as a success has recently ended, until ten requests in a row succeed.
-- A server whose workers are all stuck for 2 s may never see ten requests, and needs none.
-- A server that has lost its workers is marked until one has loaded.
-- A mark is *tentative* if all failed requests came from one caller.
-- A marked server cannot see whether it or its requests are at fault, but the unmarked ones can.
-  After ten failures in a row, they report that *most* requests fail, for 30 s or until ten in a row
-  succeed. They keep their rank, and `inputs/ranking.py` returns traffic to the marked ones.
+The rule judges a *sample*: the requests of the last 2 s, or the last ten if those are more.
+
+1. If 60 % of the sample fails or is stuck, the server reports for 30 s that *most* requests fail.
+   It keeps its rank. If most servers report this, the requests are at fault, and
+   `inputs/ranking.py` returns traffic to the marked ones.
+2. From 80 % on it is marked, unless it works for all callers but the one with the most failures.
+   Without the gap between the thresholds, bad requests would mark a server before its siblings
+   report them.
+3. A mark is a lease, since a marked server gets no requests that could show a recovery. It ends 4 s
+   after the last such failure. If the mark returns within 30 s, the lease doubles, up to 30 s.
+4. Requests that still come 10 s after a first mark show that the fault is shared. The servers will
+   recover one by one, and each is needed at once, so for the next 30 s the lease does not double.
+5. A sample without a failure ends the mark, and 4 s later the report. Until then, siblings that
+   recover a little later keep their traffic.
+6. A mark is *tentative* until a whole sample fails, for more than one caller.
+
+In rules 2 and 5, it takes ten requests in 8 s to show that a server works; a monitor sends fewer.
+
+A server whose workers are all stuck for 2 s may never see ten requests. It is marked without them,
+until one succeeds. A server that has lost its workers is marked until one has loaded.
 """
 
-from collections import deque
-from collections.abc import Iterable
-from itertools import repeat
+from collections import Counter, deque
+from collections.abc import Iterable, Sequence
+from itertools import takewhile
 from math import inf
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from gossamer.peers.inputs import read_duration
 
@@ -27,8 +34,8 @@ from ._documents import FailingRequests
 from ._errors import BadInput
 from ._validation import check_reason, check_seconds, clean_output
 
-FIRST_LEASE = 5.0
-"""The seconds for which a first mark lasts."""
+DEFAULT_EXPIRES = 5.0
+"""The seconds for which a mark lasts if its author does not say."""
 MAX_LEASE = 30.0
 STUCK_AFTER = 1.0
 """The seconds for which a request must have waited to count as stuck."""
@@ -36,16 +43,18 @@ COUNT_INTERVAL = 0.2
 """The seconds between two updates of the rule."""
 _MAX_EXPIRES = 3600.0
 
-_FAILURES = 10
-_FAILURES_AFTER_MARK = 3
-_SUCCESSES_TO_RESET = 10
-_STREAK_FACTOR = 6
-# Each success shrinks the longest recent streak of failures by this factor.
-_STREAK_DECAY = 0.9
-# Both in seconds.
-_SILENCE = 2.0
-# Older failures do not count, so that the rare errors of an idle server never add up to a mark.
-_FAILURE_WINDOW = 30.0
+# The shares of failures in rules 1 and 2.
+_MOST, _NEARLY_ALL = 0.6, 0.8
+_MIN_SAMPLE = 10
+_MAX_HISTORY = 4096
+
+# All in seconds. The first lease leaves callers a second to return within 5 s of a recovery.
+_FIRST_LEASE = 4.0
+_SAMPLE_SPAN = 2.0
+# Older requests do not count, so that the rare errors of an idle server never add up to a mark.
+_MAX_AGE = 120.0
+_MAX_AGE_OF_PROOF = 8.0
+_SHARED_AFTER = 10.0
 
 
 class Mark(NamedTuple):
@@ -65,8 +74,9 @@ class Mark(NamedTuple):
 
 NO_WORKER = Mark("no worker has loaded the application")
 MOST_FAIL = Mark("most of its requests fail", requests="most")
-_FAILED = "its requests fail, and none succeeds"
-_STUCK = "its requests are stuck, and none succeeds"
+_FAILED = "its requests fail, and few or none succeed"
+_STUCK = "its requests are stuck, and few or none succeed"
+_BLOCKED = "its requests are stuck, and none succeeds"
 
 
 def read_mark(
@@ -75,7 +85,7 @@ def read_mark(
     """Return the mark that a user has set, and its seconds; raises `BadInput`."""
     if type(tentative) is not bool:
         raise BadInput("tentative", "tentative must be true or false")
-    duration = FIRST_LEASE if expires is None else read_duration(expires)
+    duration = DEFAULT_EXPIRES if expires is None else read_duration(expires)
     seconds = check_seconds("expires", duration, 0.001, _MAX_EXPIRES) / 1000
     text = clean_output(check_reason(reason) or "its application says so")
     return Mark(text, tentative, read_failing_requests(requests)), seconds
@@ -89,108 +99,160 @@ def read_failing_requests(value: object) -> FailingRequests | None:
     raise BadInput("requests", 'requests must be "most" or "all"')
 
 
+Result = Literal["succeeded", "failed", "stuck", "broke"]
+"""A request succeeds when its response begins; it `broke` if that response has failed since."""
+
+
+class Outcome(NamedTuple):
+    """What has happened to a request."""
+
+    caller: str
+    result: Result
+
+
 class Counts(NamedTuple):
     """What a server or one of its workers has seen since its last counts."""
 
-    succeeded: int = 0
-    failed: int = 0
-    stuck: int = 0
-    """The requests that have become stuck; each counts once."""
-    callers: frozenset[str] = frozenset()
-    """Some of the callers whose requests failed or are stuck; two are enough."""
+    outcomes: tuple[Outcome, ...] = ()
+    """The oldest first; at high rates, only some."""
     is_blocked: bool = False
     """Whether stuck requests keep it from accepting others."""
+
+    @property
+    def has_success(self) -> bool:
+        """Whether a request has succeeded."""
+        return any(outcome.result == "succeeded" for outcome in self.outcomes)
 
 
 def add_counts(workers: Iterable[Counts]) -> Counts:
     """Return the counts of a server; it is blocked if all of its workers are."""
     parts = list(workers)
     return Counts(
-        succeeded=sum(part.succeeded for part in parts),
-        failed=sum(part.failed for part in parts),
-        stuck=sum(part.stuck for part in parts),
-        callers=frozenset[str]().union(*(part.callers for part in parts)),
+        tuple(outcome for part in parts for outcome in part.outcomes),
         is_blocked=bool(parts) and all(part.is_blocked for part in parts),
     )
+
+
+class _History:
+    """The latest outcomes, with their times."""
+
+    def __init__(self) -> None:
+        self._entries = deque[tuple[float, Outcome]](maxlen=_MAX_HISTORY)
+
+    def add(self, now: float, outcome: Outcome) -> None:
+        if outcome.result == "broke":
+            self._drop_latest_success()
+        entries = self._entries
+        entries.append((now, outcome))
+        while len(entries) > _MIN_SAMPLE and now - entries[0][0] >= _MAX_AGE_OF_PROOF:
+            entries.popleft()
+
+    def _drop_latest_success(self) -> None:
+        # The request's own success may have left the sample; that of a newer one then stands in.
+        # Otherwise a server whose long streams all break would fail only half of its sample.
+        for position, (_, outcome) in enumerate(reversed(self._entries)):
+            if not _is_failure(outcome):
+                del self._entries[-1 - position]
+                return
+
+    def sample(self, now: float, max_age: float, without: str | None = None) -> list[Outcome]:
+        """Return a sample without one caller, the latest first; it may be too small to judge."""
+        sample: list[Outcome] = []
+        for time, outcome in reversed(self._entries):
+            if now - time >= (max_age if len(sample) < _MIN_SAMPLE else _SAMPLE_SPAN):
+                break
+            if outcome.caller != without:
+                sample.append(outcome)
+        return sample
+
+
+def _is_failure(outcome: Outcome) -> bool:
+    return outcome.result != "succeeded"
+
+
+def _failure_share(sample: Sequence[Outcome]) -> float:
+    return sum(map(_is_failure, sample)) / len(sample)
 
 
 class FailingRule:
     """The state of the rule for one server. Call `update` several times a second."""
 
     def __init__(self) -> None:
-        self._mark: Mark | None = None
-        self._expires_at = -inf
-        # The last lease since the last success; 0 if there was none.
-        self._lease = 0.0
-        # The failures since the last success, and the most that a recent success has ended.
-        self._streak = 0
-        self._harmless_streak = 0.0
-        self._successes_in_a_row = 0
-        # Since the last success: the start of the silence, and the latest failures.
-        self._silent_since = inf
-        self._failed_at = deque[float](maxlen=_FAILURES)
-        self._callers: set[str] = set()
-        self._reason = _STUCK
-        self._blocked_since = inf
+        self._history = _History()
+        # The present or last mark.
+        self._mark = Mark(_FAILED)
+        self._marked_until = -inf
+        self._lease = _FIRST_LEASE
+        # For rule 4.
+        self._looks_shared_at, self._doubles_from = inf, -inf
         self._most_fail_until = -inf
+        self._blocked_since = inf
 
     def update(self, now: float, counts: Counts, *, has_worker: bool = True) -> Mark | None:
         """Take the counts since the last call, and return the mark that the server has now."""
         if not has_worker:
             return NO_WORKER
-        if counts.failed or counts.stuck:
-            self._successes_in_a_row = 0
-        if counts.succeeded:
-            self._note_success(now, counts)
-        else:
-            self._note_failures(now, counts)
-        self._blocked_since = min(now, self._blocked_since) if counts.is_blocked else inf
-        if now >= self._expires_at:
-            self._mark = self._next_mark(now)
-        if self._mark is not None and self._mark.tentative and len(self._callers) > 1:
-            self._mark = self._mark._replace(tentative=False)
-        # A server that has had no success since its last mark is no witness for the others.
-        return MOST_FAIL if now < self._most_fail_until and not self._lease else self._mark
+        for outcome in counts.outcomes:
+            self._history.add(now, outcome)
+        if any(map(_is_failure, counts.outcomes)):
+            self._judge_failures(now)
+        elif now < self._most_fail_until and self._has_recovered(now):
+            self._marked_until = -inf
+            self._most_fail_until = min(now + _FIRST_LEASE, self._most_fail_until)
+        self._judge_workers(now, counts)
+        if now < self._marked_until:
+            return self._mark
+        return MOST_FAIL if now < self._most_fail_until else None
 
-    def _note_success(self, now: float, counts: Counts) -> None:
-        failures = counts.failed + counts.stuck
-        earlier = self._harmless_streak * _STREAK_DECAY**counts.succeeded
-        self._harmless_streak = max(earlier, self._streak + failures / counts.succeeded)
-        self._streak = 0
-        if not failures:
-            self._successes_in_a_row += counts.succeeded
-        if self._successes_in_a_row >= _SUCCESSES_TO_RESET:
-            self._harmless_streak, self._most_fail_until = 0.0, -inf
-        self._silent_since, self._expires_at, self._lease = now, -inf, 0.0
-        self._failed_at.clear()
-        self._callers.clear()
-
-    def _note_failures(self, now: float, counts: Counts) -> None:
-        failures = counts.failed + counts.stuck
-        if failures or counts.is_blocked:
-            self._silent_since = min(now, self._silent_since)
-            self._reason = _FAILED if counts.failed >= max(counts.stuck, 1) else _STUCK
-        if not failures:
+    def _judge_failures(self, now: float) -> None:
+        sample = self._history.sample(now, _MAX_AGE)
+        if len(sample) < _MIN_SAMPLE or (share := _failure_share(sample)) < _MOST:
             return
-        self._streak += failures
-        if self._streak >= _FAILURES:
-            self._most_fail_until = now + _FAILURE_WINDOW
-        self._failed_at.extend(repeat(now, min(failures, _FAILURES)))
-        if len(self._callers) < 2:
-            self._callers |= counts.callers
+        self._most_fail_until = now + MAX_LEASE
+        failures = list(filter(_is_failure, sample))
+        if share == 1 or (share >= _NEARLY_ALL and not self._serves_others(now, failures)):
+            stuck = sum(failure.result == "stuck" for failure in failures)
+            self._extend_mark(now, _STUCK if 2 * stuck > len(failures) else _FAILED)
+        if share == 1:
+            self._confirm_mark(failures)
 
-    def _next_mark(self, now: float) -> Mark | None:
-        # Requests that were in flight when the last mark began say nothing new.
-        window = _FAILURE_WINDOW if self._mark is None else _SILENCE
-        while self._failed_at and self._failed_at[0] < now - window:
-            self._failed_at.popleft()
-        needed = _FAILURES_AFTER_MARK if self._lease else _FAILURES
-        is_silent = now - self._silent_since >= _SILENCE
-        is_blocked = now - self._blocked_since >= _SILENCE
-        is_unusual = self._streak >= _STREAK_FACTOR * self._harmless_streak
-        if not (is_silent and (is_blocked or (is_unusual and len(self._failed_at) >= needed))):
-            return None
-        self._lease = min(2 * self._lease, MAX_LEASE) or FIRST_LEASE
-        self._expires_at = now + self._lease
-        self._failed_at.clear()
-        return self._mark or Mark(self._reason, tentative=len(self._callers) < 2, requests="all")
+    def _serves_others(self, now: float, failures: list[Outcome]) -> bool:
+        """Return whether the server works for all but the caller with the most failures."""
+        ((worst, _),) = Counter(failure.caller for failure in failures).most_common(1)
+        others = self._history.sample(now, _MAX_AGE_OF_PROOF, without=worst)
+        return len(others) >= _MIN_SAMPLE and _failure_share(others) < _NEARLY_ALL
+
+    def _has_recovered(self, now: float) -> bool:
+        sample = self._history.sample(now, _MAX_AGE_OF_PROOF)
+        return len(sample) >= _MIN_SAMPLE and not _failure_share(sample)
+
+    def _judge_workers(self, now: float, counts: Counts) -> None:
+        has_success = counts.has_success
+        if has_success and self._mark.reason == _BLOCKED:
+            self._marked_until = -inf
+        is_blocked = counts.is_blocked and not has_success
+        self._blocked_since = min(now, self._blocked_since) if is_blocked else inf
+        if now - self._blocked_since >= _SAMPLE_SPAN:
+            self._extend_mark(now, _BLOCKED)
+            self._confirm_mark(takewhile(_is_failure, self._history.sample(now, _MAX_AGE)))
+
+    def _extend_mark(self, now: float, reason: str) -> None:
+        if now >= self._marked_until:
+            self._begin_mark(now, reason)
+        elif now >= self._looks_shared_at:
+            self._doubles_from = now + MAX_LEASE
+        self._marked_until = now + self._lease
+
+    def _begin_mark(self, now: float, reason: str) -> None:
+        self._mark = Mark(reason, tentative=True, requests="all")
+        if now >= self._marked_until + MAX_LEASE:
+            self._lease, self._looks_shared_at = _FIRST_LEASE, now + _SHARED_AFTER
+            return
+        # Only a first mark: rare bad requests would otherwise keep a short lease flapping.
+        self._looks_shared_at = inf
+        if now >= self._doubles_from:
+            self._lease = min(2 * self._lease, MAX_LEASE)
+
+    def _confirm_mark(self, failures: Iterable[Outcome]) -> None:
+        if len({failure.caller for failure in failures}) > 1:
+            self._mark = self._mark._replace(tentative=False)

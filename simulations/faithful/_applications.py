@@ -6,12 +6,12 @@ from dataclasses import dataclass, field
 from gossamer.peers.model import GossamerError
 from gossamer.peers.model.failing import (
     COUNT_INTERVAL,
-    FIRST_LEASE,
+    DEFAULT_EXPIRES,
     STUCK_AFTER,
     Counts,
     FailingRule,
     Mark,
-    add_counts,
+    Outcome,
 )
 
 from ._tcp_call import Result, Server
@@ -23,8 +23,10 @@ from ._world import World
 class _Helper:
     provider: Provider
     rule: FailingRule = field(default_factory=FailingRule)
-    counts: list[Counts] = field(default_factory=list)
+    outcomes: list[Outcome] = field(default_factory=list)
     mark: Mark | None = None
+    is_running: bool = False
+    """Whether it has a timer, which it needs only from its first failure on."""
 
 
 class Applications:
@@ -32,7 +34,7 @@ class Applications:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        # By id; a helper matters only from its first failure on.
+        # By id.
         self._helpers: dict[str, _Helper] = {}
 
     def state_of(self, provider: Provider) -> Server:
@@ -48,7 +50,7 @@ class Applications:
         world = self._world
         is_hanging = provider.helper and world.truth.hanging[provider.subject]
         if is_hanging and world.connects(caller, provider.place):
-            stuck = Counts(stuck=1, callers=frozenset({str(caller)}))
+            stuck = Outcome(str(caller), "stuck")
             world.mesh.clock.call_at(world.now + STUCK_AFTER, self._add, (provider, stuck))
 
     def count(self, provider: Provider, caller: int, result: Result) -> bool:
@@ -57,19 +59,21 @@ class Applications:
             return False
         succeeded = not self._world.truth.erring[provider.subject]
         if provider.helper:
-            failure = Counts(failed=1, callers=frozenset({str(caller)}))
-            self._add((provider, Counts(succeeded=1) if succeeded else failure))
+            self._add((provider, Outcome(str(caller), "succeeded" if succeeded else "failed")))
         return succeeded
 
-    def _add(self, counted: tuple[Provider, Counts]) -> None:
-        provider, counts = counted
-        helper = self._helpers.get(provider.id)
-        if helper is None:
-            if counts.succeeded:
-                return
+    def _add(self, counted: tuple[Provider, Outcome]) -> None:
+        provider, outcome = counted
+        helper, now = self._helpers.get(provider.id), self._world.now
+        if helper is None or not (helper.is_running or helper.provider is provider):
             helper = self._helpers[provider.id] = _Helper(provider)
-            self._world.mesh.clock.call_at(self._world.now, self._update, helper)
-        helper.counts.append(counts)
+        if not helper.is_running:
+            if outcome.result == "succeeded":
+                helper.rule.update(now, Counts((outcome,)))
+                return
+            helper.is_running = True
+            self._world.mesh.clock.call_at(now, self._update, helper)
+        helper.outcomes.append(outcome)
 
     def _update(self, helper: _Helper) -> None:
         world, provider = self._world, helper.provider
@@ -77,14 +81,15 @@ class Applications:
             del self._helpers[provider.id]
             return
         world.mesh.clock.call_at(world.now + COUNT_INTERVAL, self._update, helper)
-        before, helper.mark = helper.mark, helper.rule.update(world.now, add_counts(helper.counts))
-        helper.counts.clear()
+        counts = Counts(tuple(helper.outcomes))
+        before, helper.mark = helper.mark, helper.rule.update(world.now, counts)
+        helper.outcomes.clear()
         peer = provider.renewed_at
         if (before or helper.mark) and world.active[peer] and world.connects(provider.place, peer):
             with suppress(GossamerError):  # the peer has lost the instance, or is full
                 world.act(
                     peer,
                     lambda registry, now: registry.set_failing(
-                        *provider.subject, helper.mark, FIRST_LEASE, now=now
+                        *provider.subject, helper.mark, DEFAULT_EXPIRES, now=now
                     ),
                 )

@@ -165,7 +165,7 @@ class NamedService:
     """The peers that get the heartbeats if the instance's own one does not respond, in order;
     None for any that does."""
     helper: bool = False
-    """Whether a server helper marks an instance as `failing` while it serves nothing."""
+    """Whether a server helper marks an instance as `failing` while its requests fail."""
 
     @property
     def sites(self) -> frozenset[str]:

@@ -302,7 +302,7 @@ def _failing_services(services: Sequence[ServiceSummary]) -> Iterator[Problem]:
         if len(group) > 1:
             title = f"{len(group):,} services have failing instances"
         level: Level = "warning" if count_serving(first) else "critical"
-        cause = f"The owner of an instance of {first.name} reports that it serves no request."
+        cause = f"The owner of an instance of {first.name} reports that it is broken."
         yield Problem(level, "failing", title, cause, None, (), names, next(iter(first.failing)))
 
 

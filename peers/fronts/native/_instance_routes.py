@@ -268,7 +268,7 @@ class StatusJson(StatusFields, total=False):
 
 
 class FailingJson(TypedDict, total=False):
-    """The mark of an instance that serves no request."""
+    """The mark of an instance whose application is broken."""
 
     reason: str | None
     expires: Annotated[float | None, "The seconds until it expires; 5 by default."]

@@ -41,8 +41,8 @@ def register(
     The instance becomes `UP` when this port accepts connections. On SIGTERM or SIGINT, it is
     drained before the server stops, for at most `grace` seconds.
     The port then stays open for `linger` seconds, by default up to 3, for callers that cache.
-    Unless `mark_failing` is false, the instance is `failing` while it has no worker, or requests
-    fail and none succeeds. `is_failure` takes a status, and by default is true from 500. Requests
+    Unless `mark_failing` is false, the instance is `failing` while it has no worker, or nearly
+    all its requests fail. `is_failure` takes a status, and by default is true from 500. Requests
     whose path begins with one of `ignore_paths` do not count.
     The peer is `gossamer.contrib.django.peer`, in every worker. In a view, it is also
     `request.META["gossamer.peer"]`, or `request.scope["gossamer.peer"]` with ASGI.

@@ -23,7 +23,7 @@ from .desired_state import Decisions, Spec
 from .masters import Master, Process
 
 # Raise it when messages change: after an upgrade and a reload, new workers meet an old keeper.
-_VERSION = 5
+_VERSION = 6
 _MESSAGE_LIMIT = 128 * 1024
 
 # The keeper takes these settings from the workers. The others are for one peer only, as `data_dir`.

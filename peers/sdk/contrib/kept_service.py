@@ -227,7 +227,7 @@ class KeptService:
             with self._changed:
                 total = add_counts((worker.counts, value))
                 worker.counts = total._replace(is_blocked=value.is_blocked)
-                worker.has_responded |= bool(value.succeeded)
+                worker.has_responded |= value.has_success
         elif kind == "pong":
             worker.owes_pong = False
         elif kind == "signalled":

@@ -6,8 +6,11 @@ Only a response that shows a working application is a success. A broken one stil
 refuses requests with 4xx, and may respond after its caller has gone; none of these counts.
 
 A request has succeeded or failed as soon as its response begins, so a stream is never stuck.
-Before that, a server cannot tell a long poll from a handler that hangs. So a request is **stuck**
-only if it has waited for a second, does not look like a long poll, and either
+If the application raises before the body is complete, the response **broke**, which undoes that
+success. An error that follows the caller's hang-up is no failure.
+
+Before the response, a server cannot tell a long poll from a handler that hangs. So a request is
+**stuck** only if it has waited for a second, does not look like a long poll, and either
 
 - its route has succeeded before, and never took half as long, or
 - its route has no success yet, and its caller has given up.
@@ -18,23 +21,24 @@ import re
 import socket
 import sys
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Iterator, MutableMapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, MutableMapping, Sized
 from contextlib import suppress
-from math import inf
-from typing import TYPE_CHECKING, Any
+from math import ceil, inf
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from gossamer.gossip import BoundedMap
-from gossamer.peers.model.failing import STUCK_AFTER, Counts
+from gossamer.peers.model.failing import STUCK_AFTER, Counts, Outcome, Result
 
 from .options import HelperOptions
 
 if TYPE_CHECKING:
     from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
+_T = TypeVar("_T")
 AsgiApplication = Callable[[Any, Any, Any], Awaitable[None]]
 
-# The rule needs no exact numbers, so each count has at most this many of the latest responses.
-_SAMPLE = 32
+# The rule needs shares, not exact numbers, so it gets about this many outcomes at a time.
+_MAX_OUTCOMES = 64
 _MAX_ROUTES = 512
 # In seconds.
 _SLOWEST_KEPT = 600.0
@@ -52,15 +56,30 @@ _LONG_POLL = re.compile(
     r"(^|[^a-z]|long)(poll(ing)?|wait|watch|subscribe|timeout)([^a-z]|$)", re.IGNORECASE
 )
 _IDENTIFIER = re.compile(r"[^/]*\d[^/]*")
+_BODY_MESSAGES = "http.response.body", "http.response.pathsend", "http.response.zerocopysend"
 
 
 class _Request:
     """A request, with its ASGI scope and `receive`, or its WSGI environment and None."""
 
-    __slots__ = ("fields", "receive", "status")
+    __slots__ = ("fields", "is_settled", "receive", "status")
 
-    def __init__(self, fields: MutableMapping[str, Any], receive: object) -> None:
+    def __init__(self, fields: MutableMapping[str, Any], receive: Any) -> None:
         self.fields, self.receive, self.status = fields, receive, 0
+        self.is_settled = False
+        """Whether it can no longer fail: it has failed, is complete, or has lost its caller."""
+
+    async def receive_watched(self) -> Any:
+        """Return the next ASGI message, and note a hang-up."""
+        message = await self.receive()
+        if message["type"] == "http.disconnect":
+            self.is_settled = True
+        return message
+
+    @property
+    def disconnected(self) -> bool:
+        """Uvicorn's flag, which a second helper's counter finds here through `receive_watched`."""
+        return getattr(getattr(self.receive, "__self__", None), "disconnected", None) is True
 
     def _read(self, in_scope: str, in_environment: str) -> Any:
         return self.fields.get(in_environment if self.receive is None else in_scope) or ""
@@ -103,13 +122,56 @@ class _Request:
     def is_abandoned(self) -> bool:
         """Whether its caller has disconnected; only uvicorn, Gunicorn and Werkzeug show that."""
         if self.receive is not None:
-            return getattr(getattr(self.receive, "__self__", None), "disconnected", None) is True
+            return self.disconnected
         connection = self.fields.get("gunicorn.socket") or self.fields.get("werkzeug.socket")
         if connection is not None and sys.platform == "linux":
             with suppress(OSError):
                 state: int = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0]
                 return state != _TCP_ESTABLISHED
         return False
+
+
+class _WatchedBody:
+    """The body of a WSGI response; the server notices a hang-up outside of the iteration."""
+
+    __slots__ = ("_body", "_chunks", "_on_error", "_request")
+
+    def __init__(
+        self, body: Iterable[bytes], request: _Request, on_error: Callable[[_Request], None]
+    ) -> None:
+        self._body, self._request, self._on_error = body, request, on_error
+        self._chunks: Iterator[bytes] | None = None
+
+    def __iter__(self) -> Iterator[bytes]:
+        return self
+
+    def __next__(self) -> bytes:
+        try:
+            if self._chunks is None:
+                self._chunks = iter(self._body)
+            return next(self._chunks)
+        except StopIteration:
+            raise
+        except Exception:
+            self._on_error(self._request)
+            raise
+
+    def __getattr__(self, name: str) -> Any:
+        """Return `close`, or what else a middleware expects of the framework's response."""
+        return getattr(self._body, name)
+
+
+def _can_break(body: Iterable[bytes], environ: "WSGIEnvironment") -> bool:
+    """Return whether a body runs the application's code; servers must recognise the other kinds."""
+    file_wrapper = environ.get("wsgi.file_wrapper")
+    if isinstance(file_wrapper, type) and isinstance(body, file_wrapper):
+        return False
+    # The file wrapper of uWSGI is a function that returns the file.
+    return not (isinstance(body, Sized) or hasattr(body, "fileno"))
+
+
+def _is_refusal(status: int) -> bool:
+    return 400 <= status < 500
 
 
 class _Wait:
@@ -122,6 +184,10 @@ class _Wait:
         self.is_stuck = self.is_abandoned = False
 
 
+def _latest(items: list[_T], share: float) -> list[_T]:
+    return items[len(items) - ceil(share * len(items)) :]
+
+
 class ResponseCounter:
     """Wraps an application; one thread calls `take`."""
 
@@ -130,8 +196,9 @@ class ResponseCounter:
         """How many requests a WSGI server runs at once in this process, if it has several."""
         self._options = options
         self._waiting: set[_Request] = set()
-        self._succeeded = deque[_Request](maxlen=_SAMPLE)
-        self._failed = deque[_Request](maxlen=_SAMPLE)
+        # The latest results since the last `take`, and how many there were in all.
+        self._results = deque[tuple[_Request, Result]](maxlen=_MAX_OUTCOMES)
+        self._result_count = 0
         self._waits: dict[_Request, _Wait] = {}
         # For each route that has succeeded: its longest time, and until when that counts.
         self._slowest = BoundedMap[str, tuple[float, float]](_MAX_ROUTES)
@@ -153,14 +220,19 @@ class ResponseCounter:
             async def send_counted(message: Any) -> None:
                 if not request.status and message["type"] == "http.response.start":
                     respond(request, message["status"])
-                await send(message)
+                try:
+                    await send(message)
+                except Exception:  # servers differ in how they report a hang-up
+                    request.is_settled = True
+                    raise
+                if message["type"] in _BODY_MESSAGES and not message.get("more_body"):
+                    request.is_settled = True
 
             waiting.add(request)
             try:
-                await application(scope, receive, send_counted)
+                await application(scope, request.receive_watched, send_counted)
             except Exception:
-                if not request.status:
-                    respond(request, 500)
+                self._note_error(request)
                 raise
             finally:
                 waiting.discard(request)
@@ -176,28 +248,48 @@ class ResponseCounter:
 
             def start_counted(status: str, *args: Any, **kwargs: Any) -> Any:
                 write = start_response(status, *args, **kwargs)
-                if not request.status:
+                if request.status:  # WSGI allows a second call only after an exception
+                    self._note_error(request)
+                else:
                     respond(request, int(status[:3]))
                 return write
 
             waiting.add(request)
             try:
-                return application(environ, start_counted)
+                body = application(environ, start_counted)
             except Exception:
-                if not request.status:
-                    respond(request, 500)
+                self._note_error(request)
                 raise
             finally:
                 waiting.discard(request)
+            if _can_break(body, environ):
+                return _WatchedBody(body, request, self._note_error)
+            return body
 
         return counted if self._options.mark_failing else application
 
     def _respond(self, request: _Request, status: int) -> None:
         request.status = status
         if status in self._options.failure_statuses:
-            self._failed.append(request)
-        elif not 400 <= status < 500:
-            self._succeeded.append(request)
+            self._fail(request, "failed")
+        elif not _is_refusal(status):
+            self._add(request, "succeeded")
+
+    def _note_error(self, request: _Request) -> None:
+        """Count an exception of the application."""
+        if not request.status:
+            self._respond(request, 500)
+        elif not request.is_abandoned:
+            self._fail(request, "failed" if _is_refusal(request.status) else "broke")
+
+    def _fail(self, request: _Request, result: Result) -> None:
+        if not request.is_settled:
+            request.is_settled = True
+            self._add(request, result)
+
+    def _add(self, request: _Request, result: Result) -> None:
+        self._results.append((request, result))
+        self._result_count += 1
 
     def watch_loop(self) -> None:
         """Notice when a handler blocks the running asyncio loop, if there is one."""
@@ -208,27 +300,27 @@ class ResponseCounter:
 
     def take(self, now: float) -> Counts:
         """Return the counts since the last call."""
-        succeeded = [
-            request for request in self._drain(self._succeeded) if not self._is_too_late(request)
-        ]
-        failed = list(self._drain(self._failed))
+        count, self._result_count = self._result_count, 0
+        results = [self._results.popleft() for _ in range(len(self._results))]
+        count = max(count, len(results))
+        results = [pair for pair in results if self._counts(*pair)]
         self._follow_waits(now)
-        for route in {request.route for request in succeeded}:
+        for route in {request.route for request, result in results if result == "succeeded"}:
             self._note_duration(route, 0.0, now)
-        new_stuck = [request for request, wait in self._waits.items() if self._sticks(wait, now)]
-        callers = {request.caller for request in (*failed, *new_stuck[:_SAMPLE])}
-        return Counts(
-            succeeded=len(succeeded),
-            failed=len(failed),
-            stuck=len(new_stuck),
-            callers=frozenset(sorted(callers)[:2]),
-            is_blocked=self._is_blocked(),
-        )
+        stuck = [request for request, wait in self._waits.items() if self._sticks(wait, now)]
+        # Both kinds are thinned alike, so that their shares stay true at any rate.
+        total = max(count + len(stuck), _MAX_OUTCOMES)
+        results = _latest(results, max(count, _MAX_OUTCOMES) / total)
+        results += [(request, "stuck") for request in _latest(stuck, _MAX_OUTCOMES / total)]
+        outcomes = tuple(Outcome(request.caller, result) for request, result in results)
+        return Counts(outcomes, self._is_blocked())
 
-    def _drain(self, responses: deque[_Request]) -> Iterator[_Request]:
-        for _ in range(len(responses)):
-            if not self._is_ignored(request := responses.popleft()):
-                yield request
+    def _counts(self, request: _Request, result: Result) -> bool:
+        wait = self._waits.get(request)
+        if wait is not None and wait.is_stuck:
+            # It has counted as a failure already; only a response that arrives is news.
+            return result != "failed" and not wait.is_abandoned
+        return not self._is_ignored(request)
 
     def _is_ignored(self, request: _Request) -> bool:
         path = request.path
@@ -238,10 +330,6 @@ class ResponseCounter:
         return request.method == "OPTIONS" or bool(
             _PROBE_AGENTS.match(request.header("user-agent"))
         )
-
-    def _is_too_late(self, request: _Request) -> bool:
-        wait = self._waits.get(request)
-        return wait is not None and wait.is_stuck and wait.is_abandoned
 
     def _follow_waits(self, now: float) -> None:
         before, self._waits = self._waits, {}

@@ -1,31 +1,24 @@
-"""The rule of the mark `failing`: alone, and with callers that follow it, on a virtual clock."""
+"""The rule of the mark `failing`, for one server."""
 
-from collections import Counter
-from collections.abc import Sequence
-from contextlib import ExitStack
-from dataclasses import dataclass, replace
 from itertools import groupby
-from math import ceil
-from random import Random
 
 import pytest
-from real.needed import sampled
 
-from gossamer.balance import Balancer
-from gossamer.peers.inputs.ranking import keep_serving, tier_of
-from gossamer.peers.model import Lookup
 from gossamer.peers.model.failing import (
-    MAX_LEASE,
     MOST_FAIL,
     NO_WORKER,
     Counts,
     FailingRule,
+    Outcome,
     add_counts,
 )
-from gossamer.testing import make_instance
 
 TICK = 0.25
-ONE, TWO = frozenset("a"), frozenset("ab")
+
+
+def counts(caller="a", is_blocked=False, **results):
+    outcomes = (Outcome(caller, result) for result, count in results.items() for _ in range(count))
+    return Counts(tuple(outcomes), is_blocked)
 
 
 def marked_periods(counts_at, seconds):
@@ -38,189 +31,103 @@ def marked_periods(counts_at, seconds):
     return [(run[0][0] * TICK, len(run) * TICK) for run in runs if run[0][1]]
 
 
-def test_the_lease_doubles_while_nothing_succeeds():
-    periods = marked_periods(lambda _, mark: Counts(failed=0 if mark else 3), 98.25)
-    assert periods == [(2, 5), (7.25, 10), (17.5, 20), (37.75, 30), (68, 30)]
+@pytest.mark.parametrize("monitor_interval", [1000, 5, 1])
+def test_the_lease_doubles_while_the_fault_lasts(monitor_interval):
+    def counts_at(now, mark):
+        monitor = counts("monitor", succeeded=now % monitor_interval == 0.5)
+        return add_counts([monitor, counts(failed=0 if mark else 50)])
+
+    periods = marked_periods(counts_at, 89)
+    assert periods == [(0, 4), (4.25, 8), (12.5, 16), (28.75, 30), (59, 30)]
 
 
-def test_a_server_that_keeps_its_requests_stays_marked_until_one_succeeds():
-    periods = marked_periods(lambda now, _: Counts(succeeded=now >= 50, failed=1), 60)
-    assert periods == [(2.25, 47.75)]
+@pytest.mark.parametrize(
+    ("succeeded", "expected"), [(0, "all"), (2, "all"), (3, "most"), (4, "most"), (5, None)]
+)
+@pytest.mark.parametrize("scale", [1, 50])
+def test_the_share_of_failures_decides(succeeded, expected, scale):
+    rule, results = FailingRule(), counts(succeeded=succeeded, failed=10 - succeeded)
+    marks = [rule.update(tick * TICK, add_counts([results] * scale)) for tick in range(20)]
+    assert {mark and mark.requests for mark in marks} == {expected}
 
 
-def test_rare_good_requests_among_bad_ones_cause_only_one_mark():
-    periods = marked_periods(lambda now, _: Counts(succeeded=now % 4 == 3, failed=5), 600)
-    assert periods == [(2, 1)]
+def test_a_server_that_keeps_its_requests_stays_marked_until_a_sample_succeeds():
+    periods = marked_periods(lambda now, _: counts(succeeded=3 * (now >= 50), failed=now < 50), 60)
+    assert periods == [(2.25, 49.5)]
+
+
+def test_the_lease_stays_short_for_a_while_after_a_shared_fault():
+    periods = marked_periods(lambda now, mark: counts(failed=10 * (now < 20 or not mark)), 62)
+    assert [length for _, length in periods] == [23.75, *[4] * 7, 8]
 
 
 def test_a_server_that_has_recovered_is_marked_as_fast_as_before():
     def counts_at(now, _):
-        return Counts(succeeded=3) if 20 <= now < 22 else Counts(failed=3)
+        return counts(failed=3) if now % 20 >= 10 else counts(succeeded=3)
 
-    assert [start for start, _ in marked_periods(counts_at, 30)] == [2, 23.75]
+    assert [start for start, _ in marked_periods(counts_at, 40)] == [11.5, 31.5]
 
 
 def test_rare_errors_of_an_idle_server_cause_no_mark():
-    assert not marked_periods(lambda now, _: Counts(failed=now % 5 == 0), 600)
+    assert not marked_periods(lambda now, _: counts(failed=now % 15 == 0), 600)
+
+
+def test_one_callers_bad_requests_do_not_mark_a_server_that_serves_others():
+    requests = add_counts([counts("bad", failed=30), counts("good", succeeded=1)])
+    assert not marked_periods(
+        lambda now, _: requests if now > 5 else counts("good", succeeded=1), 30
+    )
+
+
+def test_the_earlier_successes_of_others_do_not_hide_a_fault():
+    def counts_at(now, _):
+        return counts("gateway", failed=3) if now >= 10 else counts("job", succeeded=3)
+
+    assert marked_periods(counts_at, 15)[0][0] == 11.75
+
+
+@pytest.mark.parametrize("duration", [0, 1, 10])
+def test_streams_that_all_break_mark_a_server_however_long_they_last(duration):
+    periods = marked_periods(lambda now, _: counts(succeeded=2, broke=2 * (now >= duration)), 20)
+    assert duration < periods[0][0] <= duration + 2
+
+
+def test_streams_of_which_half_break_do_not():
+    assert not marked_periods(lambda *_: counts(succeeded=2, broke=1), 20)
 
 
 def test_a_server_is_blocked_only_if_all_its_workers_are():
-    blocked = Counts(stuck=1, is_blocked=True)
-    assert not marked_periods(lambda now, _: add_counts([blocked, Counts()]), 2.25)
-    assert marked_periods(lambda now, _: blocked._replace(stuck=now == 0), 10) == [(2, 8)]
-    assert marked_periods(lambda *_: Counts(is_blocked=True), 10) == [(2, 8)]
+    blocked = counts(is_blocked=True)
+    assert not marked_periods(lambda *_: add_counts([blocked, Counts()]), 10)
+    assert marked_periods(lambda now, _: counts(stuck=now == 0, is_blocked=True), 10) == [(2, 8)]
+    assert marked_periods(lambda *_: blocked, 10) == [(2, 8)]
 
 
-def test_a_second_caller_confirms_a_mark():
+def test_one_success_shows_that_a_server_is_not_blocked():
+    periods = marked_periods(lambda now, _: counts(succeeded=now % 5 == 4, is_blocked=True), 10)
+    assert periods == [(2, 2), (6.25, 2.75)]
+
+
+def test_a_whole_sample_of_two_callers_confirms_a_mark():
     rule = FailingRule()
-    assert rule.update(0, Counts(failed=20, callers=ONE)) == MOST_FAIL
-    assert rule.update(2, Counts()).tentative
-    assert not rule.update(3, Counts(failed=1, callers=TWO)).tentative
-    assert rule.update(60, Counts(succeeded=1), has_worker=False) == NO_WORKER
+    assert rule.update(0, counts(succeeded=1, failed=20)).tentative
+    assert rule.update(1, counts("b", failed=1)).tentative
+    assert rule.update(2, counts(failed=20)).tentative is False
+    assert FailingRule().update(0, counts(failed=20)).tentative
+    assert rule.update(60, counts(succeeded=1), has_worker=False) == NO_WORKER
 
 
-def test_most_requests_fail_until_ten_succeed_or_the_streaks_end():
-    for later, seconds in (Counts(succeeded=2), 2), (Counts(succeeded=5, failed=1), 31):
-        rule = FailingRule()
-        assert rule.update(0, Counts(failed=9)) is None
-        for now in range(60):
-            assert rule.update(now, Counts(failed=12)) == MOST_FAIL
-            assert rule.update(now + 0.5, Counts(succeeded=1)) == MOST_FAIL
-        marks = [rule.update(60 + tick * TICK, later) for tick in range(int(seconds / TICK))]
-        assert (marks[0], marks[-1]) == (MOST_FAIL, None)
+def test_a_second_caller_confirms_the_mark_of_a_blocked_server():
+    rule = FailingRule()
+    rule.update(0, counts(stuck=1, is_blocked=True))
+    assert rule.update(2, counts(is_blocked=True)).tentative
+    assert rule.update(3, counts("b", stuck=1, is_blocked=True)).tentative is False
 
 
-@dataclass(frozen=True)
-class Scenario:
-    instances: int
-    good_rate: float
-    """The calls per second that should succeed."""
-    load: float = 0.63
-    """The share of the total capacity that all calls need."""
-    bad_rate: float = 0.0
-    bad_callers: Sequence[int] = (0,)
-    is_sticky: bool = False
-    """Whether bad callers ignore the registry, and stay with the first instance."""
-    cut_paths: int = 0
-    """How many instances the first caller cannot reach."""
-    broken: int = 0
-    seconds: int = 60
-
-
-CALLERS = 8
-SCENARIOS = {
-    "bad requests": lambda rng, size: Scenario(
-        size, 8 * size, bad_rate=rng.choice([2, 8, 16]) * size,
-        bad_callers=range(rng.randint(1, 3)), is_sticky=rng.random() < 0.3,
-    ),
-    "bad network": lambda rng, size: Scenario(size, 8 * size, cut_paths=rng.randint(1, size)),
-    "idle": lambda rng, size: Scenario(
-        size, rng.choice([0, 0.05, 0.3, 1]), bad_rate=rng.choice([0.5, 5, 15]),
-        is_sticky=rng.random() < 0.3, seconds=400,
-    ),
-    "idle, by DNS": lambda rng, size: Scenario(
-        size, rng.choice([0.05, 0.3, 1, 3]), bad_rate=rng.choice([2, 8, 8]) * size,
-        bad_callers=rng.choice([[1], [1], [1, 3], [0, 1]]), seconds=300,
-    ),
-    "overload": lambda rng, size: Scenario(size, 16 * size, load=rng.choice([1.1, 1.5, 3])),
-}  # fmt: skip
-
-
-class World:
-    """Servers and callers; the even callers learn. Without marks, they eject after five errors."""
-
-    def __init__(self, scenario, seed, *, has_marks):
-        self.scenario, self.has_marks, self.now = scenario, has_marks, 0.0
-        self.arrivals, self.choices = Random(seed), Random(-seed - 1)
-        self.instances = [make_instance(id=str(n), port=n + 1) for n in range(scenario.instances)]
-        self.listing = Lookup("orders", self.instances)
-        self.rules = [FailingRule() for _ in self.instances]
-        options = {"clock": lambda: self.now, "eject_after": None if has_marks else 5}
-        self.balancers = {
-            caller: Balancer(self, "orders", rng=Random(seed + caller), **options)
-            for caller in range(0, CALLERS, 2)
-        }
-        rate = max(scenario.good_rate + scenario.bad_rate, 8 * scenario.instances)
-        self.capacity = rate / scenario.load / scenario.instances
-        self.tokens = [self.capacity] * scenario.instances
-        self.good_calls = Counter()
-        self.changes = [[] for _ in self.instances]
-        self.writes = Counter()
-        while self.now < scenario.seconds:
-            self._tick()
-
-    def lookup(self, _):
-        return self.listing
-
-    def _callers(self, rate, choices):
-        count = int(rate * TICK + self.arrivals.random())
-        return self.arrivals.choices(choices, k=count)
-
-    def _tick(self):
-        scenario, counts = self.scenario, [[] for _ in self.instances]
-        self.tokens = [min(self.capacity, left + self.capacity * TICK) for left in self.tokens]
-        calls = [(caller, True) for caller in self._callers(scenario.good_rate, range(CALLERS))]
-        calls += [(x, False) for x in self._callers(scenario.bad_rate, scenario.bad_callers)]
-        self.arrivals.shuffle(calls)
-        with ExitStack() as in_flight:
-            for caller, is_good in calls:
-                self._call(caller, is_good, counts, in_flight)
-            self.now += TICK
-        if self.has_marks:
-            self._mark(counts)
-
-    def _call(self, caller, is_good, counts, in_flight):
-        call = None
-        if self.scenario.is_sticky and not is_good:
-            instance = self.instances[0]
-        elif caller in self.balancers:
-            instance = in_flight.enter_context(call := self.balancers[caller].call())
-        else:
-            instance = self.choices.choice(keep_serving(self.listing, lambda instance: instance))
-        number, succeeds = int(instance.id), False
-        if caller > 0 or number >= self.scenario.cut_paths:
-            has_capacity = self.tokens[number] >= 1
-            self.tokens[number] -= has_capacity
-            succeeds = is_good and has_capacity and number >= self.scenario.broken
-            counts[number].append(Counts(succeeds, not succeeds, callers=frozenset([str(caller)])))
-        if call is not None and not succeeds:
-            call.fail()
-        self.good_calls[succeeds] += is_good
-
-    def _mark(self, counts):
-        for number, rule in enumerate(self.rules):
-            mark, before = rule.update(self.now, add_counts(counts[number])), self.instances[number]
-            failing, requests = (mark.is_failing, mark.requests) if mark else (False, None)
-            after = replace(before, failing=failing, failing_requests=requests)
-            if after != before:
-                self.instances[number] = after
-                self.listing = Lookup("orders", sorted(self.instances, key=tier_of))
-                self.writes[number] += 1
-            if after.failing != before.failing:
-                self.changes[number].append(self.now)
-
-
-@pytest.mark.parametrize("instances", [2, 3])
-def test_marks_save_the_calls_to_a_broken_instance(instances):
-    scenario = Scenario(instances, 30, load=0.4, broken=1, seconds=30)
-    before, after = (World(scenario, 0, has_marks=marks).good_calls for marks in (False, True))
-    assert after[False] < 0.06 * after.total() < 0.15 * before.total() < before[False]
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", sampled(range(25), in_ci=range(4)))
-@pytest.mark.parametrize("kind", SCENARIOS)
-def test_marks_and_ejections_do_no_harm(kind, seed):
-    rng = Random(f"{kind} {seed}")
-    scenario = SCENARIOS[kind](rng, rng.randint(2, 6))
-    before, after = (World(scenario, seed, has_marks=marks) for marks in (False, True))
-    # The two runs choose at random, so equal rules differ a little.
-    noise = 2 * before.good_calls[False] ** 0.5
-    assert after.good_calls[False] <= before.good_calls[False] + noise, scenario
-    if not kind.startswith("idle"):
-        assert not any(after.changes), scenario
-    assert max(after.writes.values(), default=0) <= scenario.seconds / 15, scenario
-    # A server that gets only bad requests looks broken, and is tried again after each lease.
-    half = scenario.seconds / 2
-    for changes in after.changes:
-        assert sum(moment > half for moment in changes[::2]) <= ceil(half / MAX_LEASE), scenario
+@pytest.mark.parametrize(("failed", "seconds"), [(0, 6), (1, 30)])
+def test_most_requests_fail_until_shortly_after_a_sample_succeeds(failed, seconds):
+    rule = FailingRule()
+    assert rule.update(0, counts(succeeded=3, failed=7)) == MOST_FAIL
+    later = counts(succeeded=5, failed=failed)
+    marks = [rule.update(tick * TICK, later) for tick in range(1, 160)]
+    assert (marks.index(None) + 1) * TICK == seconds

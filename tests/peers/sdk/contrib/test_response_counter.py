@@ -1,11 +1,15 @@
 """Which requests count as successful, failed or stuck."""
 
 import asyncio
+import io
+from collections import Counter
+from contextlib import suppress
+from wsgiref.util import FileWrapper
 
 import pytest
 
 from gossamer import BadInput
-from gossamer.peers.model.failing import Counts
+from gossamer.peers.model.failing import Counts, Outcome
 from gossamer.peers.sdk.contrib.options import read_options
 from gossamer.peers.sdk.contrib.response_counter import ResponseCounter
 
@@ -13,6 +17,10 @@ from gossamer.peers.sdk.contrib.response_counter import ResponseCounter
 def make_counter(**given):
     usual = {"linger": None, "mark_failing": True, "is_failure": None, "ignore_paths": ()}
     return ResponseCounter(read_options(10, **usual | given))
+
+
+def results(counter, now=0):
+    return [outcome.result for outcome in counter.take(now).outcomes]
 
 
 class Pause:
@@ -53,31 +61,31 @@ class Call:
 @pytest.mark.parametrize(
     ("status", "target", "headers", "options", "expected"),
     [
-        (200, "/", {}, {}, (1, 0)),
-        (302, "/", {}, {}, (1, 0)),
-        (404, "/", {}, {}, (0, 0)),
-        (500, "/", {}, {}, (0, 1)),
-        (200, "/", {"user_agent": "gossamer"}, {}, (0, 0)),
-        (200, "/", {"user_agent": "kube-probe/1.30"}, {}, (0, 0)),
-        (200, "/healthz", {}, {}, (0, 0)),
-        (200, "/health/db", {}, {}, (0, 0)),
-        (200, "/api/v1/health/", {}, {}, (0, 0)),
-        (200, "/-/ready", {}, {}, (0, 0)),
-        (200, "/shop/health/42", {}, {}, (1, 0)),
-        (200, "/healthy-food", {}, {}, (1, 0)),
-        (500, "/admin/x", {}, {"ignore_paths": "/admin"}, (0, 0)),
-        (429, "/", {}, {"is_failure": lambda status: status == 429}, (0, 1)),
-        (500, "/", {}, {"mark_failing": False}, (0, 0)),
+        (200, "/", {}, {}, ["succeeded"]),
+        (302, "/", {}, {}, ["succeeded"]),
+        (404, "/", {}, {}, []),
+        (500, "/", {}, {}, ["failed"]),
+        (200, "/", {"user_agent": "gossamer"}, {}, []),
+        (200, "/", {"user_agent": "kube-probe/1.30"}, {}, []),
+        (200, "/healthz", {}, {}, []),
+        (200, "/health/db", {}, {}, []),
+        (200, "/api/v1/health/", {}, {}, []),
+        (200, "/-/ready", {}, {}, []),
+        (200, "/shop/health/42", {}, {}, ["succeeded"]),
+        (200, "/healthy-food", {}, {}, ["succeeded"]),
+        (500, "/admin/x", {}, {"ignore_paths": "/admin"}, []),
+        (429, "/", {}, {"is_failure": lambda status: status == 429}, ["failed"]),
+        (500, "/", {}, {"mark_failing": False}, []),
     ],
 )
 def test_responses_of_asgi_and_wsgi_count_alike(status, target, headers, options, expected):
     counter = make_counter(**options)
     Call(counter, target, **headers).respond(status)
-    assert counter.take(0)[:2] == expected
+    assert results(counter) == expected
     environ = {f"HTTP_{name.upper()}": text for name, text in headers.items()}
     application = counter.wrap_wsgi(lambda _, start: start(f"{status} X", []))
     application({"PATH_INFO": target, **environ}, lambda *_: None)
-    assert counter.take(1)[:2] == expected
+    assert results(counter) == expected
 
 
 def test_a_preflight_is_no_success():
@@ -92,11 +100,91 @@ def test_an_exception_is_a_failure_of_the_caller_behind_the_gateway():
     environ = {"REMOTE_ADDR": "10.0.0.9", "HTTP_X_FORWARDED_FOR": "10.1.0.1, 10.0.0.8"}
     with pytest.raises(ZeroDivisionError):
         counter.wrap_wsgi(lambda *_: 1 / 0)(environ, None)
-    assert counter.take(0) == Counts(failed=1, callers={"10.1.0.1"})
+    assert counter.take(0) == Counts((Outcome("10.1.0.1", "failed"),))
+
+
+START, CHUNK, END = (
+    {"type": "http.response.start", "status": 200},
+    {"type": "http.response.body", "more_body": True},
+    {"type": "http.response.body"},
+)
+
+
+@pytest.mark.parametrize(
+    ("steps", "expected"),
+    [
+        ([START], ["succeeded", "broke"]),
+        ([START, CHUNK], ["succeeded", "broke"]),
+        ([START | {"status": 404}, CHUNK], ["failed"]),
+        ([START | {"status": 500}, CHUNK], ["failed"]),
+        pytest.param([START, CHUNK, END], ["succeeded"], id="a background task"),
+        pytest.param([START, CHUNK, "refused"], ["succeeded"], id="send raises"),
+        pytest.param([START, CHUNK, "receive"], ["succeeded"], id="a hang-up in the body"),
+        pytest.param(["receive", START | {"status": 500}, END], [], id="a cancelled upload"),
+    ],
+)
+async def test_an_exception_fails_an_asgi_response_that_a_caller_still_awaits(steps, expected):
+    async def application(_, receive, send):
+        for step in steps:
+            await (receive() if step == "receive" else send(step if step != "refused" else gone))
+        raise ZeroDivisionError
+
+    async def receive():
+        return {"type": "http.disconnect"}
+
+    async def send(message):
+        if message is gone:
+            raise BrokenPipeError
+
+    counter, gone = make_counter(), dict(CHUNK)
+    with pytest.raises((ZeroDivisionError, BrokenPipeError)):
+        await counter.wrap_asgi(application)({"type": "http"}, receive, send)
+    assert results(counter) == expected
+
+
+@pytest.mark.parametrize(
+    ("chunks", "chunks_read", "expected"),
+    [(0, 9, ["failed"]), (2, 9, ["succeeded", "broke"]), (2, 1, ["succeeded"])],
+)
+def test_an_exception_fails_a_wsgi_body_but_a_hang_up_does_not(chunks, chunks_read, expected):
+    def application(_, start_response):
+        try:
+            if chunks:
+                start_response("200 OK", [])
+            yield from [b"x"] * chunks
+            raise ZeroDivisionError
+        finally:
+            ended.append(True)
+
+    counter, ended = make_counter(), []
+    body = counter.wrap_wsgi(application)({}, lambda *_: None)
+    with suppress(ZeroDivisionError):
+        list(zip(range(chunks_read), body, strict=False))
+    body.close()
+    assert (results(counter), ended) == (expected, [True])
+
+
+@pytest.mark.parametrize("body", [[b"x"], FileWrapper(io.BytesIO()), io.BytesIO()])
+def test_servers_still_recognise_lists_and_files(body):
+    application = make_counter().wrap_wsgi(lambda *_: body)
+    assert application({"wsgi.file_wrapper": FileWrapper}, None) is body
+
+
+def test_shares_stay_true_at_high_rates():
+    counter = make_counter()
+    Call(counter, "/").respond(200)
+    waiting = [Call(counter, "/") for _ in range(200)]
+    counter.take(0)
+    for number in range(600):
+        Call(counter, "/").respond(200 if number % 3 else 500)
+    assert Counter(results(counter, 1)) == {"succeeded": 32, "failed": 16, "stuck": 16}
+    # A request fails once.
+    waiting[0].respond(500)
+    assert results(counter, 2) == []
 
 
 def stuck_until(counter, start, end):
-    return sum(counter.take(second).stuck for second in range(start, end))
+    return sum(results(counter, second).count("stuck") for second in range(start, end))
 
 
 def test_a_request_is_stuck_once_if_its_route_is_usually_quick():
@@ -142,7 +230,7 @@ def test_a_stuck_request_succeeds_only_if_its_caller_still_waits(has_gone):
     call.disconnected = has_gone
     assert stuck_until(counter, 0, 3) == 1
     call.respond(200)
-    assert counter.take(3).succeeded == (not has_gone)
+    assert results(counter, 3) == ([] if has_gone else ["succeeded"])
 
 
 def test_a_handler_that_blocks_the_loop_blocks_the_worker():

@@ -1,0 +1,108 @@
+"""The share of good calls that fail without the mark `failing`, with 0.14.0, and now.
+
+    python -m benchmarks marks [--seeds 5] [--only TEXT]
+
+The worlds run on a virtual clock, with the real rule, ranking and balancer; it needs the git
+history. A world has eight callers and eight good calls a second for each instance, and counts
+60 s from the fault, or 30 s from the first recovery. Marks reach the callers after 0.5 s.
+The last column has the most changes of one instance's record in one run.
+"""
+
+import logging
+from dataclasses import replace
+from math import inf
+from typing import Any
+
+from campaigns.mark_worlds import BY_DNS, BY_NAME, FIRST_WITH_MARKS, Release, Scenario, World
+from releases.versions import importable_version
+
+from benchmarks.support.options import argument_parser
+from benchmarks.support.report import say
+
+
+def broken(count: int, instances: int, **fields: Any) -> Scenario:
+    """Return a world in which some instances break for good."""
+    return replace(Scenario(instances, 8 * instances, 0.4, broken_until=[inf] * count), **fields)
+
+
+def shared_outage(stagger: float, load: float) -> Scenario:
+    """Return a world in which four instances fail for 40 s, and then recover one by one."""
+    ends = [50 + stagger * number for number in range(4)]
+    return Scenario(4, 32, load, broken_until=ends, counted_from=50, seconds=80)
+
+
+def bad_requests(rate: float, **fields: Any) -> Scenario:
+    """Return a world of three instances, in which one caller also sends cheap bad requests."""
+    return replace(Scenario(3, 24, 0.8, bad_rate=rate, bad_cost=0), **fields)
+
+
+WORLDS = {
+    "1 of 3 is broken": broken(1, 3),
+    "1 of 2 is broken": broken(1, 2),
+    "3 of 10 are broken": broken(3, 10),
+    "2 of 3 are broken": broken(2, 3),
+    "8 of 10 are broken": broken(8, 10),
+    "1 of 3; a tenth of its requests works": broken(1, 3, working_share=0.1),
+    "1 of 3; 30 % of its requests work": broken(1, 3, working_share=0.3),
+    "1 of 2; 30 % work, load 0.9": broken(1, 2, working_share=0.3, load=0.9),
+    "1 of 3; a monitor succeeds every 5 s": broken(1, 3, monitor_interval=5),
+    "1 of 3; a monitor succeeds every second": broken(1, 3, monitor_interval=1),
+    "the same, with all callers at one address": broken(
+        1, 3, monitor_interval=1, shares_address=True
+    ),
+    "1 of 3; 0.6 calls a second for each": broken(1, 3, good_rate=1.8),
+    "1 of 3; marks arrive after 6 s": broken(1, 3, delay=6),
+    "1 of 3; a quarter of all requests is bad": broken(1, 3, bad_rate=8),
+    "1 of 3; 40 % of all requests are bad": broken(1, 3, bad_rate=16),
+    "1 of 3; 60 % of all requests are bad": broken(1, 3, bad_rate=36),
+    "shared outage, recoveries 2 s apart, load 0.4": shared_outage(2, 0.4),
+    "shared outage, recoveries 0.7 s apart, load 0.8": shared_outage(0.7, 0.8),
+    "shared outage, recoveries 5 s apart, load 0.8": shared_outage(5, 0.8),
+    "overload, load 1.5": Scenario(3, 48, 1.5),
+    "two thirds of all requests are bad, load 0.8": bad_requests(48),
+    "the same, from the callers' address": bad_requests(48, shares_address=True),
+    "85 % are bad, from the callers' address": bad_requests(136, shares_address=True),
+    "bad requests pinned to one instance, load 0.8": bad_requests(48, is_pinned=True),
+    "pinned, from the callers' address": bad_requests(48, is_pinned=True, shares_address=True),
+    "pinned, from two callers": bad_requests(96, is_pinned=True, bad_callers=(0, 1)),
+    "pinned, and they overload it": bad_requests(48, is_pinned=True, bad_cost=1),
+}
+
+
+def failed_percent(runs: list[World]) -> str:
+    """Return the share of the good calls that have failed."""
+    calls = sum(run.good_calls.total() for run in runs)
+    return f"{100 * sum(run.failed for run in runs) / calls:.1f}"
+
+
+def main() -> None:
+    """Print the table."""
+    parser = argument_parser(__doc__)
+    parser.add_argument("--seeds", type=int, default=5)
+    parser.add_argument("--only", default="", help="the worlds whose name contains this text")
+    options = parser.parse_args()
+    logging.disable()  # each ejection is a warning
+    now, earlier = Release(), Release(importable_version(FIRST_WITH_MARKS))
+
+    def compare(scenario: Scenario) -> list[list[World]]:
+        return [
+            [World(scenario, seed, release, has_marks=has_marks) for seed in range(options.seeds)]
+            for release, has_marks in ((now, False), (earlier, True), (now, True))
+        ]
+
+    say("Failed good calls, in %: without marks / 0.14.0 / now\n")
+    say("| world | DNS, gateways | by name | writes |\n|---|---|---|---|")
+    for name, scenario in WORLDS.items():
+        if options.only not in name:
+            continue
+        by_dns, by_name = (compare(replace(scenario, balancing=kind)) for kind in (BY_DNS, BY_NAME))
+        writes = [
+            max(max(run.writes.values(), default=0) for run in (*dns_runs, *named_runs))
+            for dns_runs, named_runs in zip(by_dns, by_name, strict=True)
+        ]
+        cells = map(failed_percent, by_dns), map(failed_percent, by_name), map(str, writes)
+        say(f"| {name} | {' | '.join(' / '.join(cell) for cell in cells)} |")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,124 @@
+"""What the mark `failing` does to callers, in generated worlds with limited capacity."""
+
+from dataclasses import replace
+from math import ceil, inf
+from random import Random
+
+import pytest
+from campaigns.mark_worlds import BY_DNS, BY_NAME, FIRST_WITH_MARKS, MIXED, Release, Scenario, World
+from real.needed import sampled
+from releases.versions import importable_version
+
+from gossamer.peers.model.failing import MAX_LEASE
+
+pytestmark = pytest.mark.long
+
+NOW = Release()
+
+
+def shared_outage(rng, size):
+    stagger = rng.choice([0, 0.7, 2, 5])
+    ends = [30 + stagger * number for number in range(size)]
+    rng.shuffle(ends)
+    return Scenario(
+        size, 8 * size, rng.choice([0.4, 0.8]), rng.choice([BY_DNS, BY_NAME, MIXED]),
+        broken_until=ends, counted_from=30,
+    )  # fmt: skip
+
+
+# Worlds in which all instances are equally good, so that no mark can help.
+HEALTHY = {
+    "bad requests": lambda rng, size: Scenario(
+        size, 8 * size, bad_rate=rng.choice([2, 8, 16]) * size,
+        bad_callers=range(rng.randint(1, 3)), is_pinned=rng.random() < 0.3,
+    ),
+    "pinned bad requests": lambda rng, size: Scenario(
+        size, 8 * size, rng.choice([0.5, 0.8]), bad_rate=rng.choice([8, 40, 100]),
+        bad_cost=rng.randint(0, 1), is_pinned=True,
+    ),
+    "bad network": lambda rng, size: Scenario(size, 8 * size, cut_paths=rng.randint(1, size)),
+    "idle": lambda rng, size: Scenario(
+        size, rng.choice([0, 0.05, 0.3, 1]), bad_rate=rng.choice([0.5, 5, 15]),
+        is_pinned=rng.random() < 0.3, seconds=400,
+    ),
+    "idle, by DNS": lambda rng, size: Scenario(
+        size, rng.choice([0.05, 0.3, 1, 3]), bad_rate=rng.choice([2, 8, 8]) * size,
+        bad_callers=rng.choice([[1], [1], [1, 3], [0, 1]]), seconds=300,
+    ),
+    "overload": lambda rng, size: Scenario(size, 16 * size, load=rng.choice([1.1, 1.5, 3])),
+}  # fmt: skip
+BROKEN = {
+    "shared outage": shared_outage,
+    # The others can carry the load; the benchmark `marks` has a world in which they cannot.
+    "a route that works": lambda rng, size: Scenario(
+        size, 8 * size, min(rng.choice([0.4, 0.8]), 1 - 1 / size), broken_until=[inf],
+        working_share=rng.choice([0, 0.1, 0.3]), monitor_interval=rng.choice([0, 1, 5]),
+        shares_address=rng.random() < 0.5,
+    ),
+}  # fmt: skip
+SCENARIOS = HEALTHY | BROKEN
+
+
+def generate(kind, seed):
+    rng = Random(f"{kind} {seed}")
+    return SCENARIOS[kind](rng, rng.randint(2, 6))
+
+
+def assert_no_worse(world, baseline):
+    # The two runs choose at random, so equal rules differ a little.
+    noise = 2 * baseline.failed**0.5
+    assert world.failed <= baseline.failed + noise, world.scenario
+
+
+@pytest.mark.parametrize("seed", sampled(range(25), in_ci=range(3)))
+@pytest.mark.parametrize("kind", HEALTHY)
+def test_marks_and_ejections_do_no_harm(kind, seed):
+    scenario = generate(kind, seed)
+    world = World(scenario, seed, NOW)
+    assert_no_worse(world, World(scenario, seed, NOW, has_marks=False, eject_after=5))
+    assert max(world.writes.values(), default=0) <= scenario.seconds / 15, scenario
+    # A server that gets only bad requests looks broken, and is tried again after each lease.
+    half = scenario.seconds / 2
+    for changes in world.changes:
+        assert sum(moment > half for moment in changes[::2]) <= ceil(half / MAX_LEASE), scenario
+
+
+@pytest.mark.parametrize("seed", sampled(range(25), in_ci=range(3)))
+@pytest.mark.parametrize("kind", BROKEN)
+def test_marks_make_no_outage_worse(kind, seed):
+    scenario = generate(kind, seed)
+    world = World(scenario, seed, NOW)
+    assert_no_worse(world, World(scenario, seed, NOW, has_marks=False))
+    assert max(world.writes.values()) <= scenario.seconds / 5, scenario
+
+
+@pytest.mark.processes  # git extracts the earlier version
+@pytest.mark.parametrize("seed", sampled(range(25), in_ci=range(1)))
+@pytest.mark.parametrize("kind", SCENARIOS)
+def test_no_more_calls_fail_than_with_the_first_rule(kind, seed):
+    scenario, earlier = generate(kind, seed), Release(importable_version(FIRST_WITH_MARKS))
+    if kind == "shared outage":
+        # With capacity to spare, that rule's haste to leave the slower instances does pay; the
+        # benchmark `marks` shows by how much.
+        scenario = replace(scenario, load=0.8)
+    assert_no_worse(World(scenario, seed, NOW), World(scenario, seed, earlier))
+
+
+@pytest.mark.parametrize("seed", sampled(range(25), in_ci=range(4)))
+def test_a_mark_ends_within_five_seconds_of_a_recovery_from_a_shared_outage(seed):
+    world = World(generate("shared outage", seed), seed, NOW)
+    for changes, recovered_at in zip(world.changes, world.scenario.broken_until, strict=True):
+        assert len(changes) % 2 == 0
+        assert changes[-1] <= recovered_at + 5, world.scenario
+
+
+@pytest.mark.parametrize("instances", [2, 3])
+@pytest.mark.parametrize(
+    ("fields", "limit"),
+    [({}, 0.06), ({"working_share": 0.1}, 0.06), ({"monitor_interval": 1}, 0.08)],
+)
+def test_marks_save_the_calls_to_a_broken_instance(instances, fields, limit):
+    scenario = replace(Scenario(instances, 30, 0.4, broken_until=[inf], seconds=40), **fields)
+    before, after = (World(scenario, 0, NOW, has_marks=marks) for marks in (False, True))
+    calls = after.good_calls.total()
+    assert after.failed < limit * calls < 0.15 * calls < before.failed

@@ -229,8 +229,11 @@ class ApplicationFault(NamedTuple):
     """For `breakable_app`; `{seconds}` is the length of the fault."""
     signals: str = ""
     """`kill` the workers, or `reload` the server."""
+    is_monitored: bool = False
+    """Whether another host gets `/status` from the broken server every five seconds."""
 
 
+_MONITOR_INTERVAL = 5.0
 _GUNICORN = f"gunicorn --workers 2 --threads 8 --timeout 600 --bind :{PORT} {{app}}:wsgi()"
 _UVICORN = f"uvicorn --workers 2 --host 0.0.0.0 --port {PORT} --factory {{app}}:asgi"
 APPLICATION_FAULTS = {
@@ -239,6 +242,9 @@ APPLICATION_FAULTS = {
     "hung-handler": ApplicationFault(_GUNICORN, "hang"),
     "no-workers": ApplicationFault(_UVICORN, "failing-import 3", "kill"),
     "slow-reload": ApplicationFault(_GUNICORN, "slow-import {seconds}", "reload"),
+    "a-tenth-works": ApplicationFault(_UVICORN, "mostly-500"),
+    "monitor-succeeds": ApplicationFault(_GUNICORN, "500", is_monitored=True),
+    "streams-break": ApplicationFault(_UVICORN, "broken-stream"),
 }
 
 
@@ -279,6 +285,16 @@ class ApplicationSite(GossamerSite):
             for worker in directory.glob("*.worker"):
                 os.kill(int(worker.stem), signal.SIGKILL)
 
+    def wait(self, seconds: float) -> None:
+        """Let the fault last, and play its monitor."""
+        ends_at = time.monotonic() + seconds
+        ask_status = partial(callers.get, f"{self.hosts[VICTIM].address}:{PORT}", "/status")
+        while (left := ends_at - time.monotonic()) > 0:
+            if self._fault.is_monitored:
+                with suppress(TimeoutError):
+                    self.hosts["eu-1"].call(ask_status)
+            time.sleep(min(left, _MONITOR_INTERVAL))
+
     def _run_group(self, host: str, *command: str, name: str = "") -> None:
         """Start a program whose children end with it."""
         self.run(host, "setsid", *command, name=name)
@@ -317,7 +333,7 @@ def measure_application(fault: str, options: argparse.Namespace) -> dict[str, fl
         fault_at = time.monotonic()
         site.break_application(options.seconds)
         log(f"{fault} injected")
-        time.sleep(options.seconds + 2 * callers.TIMEOUT)
+        site.wait(options.seconds + 2 * callers.TIMEOUT)
         calls = [call for call in site.calls() if 0 <= call.started_at - fault_at < options.seconds]
     made = Counter(call.caller for call in calls)
     failed = Counter(call.caller for call in calls if not call.server)

@@ -2,12 +2,15 @@
 
 `wsgi()` and `asgi()` are their factories. The variable `BREAKABLE` has the host's name, its
 directory and a seed. The file `fault` in this directory says how the application behaves.
+`/status` works whatever the fault, as a route that needs no database does.
 """
 
 import json
 import os
 import time
+from collections.abc import Iterator
 from contextlib import suppress
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +20,7 @@ from gossamer import PeerConfig
 
 NAME, _DIRECTORY, _SEED = json.loads(os.environ["BREAKABLE"])
 _HANG = 600.0
+_requests = count(1)
 
 
 def _fault() -> str:
@@ -36,11 +40,20 @@ def _load() -> PeerConfig:
     return PeerConfig(name=NAME, join=[_SEED])
 
 
-def _respond() -> tuple[str, int]:
+def _respond() -> tuple[str | Iterator[str], int]:
     fault = _fault()
     if fault == "hang":
         time.sleep(_HANG)
+    if fault == "broken-stream":
+        return _broken_stream(), 200
+    if fault == "mostly-500":
+        return NAME, 500 if next(_requests) % 10 else 200
     return NAME, int(fault) if fault.isdigit() else 200
+
+
+def _broken_stream() -> Iterator[str]:
+    yield NAME
+    raise RuntimeError("the database is gone")
 
 
 def wsgi() -> Any:
@@ -52,6 +65,7 @@ def wsgi() -> Any:
 
     app = Flask(__name__)
     app.get("/")(_respond)
+    app.get("/status")(lambda: NAME)
     register(app, config, SERVICE, port=PORT)
     return app
 
@@ -60,10 +74,15 @@ def asgi() -> Any:
     """Return a FastAPI application."""
     config = _load()
     from fastapi import FastAPI
-    from fastapi.responses import PlainTextResponse
+    from fastapi.responses import PlainTextResponse, Response, StreamingResponse
 
     from gossamer.contrib.asgi import lifespan
 
+    def respond() -> Response:
+        body, status = _respond()
+        return PlainTextResponse(body, status) if isinstance(body, str) else StreamingResponse(body)
+
     app = FastAPI(lifespan=lifespan(config, SERVICE, port=PORT))
-    app.get("/")(lambda: PlainTextResponse(*_respond()))
+    app.get("/")(respond)
+    app.get("/status")(lambda: NAME)
     return app

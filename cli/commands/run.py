@@ -549,6 +549,7 @@ async def _exit_if_stuck(peer: Peer) -> None:
     import trio
 
     failed_checks = 0
+    stuck: tuple[str, ...] = ()
     while failed_checks < MAX_STUCK_CHECKS:
         await trio.sleep(_STUCK_INTERVAL)
         stuck = peer.condition().stuck

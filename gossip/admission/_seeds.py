@@ -57,6 +57,8 @@ class Resolved(NamedTuple):
     why: str = ""
     """If addresses are missing: the reason, as the end of a sentence that begins with the seed."""
     absence: Absence = Absence.NOBODY
+    is_optional: bool = False
+    """Whether it is only a port to try, so that a refused connection shows that nobody is there."""
 
 
 Given = Mapping[str, Resolved]
@@ -95,6 +97,9 @@ class _SeedState:
     is_self: bool = False
     # Whether the mesh at this address stays separate from this peer's.
     is_apart: bool = False
+    is_optional: bool = False
+    # Whether it is optional, and refused the last connection.
+    is_vacant: bool = False
     # Why the last attempt failed, as the end of a sentence.
     failure: str = ""
 
@@ -165,9 +170,9 @@ class Seeds(Component):
     @property
     def lead_nowhere(self) -> bool:
         """Whether it is known that no seed leads to another peer."""
-        return all(seed.is_self or seed.is_apart for seed in self._seeds.values()) and all(
-            resolved.absence is Absence.NOBODY for resolved in self._given.values()
-        )
+        if any(resolved.absence is not Absence.NOBODY for resolved in self._given.values()):
+            return False
+        return all(seed.is_self or seed.is_apart or seed.is_vacant for seed in self._seeds.values())
 
     @property
     def lead_here(self) -> bool:
@@ -214,7 +219,7 @@ class Seeds(Component):
             for address in found.addresses:
                 seed = before.get(address)
                 if seed is None or (seed.is_apart and text in joined):
-                    seed = _SeedState(address)
+                    seed = _SeedState(address, is_optional=found.is_optional)
                     if text in self._inviting and is_wanted:
                         seed.invitation = _Invitation.AT_START
                 if text in joined and self._table.lives_at(address):
@@ -325,6 +330,14 @@ class Seeds(Component):
         wait = after if after is not None else seed.retry * (0.5 + self._rng.random() / 2)
         seed.retry = min(2 * seed.retry, _RETRY_LAST)
         self._wait(seed, wait, now)
+
+    def note_refusal(self, address: Address, *, is_refused: bool) -> bool:
+        """Note whether an attempt found a seed's port closed; return whether that matters."""
+        seed = self._seeds.get(address)
+        if seed is None or not seed.is_optional:
+            return False
+        seed.is_vacant = is_refused
+        return True
 
     def met_self(self, address: Address, now: float) -> None:
         """Note for the next minute that the peer at an address is this peer itself."""

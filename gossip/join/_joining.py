@@ -17,7 +17,7 @@ The second half of this file handles a refusal by the mesh.
 from collections.abc import Collection
 
 from gossamer.gossip.admission import SEEDS_FIRST, Given, MeshIds, MeshVisits, Seeds
-from gossamer.gossip.context import Component, Context
+from gossamer.gossip.context import REFUSAL, Component, Context
 from gossamer.gossip.membership import LocalMember
 from gossamer.gossip.messages import Denial, Denied, EpochRefused
 from gossamer.gossip.state import (
@@ -183,6 +183,8 @@ class Joining(Component):
         elif exchange.purpose == "join" and reason is not None:
             why = explain(exchange, reason)
             self._seeds.failed(exchange.address, why, exchange.retry_after, now)
+            if self._seeds.note_refusal(exchange.address, is_refused=reason == REFUSAL):
+                self._look_whether_first(now)
             self._forget_if_meant_elsewhere(now)
         self.near_member.exchange_ended(exchange, now)
         self._join_more(now)

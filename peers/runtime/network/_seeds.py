@@ -13,7 +13,7 @@ import trio
 
 from gossamer.gossip import Absence, Address, BoundedMap, Resolved
 from gossamer.peers.model import BadInput, BadText, decode_text, numeric
-from gossamer.peers.runtime.settings import SEED_LIMIT, Seed, SeedKind, parse_seed
+from gossamer.peers.runtime.settings import LOCAL_SEEDS, SEED_LIMIT, Seed, SeedKind, parse_seed
 from gossamer.peers.system.files import read_file
 from gossamer.peers.system.log import Log, logger
 from gossamer.peers.system.process import none_left
@@ -58,7 +58,11 @@ class SeedAddresses:
     @property
     def resolved(self) -> dict[str, Resolved]:
         """The addresses of each seed, by the text that the operator gave."""
-        return {seed.text: found for seed, found in self._found.items()}
+        resolved = {seed.text: found for seed, found in self._found.items()}
+        # Most ports of `PeerConfig.local` are closed, and its first peer must not wait for them.
+        if all(text in resolved for text in LOCAL_SEEDS):
+            resolved |= {text: resolved[text]._replace(is_optional=True) for text in LOCAL_SEEDS}
+        return resolved
 
     @property
     def given(self) -> list[str]:

@@ -17,6 +17,7 @@ from ._exposure import (
 from ._overridden import overridden_values as overridden_values
 from ._ports import (
     FURTHER_PORTS as FURTHER_PORTS,
+    LOCAL_SEEDS as LOCAL_SEEDS,
     DefaultBind as DefaultBind,
     ports_to_try as ports_to_try,
 )

@@ -20,7 +20,7 @@ from gossamer.peers.model import (
 )
 
 from ._checks import SHORT_FORMS, UNNAMED, check_settings
-from ._ports import FURTHER_BIND, DefaultBind, FixedDefaultBind
+from ._ports import FURTHER_BIND, LOCAL_BIND, LOCAL_SEEDS, DefaultBind, FixedDefaultBind
 from ._toml import place_of, read_table, unknown_key
 from ._validation import (
     DefaultName,
@@ -220,6 +220,16 @@ class PeerConfig:
                 if name not in known:
                     raise unknown_key(name, known, "")
             return object.__new__(cls)
+
+    @classmethod
+    def local(cls, **overrides: Any) -> Self:
+        """Return the settings for a mesh of this machine's programs, which may start in any order.
+
+        Each peer takes the first free port from 7940 to 7999 on loopback, and looks for the others
+        at the ports up to 7960; if it finds none, it founds the mesh.
+        `overrides` that are not None win, as in `local(zone="a")`.
+        """
+        return cls(bind=LOCAL_BIND, join=LOCAL_SEEDS, bootstrap_wait=0.5).merge(**overrides)
 
     @classmethod
     def from_toml(cls, path: str | os.PathLike[str], **overrides: Any) -> Self:

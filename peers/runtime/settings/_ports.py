@@ -39,6 +39,11 @@ class FixedDefaultBind(DefaultBind):
 FURTHER_BIND = DefaultBind("0.0.0.0:7941-7960")
 FURTHER_PORTS = parse_bind(FURTHER_BIND)[1]
 
+# For `PeerConfig.local`. Programs take the lowest free ports, so with only a few seeds, those that
+# restart together would find only each other, and found a second mesh beside the running programs.
+LOCAL_BIND = "127.0.0.1:7940-7999"
+LOCAL_SEEDS = tuple(f"127.0.0.1:{port}" for port in range(7940, 7961))
+
 
 def ports_to_try(config: "PeerConfig") -> Iterator[int]:
     """Yield the ports for gossip in the order in which a peer tries them; 0 means any."""

@@ -1,0 +1,62 @@
+"""The programs of one machine form one mesh with `PeerConfig.local`, in any order."""
+
+import random
+
+import pytest
+import trio
+from real.needed import sampled
+from virtual.whole_peers import open_town, until
+
+from gossamer import ConfigError, PeerConfig
+
+
+async def start(town, number, **overrides):
+    config = PeerConfig.local(**overrides)
+    settings = {name: getattr(config, name) for name in ("bind", "join", "bootstrap_wait")}
+    return await town.start(number, ip="127.0.0.1", **settings)
+
+
+async def test_the_first_program_founds_the_mesh_without_a_warning(autojump_clock, caplog):
+    async with open_town() as town:
+        peer = await start(town, 1)
+        await until(lambda: peer.condition().joined, 1)
+        await trio.sleep(30)
+        assert not peer.condition().reasons
+    assert not [record for record in caplog.records if record.levelname == "WARNING"]
+
+
+async def test_other_closed_seeds_on_loopback_found_no_mesh(autojump_clock):
+    async with open_town() as town:
+        peer = await start(town, 1, join=["127.0.0.1:7940", "127.0.0.1:7941"])
+        await trio.sleep(30)
+        assert not peer.condition().joined
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", sampled(range(30), in_ci=range(2)))
+async def test_programs_that_restart_together_find_those_that_still_run(autojump_clock, seed):
+    """With only two seeds, the restarted programs found a second mesh, which stays apart."""
+    rng, running, started = random.Random(seed), [], 0
+
+    def all_are_listed():
+        return all(len(peer.lookup("orders")) == len(running) for peer in running)
+
+    async with open_town(seed) as town:
+        for _ in range(4):
+            for peer in running[: rng.randrange(len(running) + 1)]:
+                rng.choice([peer.abort, peer.request_leave])()
+                await peer.left()
+                running.remove(peer)
+            await trio.sleep(rng.choice([0, 5]))
+            for _ in range(rng.randint(1, 3)):
+                started += 1
+                running.append(await start(town, started))
+                running[-1].register("orders", port=started)
+            await until(all_are_listed, 30)
+
+
+def test_it_keeps_the_default_profile_and_takes_other_settings():
+    config = PeerConfig.local(zone="a", name=None)
+    assert (config.zone, config.profile) == ("a", PeerConfig().profile)
+    with pytest.raises(ConfigError, match="zone"):
+        PeerConfig.local(zones="a")

@@ -1,7 +1,8 @@
 """Iterators over lookups, keys and events, each with the latest state and no backlog."""
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from types import TracebackType
 from typing import Any, Generic, Protocol, Self, TypeVar
 from weakref import WeakSet
@@ -21,11 +22,34 @@ WOKEN_PER_PASS = 32
 class Waker:
     """Wakes waiting tasks in order, a few at a time; each one that runs makes room for the next."""
 
-    __slots__ = ("_due", "_woken")
+    __slots__ = ("_due", "_due_threads", "_threads_woken", "_woken")
 
     def __init__(self) -> None:
         self._due: OrderedDict[_Mailbox, None] = OrderedDict()
         self._woken: set[_Mailbox] = set()
+        self._due_threads = deque[Callable[[], object]]()
+        self._threads_woken = 0
+
+    def wake_thread(self, wake: Callable[[], object]) -> None:
+        """Wake a reader in another thread: at once, or in a later pass if there are many."""
+        if self._threads_woken < WOKEN_PER_PASS:
+            self._threads_woken += 1
+            wake()
+            return
+        # The count is reset only by such a pass, so that most changes need none.
+        if not self._due_threads:
+            trio.lowlevel.current_trio_token().run_sync_soon(self._wake_due_threads)
+        self._due_threads.append(wake)
+
+    def _wake_due_threads(self) -> None:
+        self._threads_woken = min(len(self._due_threads), WOKEN_PER_PASS)
+        for _ in range(self._threads_woken):
+            self._due_threads.popleft()()
+        if self._due_threads:
+            try:
+                trio.lowlevel.current_trio_token().run_sync_soon(self._wake_due_threads)
+            except trio.RunFinishedError:
+                self._wake_due_threads()
 
     def wake(self, mailbox: "_Mailbox") -> None:
         """Wake the task that waits for a mailbox, soon."""
@@ -49,7 +73,7 @@ class Waker:
 class _Mailbox:
     """Names of services that have changed since the watch last read them, each once."""
 
-    __slots__ = ("_alarm", "_is_awaited", "closed", "event", "names")
+    __slots__ = ("_alarm", "_is_awaited", "closed", "event", "names", "threads")
 
     def __init__(self, alarm: Waker) -> None:
         self._alarm = alarm
@@ -58,11 +82,23 @@ class _Mailbox:
         self.names: OrderedDict[str, None] = OrderedDict()
         self.event = trio.Event()
         self.closed = False
+        # Each wakes a reader in another thread; whoever removes one calls it.
+        self.threads: set[Callable[[], object]] = set()
 
     def put(self, name: str) -> None:
         self.names[name] = None
         if self._is_awaited:
             self._alarm.wake(self)
+        if self.threads:
+            for wake in self.take_threads():
+                self._alarm.wake_thread(wake)
+
+    def take_threads(self) -> list[Callable[[], object]]:
+        taken = []
+        with suppress(KeyError):  # a reader has given up meanwhile
+            for _ in range(len(self.threads)):
+                taken.append(self.threads.pop())  # noqa: PERF401 - it keeps those before the error
+        return taken
 
     async def wait(self) -> None:
         """Return when there is a name, or the mailbox is closed."""
@@ -123,6 +159,18 @@ class Following(Generic[Found]):
         await trio.lowlevel.checkpoint()
         await self._mailbox.wait()
 
+    def _notify(self, wake: Callable[[], object]) -> bool:
+        """Have `wake` called once, at the next change or the close; any thread may call this.
+
+        Returns False if there is nothing to wait for. Call `_stop_notifying` in either case.
+        """
+        # `put` and `close` write before they read too, so one of the two threads sees the other.
+        self._mailbox.threads.add(wake)
+        return not (self._mailbox.names or self._mailbox.closed)
+
+    def _stop_notifying(self, wake: Callable[[], object]) -> None:
+        self._mailbox.threads.discard(wake)
+
     def take(self) -> Found | None:
         """Return the next state if there is an unread change; any thread may call this."""
         if not self._mailbox.names:
@@ -138,10 +186,12 @@ class Following(Generic[Found]):
         self._mailbox.names.clear()
 
     def close(self) -> None:
-        """Close it, and wake the task that waits for it."""
+        """Close it, and wake the readers that wait for it."""
         self._subscription.close()
         self._mailbox.closed = True
         self._mailbox.event.set()
+        for wake in self._mailbox.take_threads():
+            wake()
 
     def __aiter__(self) -> Self:
         return self

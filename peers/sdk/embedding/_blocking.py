@@ -1,6 +1,7 @@
 """A peer for programs with threads: methods that wait block the calling thread."""
 
 import atexit
+import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import wait
 from contextlib import contextmanager
@@ -15,7 +16,6 @@ from gossamer.peers.model import (
     KeyValue,
     Lookup,
     ServiceFields,
-    Unavailable,
     spelled_out,
 )
 from gossamer.peers.model.api import PutAllFields, PutFields
@@ -49,11 +49,18 @@ class _ThreadedFollowing(WatchMethods[Found], BlockingProxy):
             found = self._target.take()
             if found is not None:
                 return found
-            try:
-                self.wait()
-            except Unavailable:
-                break
+            self._await_change()
         raise StopIteration
+
+    # `wait` would cost the peer's thread a task for each change.
+    def _await_change(self) -> None:
+        asleep = threading.Lock()
+        asleep.acquire()
+        try:
+            if self._target._notify(asleep.release):
+                asleep.acquire()
+        finally:
+            self._target._stop_notifying(asleep.release)
 
 
 class ThreadedWatch(_ThreadedFollowing[Lookup]):

@@ -14,7 +14,6 @@ from gossamer.peers.model import (
     HistoryEvent,
     KeyValue,
     Lookup,
-    Unavailable,
     WrongLoop,
     is_failure,
     spelled_out,
@@ -42,11 +41,19 @@ class _AsyncioFollowing(WatchMethods[Found], AsyncioProxy):
             found = self._target.take()
             if found is not None:
                 return found
-            try:
-                await self.wait()
-            except Unavailable:
-                break
+            await self._await_change()
         raise StopAsyncIteration
+
+    # `wait` would cost the peer's thread a task for each change.
+    async def _await_change(self) -> None:
+        changed = Future[None]()
+        changed.set_running_or_notify_cancel()  # so that a cancelled reader cannot make `wake` fail
+        wake = partial(changed.set_result, None)
+        try:
+            if self._target._notify(wake):
+                await self._wait(lambda: changed)
+        finally:
+            self._target._stop_notifying(wake)
 
 
 class AsyncioWatch(_AsyncioFollowing[Lookup]):

@@ -41,6 +41,7 @@ from gossamer.peers.sdk.protocols import AsyncView
 
 from .options import read_failure_rule
 from .simulated import SimulatedHost, simulated_host
+from .tracing import is_instrumented, note_attempt, note_failure, request_span
 
 KEY_HEADER = "Gossamer-Key"
 # Programs call fewer services than this. Beyond it, a client forgets the oldest.
@@ -79,6 +80,8 @@ _PLAIN_REQUEST = Request()
 class Attempts:
     """The attempts of one request; `instance` is the one to send it to."""
 
+    instance: Instance
+
     def __init__(
         self, client: "ServiceCalls", balancer: Balancer, request: Request, avoid: Instance | None
     ) -> None:
@@ -95,10 +98,15 @@ class Attempts:
         self._tried: list[Instance] = []
         self._attempt: Attempt | None = None
         self._began = 0.0
+        self._resends = -1
+        self._span: object = None
         self.retries = client.retries if rules.retries is None else rules.retries
         self.failed: Instance | None = None
         """The instance that failed last, which a retry of this request should avoid."""
-        self.instance = self._choose() if avoid is None else self._choose_other(avoid)
+        if avoid is None:
+            self._choose()
+        else:
+            self._choose_other(avoid)
 
     @property
     def seconds_left(self) -> float | None:
@@ -111,6 +119,13 @@ class Attempts:
         # `http://orders/` only names the service; its instances say whether they use TLS.
         scheme = "https" if instance.scheme == "https" else scheme
         return scheme, instance.ip or instance.address, instance.port
+
+    def trace(self) -> None:
+        """Name the instance in the current span, if that is the request's and lacks it."""
+        span = request_span()
+        if span is not None and span is not self._span:
+            self._span = span
+            note_attempt(span, self.instance, self._resends)
 
     def restart_clock(self) -> None:
         """Time the attempt from now on: so far it has waited for a connection of the client."""
@@ -132,7 +147,7 @@ class Attempts:
         ):
             return False
         try:
-            self.instance = self._choose()
+            self._choose()
         except NoInstanceError:
             return False
         return True
@@ -143,10 +158,10 @@ class Attempts:
         Raises `NoInstanceError` if there is none.
         """
         try:
-            self.instance = self._choose()
+            self._choose()
         except NoInstanceError:
             self._tried.clear()
-            self.instance = self._choose_other(self.instance)
+            self._choose_other(self.instance)
 
     def receive_status(self, status: int) -> None:
         """Judge the instance by the status of its response; the body is still to come."""
@@ -180,19 +195,25 @@ class Attempts:
             else:
                 self.failed = self.instance
         self._balancer.end(attempt, self._began, succeeded)
+        if self._span is not None and attempt.error:
+            note_failure(self._span, attempt.instance, attempt.error)
 
-    def _choose_other(self, avoid: Instance) -> Instance:
+    def _choose_other(self, avoid: Instance) -> None:
         try:
-            return self._choose(avoid)
+            self._choose(avoid)
         except NoInstanceError:
-            return self._choose()
+            self._choose()
 
-    def _choose(self, *avoid: Instance) -> Instance:
+    def _choose(self, *avoid: Instance) -> None:
         self._attempt, self._began = self._balancer.begin(
             self._key, (*self._tried, *avoid), self._client.deadline, self._timeouts
         )
-        self._tried.append(self._attempt.instance)
-        return self._attempt.instance
+        self.instance = self._attempt.instance
+        self._tried.append(self.instance)
+        self._resends += 1
+        self._span = None
+        if is_instrumented():
+            self.trace()
 
 
 class Balancing(TypedDict, total=False):

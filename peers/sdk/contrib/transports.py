@@ -5,7 +5,7 @@ library's base classes to the classes here, and names it in `library`.
 """
 
 from collections.abc import AsyncIterator, Hashable, Iterator, Mapping
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from typing import Any
 from urllib.request import getproxies
 from weakref import WeakKeyDictionary, ref
@@ -15,6 +15,7 @@ from gossamer.peers.balancing.policies import FailureKind, kind_of_break
 from gossamer.peers.model import BadInput, GossamerError
 
 from .service_calls import KEY_HEADER, AnyPeer, Attempts, Request, ServiceCalls
+from .tracing import is_instrumented
 
 
 class _Transport:
@@ -100,9 +101,9 @@ class _Transport:
             raw_host = _CertifiedHost(raw_host)
             raw_host.name = extensions["sni_hostname"]
         # Tracing, such as OpenTelemetry's, reads the URL in the library's own transport.
-        shown_host = url.host if self._is_plain else host
-        addressed.url = _url_class(self.library.URL)(addressed.url, host=shown_host)
-        addressed.url.raw_host = raw_host
+        shown = url if self._is_plain else addressed.url
+        addressed.url = _url_class(self.library.URL)(shown, scheme=scheme)
+        addressed.url.raw_host, addressed.url.port = raw_host, port
         return addressed
 
     def _retry(
@@ -172,7 +173,11 @@ class SyncTransport(_Transport):
             return self._transport_for_host(request.url).handle_request(request)
         while True:
             try:
-                response = self._inner.handle_request(self._address(request, attempts))
+                addressed = self._address(request, attempts)
+                if is_instrumented():
+                    users_trace = request.extensions.get("trace")
+                    addressed.extensions["trace"] = partial(_trace, attempts, users_trace)
+                response = self._inner.handle_request(addressed)
             except BaseException as error:
                 if not self._retry(request, attempts, error):
                     raise
@@ -252,8 +257,16 @@ class _Progress:
         if not self.has_connection:
             self.has_connection = self._transport._traces = True
             self._attempts.restart_clock()
+            self._attempts.trace()
         if self._users_trace is not None:
             await self._users_trace(event, info)
+
+
+# OpenTelemetry opens its span inside the inner transport, where only this callback runs.
+def _trace(attempts: Attempts, users_trace: Any, event: str, info: Any) -> None:
+    attempts.trace()
+    if users_trace is not None:
+        users_trace(event, info)
 
 
 class _CertifiedHost(bytes):
@@ -273,8 +286,8 @@ class _CertifiedHost(bytes):
 
 @cache
 def _url_class(theirs: type) -> Any:
-    """Return a class of URLs whose `raw_host`, to which the library connects, can be set."""
-    return type("URL", (theirs,), {"raw_host": b""})
+    """Return a class of URLs in which `raw_host` and `port`, where it connects, can be set."""
+    return type("URL", (theirs,), {"raw_host": b"", "port": None})
 
 
 def _limit(request: Any, attempts: Attempts) -> Mapping[str, Any]:

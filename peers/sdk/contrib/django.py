@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, Unpack, cast
 from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 
+from .django_project import end_search, find_peers
 from .handles import Attached
 from .options import read_options
 from .server_peer import ServerPeer
@@ -16,9 +17,13 @@ if TYPE_CHECKING:
 
 A = TypeVar("A", bound=Callable[..., Any])
 
-_handle = ServerPeer()
+_handle = ServerPeer(find_peers)
 peer = cast("ThreadedPeer", _handle)
-"""The peer of `register`; modules may import it and make clients with it before that call."""
+"""The peer of `register`; modules may import it and make clients with it before that call.
+
+In a task or a management command, its first use reads the configuration from the project's
+`wsgi.py` or `asgi.py`, and starts a peer that registers nothing.
+"""
 
 
 def register(
@@ -50,6 +55,7 @@ def register(
     """
     options = read_options(grace, linger, mark_failing, is_failure, ignore_paths)
     served = ServedApplication(peer, service, options, fields)
+    end_search(served.peers)
     _handle._peers = served.peers
     when_serving(served.start)
     return served.wrap(application)  # type: ignore[return-value]  # it is called in the same way

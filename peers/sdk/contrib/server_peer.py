@@ -13,10 +13,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
 
-from gossamer.peers.model import Unavailable, format_address
+from gossamer.peers.model import format_address
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.sdk.async_view import as_async
 
+from .abrupt_exits import leave_before_exit
 from .handles import await_registry, start_own_peer
 from .keeper_protocol import NoKeeper, keeper_settings
 from .masters import Role, find_role
@@ -57,15 +58,18 @@ class ProcessPeers:
             return handle
         with self._locks.setdefault(os.getpid(), threading.Lock()):
             if self.running() is None:
-                guest = start_own_peer(self._guest_config(), Role())
+                guest = self._start_peer(self._guest_config(), Role())
+                leave_before_exit(self.close)
                 await_registry(guest, find_role().time_to_wait())
-                self._keep(guest)
+                self._handles[os.getpid()] = self._view(guest)
         return self.running()
 
     def start(self, role: Role) -> Any:
         """Return the handle of a process that serves; raises `ConfigError`."""
         if isinstance(self.given, PeerConfig):
-            self._keep(start_own_peer(self.given, role))
+            self._handles[os.getpid()] = self._view(self._start_peer(self.given, role))
+            if not role.may_serve:
+                leave_before_exit(self.close)
         return self.current()
 
     def close(self) -> None:
@@ -73,9 +77,10 @@ class ProcessPeers:
         for peer in reversed(self._started.pop(os.getpid(), [])):
             peer.close()
 
-    def _keep(self, peer: "ThreadedPeer") -> None:
+    def _start_peer(self, config: PeerConfig, role: Role) -> "ThreadedPeer":
+        peer = start_own_peer(config, role)
         self._started.setdefault(os.getpid(), []).append(peer)
-        self._handles[os.getpid()] = self._view(peer)
+        return peer
 
     def _guest_config(self) -> PeerConfig:
         if isinstance(self.given, PeerConfig):
@@ -92,15 +97,15 @@ class ProcessPeers:
 class ServerPeer:
     """The peer of whichever process uses it; it has all attributes of that peer."""
 
-    def __init__(self, peers: ProcessPeers | None = None) -> None:
-        self._peers = peers
+    def __init__(self, peers: ProcessPeers | Callable[[], ProcessPeers]) -> None:
+        """A function finds the helper at the first use, unless that has set `_peers` by then."""
+        self._peers = peers if isinstance(peers, ProcessPeers) else None
+        self._find_peers = (lambda: peers) if isinstance(peers, ProcessPeers) else peers
 
     def _current(self) -> Any:
         if self._peers is None:
-            raise Unavailable(
-                "this process has no peer, since it has not called the helper's register:"
-                " outside the web server, use gossamer.start_peer or gossamer.client.attach"
-            )
+            peers = self._find_peers()
+            self._peers = self._peers or peers  # another thread may have been faster
         return self._peers.current()
 
     def __getattr__(self, name: str) -> Any:

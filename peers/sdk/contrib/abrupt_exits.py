@@ -1,0 +1,81 @@
+"""Lets a peer leave the mesh in a worker process, which ends without running `atexit`.
+
+RQ, Celery and `multiprocessing` end their forked workers with `os._exit`, and a `Pool` ends idle
+ones with SIGTERM. Other peers would see a crash in each of these ordinary exits.
+"""
+
+import os
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from functools import wraps
+from types import FrameType
+from typing import NoReturn
+
+# In seconds: how long SIGTERM waits for a main thread that is busy outside Python.
+_MAX_SIGNAL_DELAY = 1.0
+
+
+def leave_before_exit(leave: Callable[[], None]) -> None:
+    """Call `leave` before this process ends in one of these ways; it must be safe after a fork."""
+    exit_now = os._exit
+
+    # Python has no hook for it.
+    @wraps(exit_now)
+    def leave_and_exit(status: int) -> NoReturn:
+        try:
+            leave()
+        finally:
+            exit_now(status)
+
+    os._exit = leave_and_exit
+    if _is_terminated_by_parent():
+        _leave_on_sigterm(leave)
+
+
+def _is_terminated_by_parent() -> bool:
+    """Return whether this is the main thread of a `multiprocessing` worker without a handler."""
+    processes = sys.modules.get("multiprocessing")
+    if processes is None or processes.parent_process() is None:
+        return False
+    is_main_thread = threading.current_thread() is threading.main_thread()
+    return is_main_thread and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+
+
+def _leave_on_sigterm(leave: Callable[[], None]) -> None:
+    def leave_and_terminate(number: int, _frame: FrameType | None) -> None:
+        try:
+            leave()
+        finally:
+            signal.signal(number, signal.SIG_DFL)
+            signal.raise_signal(number)
+
+    # Handlers run only between bytecodes, but `terminate` must also end a call into C that hangs.
+    def kill_if_stuck() -> None:
+        while received := os.read(reader, 1):
+            is_ours = signal.getsignal(signal.SIGTERM) is leave_and_terminate
+            if received[0] == signal.SIGTERM and is_ours:
+                time.sleep(_MAX_SIGNAL_DELAY)
+                with suppress(Exception):
+                    leave()
+                os.kill(os.getpid(), signal.SIGKILL)
+
+    def restore_in_child() -> None:
+        if signal.getsignal(signal.SIGTERM) is leave_and_terminate:
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        if (present := signal.set_wakeup_fd(-1)) != writer:
+            signal.set_wakeup_fd(present)
+
+    reader, writer = os.pipe()
+    os.set_blocking(writer, False)
+    if (theirs := signal.set_wakeup_fd(writer)) != -1:
+        signal.set_wakeup_fd(theirs)  # an event loop needs it
+        os.close(reader)
+        os.close(writer)
+        return
+    signal.signal(signal.SIGTERM, leave_and_terminate)
+    os.register_at_fork(after_in_child=restore_in_child)
+    threading.Thread(target=kill_if_stuck, name="gossamer awaits SIGTERM", daemon=True).start()

@@ -1,0 +1,203 @@
+"""A helper's handle works in every process of a project, and none of them ends as `dead`."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+pytest.importorskip("django")
+
+from real.http_services import http_services
+from real.needed import needs, outside_ci
+from real.ports import free_port
+from real.processes import eventually
+from real.web_servers import servers_in
+
+from gossamer import PeerConfig, run_in_thread
+
+pytestmark = [pytest.mark.extras, pytest.mark.processes, pytest.mark.long]
+
+_CONFIG = 'PeerConfig(bind="127.0.0.1:0", join=[os.environ["SEED"]])'
+_DJANGO = {
+    "shop/__init__.py": "",
+    "shop/settings.py": 'SECRET_KEY = "x"\nROOT_URLCONF = "shop.urls"\nALLOWED_HOSTS = ["*"]\n',
+    "shop/urls.py": "urlpatterns = []\n",
+    "shop/wsgi.py": f"""
+import os
+from django.core.wsgi import get_wsgi_application
+from gossamer import PeerConfig
+from gossamer.contrib.django import register
+
+port = int(os.environ.get("PORT", 1))
+application = register(get_wsgi_application(), {_CONFIG}, "shop", port=port, status="UP")
+""",
+    "shop/calls.py": """
+from gossamer.contrib.django import peer
+from gossamer.contrib.requests import session
+
+client = session(peer)
+
+def call(_=None):
+    print("status", client.get("http://orders/", timeout=30).status_code, flush=True)
+""",
+    "shop/tasks.py": """
+from celery import Celery
+from shop import calls
+
+folders = dict.fromkeys(["data_folder_in", "data_folder_out", "control_folder"], "queue")
+app = Celery(broker="filesystem://", broker_transport_options=folders)
+call = app.task(calls.call)
+""",
+}
+_FLASK = f"""
+import os
+from flask import Flask
+from gossamer import PeerConfig
+from gossamer.contrib.flask import register
+
+peer = register(Flask(__name__), {_CONFIG}, "shop", port=1)
+
+def call(_=None):
+    print("instances", len(peer.lookup("orders")), flush=True)
+"""
+
+
+@pytest.fixture
+def seed(tmp_path, monkeypatch):
+    """A peer that lists `orders`, and the projects in the working directory."""
+    for name, text in {**_DJANGO, "web.py": _FLASK, "queue/.keep": ""}.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    monkeypatch.chdir(tmp_path)
+    with run_in_thread(PeerConfig(name="seed", bind="127.0.0.1:0")) as peer:
+        monkeypatch.setenv("SEED", "{}:{}".format(*peer.address))
+        monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "shop.settings")
+        monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+        with http_services("o1") as (orders,):
+            peer.register("orders", port=orders.port)
+            yield peer
+
+
+def python(*arguments):
+    command = [sys.executable, *arguments]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    return done.stdout + done.stderr
+
+
+def shell(program):
+    return python("-m", "django", "shell", "-c", program)
+
+
+def final_statuses(seed):
+    def statuses():
+        return [member.status for member in seed.members() if member.name != "seed"]
+
+    eventually(lambda: {*statuses()} <= {"left", "dead"}, 30)
+    return statuses()
+
+
+def test_a_django_command_calls_by_name_and_registers_nothing(seed):
+    program = """
+import logging
+from shop.calls import call
+logging.getLogger("django").handlers = ours = [logging.NullHandler()]
+call()
+print("same handlers", logging.getLogger("django").handlers == ours[:1] != [])
+"""
+    assert "status 200\nsame handlers True" in shell(program)
+    assert final_statuses(seed) == ["left"]
+    assert not [event for event in seed.events() if event.service == "shop"]
+
+
+@outside_ci
+def test_a_django_project_without_register_is_told_where_it_belongs(seed, tmp_path):
+    (tmp_path / "shop/wsgi.py").write_text("")
+    assert "register has not been called in shop.wsgi" in shell("import shop.calls as c; c.call()")
+
+
+@outside_ci
+def test_runserver_registers_after_its_checks_have_used_the_handle(seed, tmp_path, monkeypatch):
+    port = free_port()
+    monkeypatch.setenv("PORT", str(port))
+    (tmp_path / "shop/urls.py").write_text("from shop.calls import call\ncall()\nurlpatterns = []")
+    with (tmp_path / "shop/settings.py").open("a") as settings:
+        settings.write('WSGI_APPLICATION = "shop.wsgi.application"')
+    with servers_in(tmp_path) as start:
+        start("django", "runserver", "--noreload", str(port))
+        assert seed.wait_for("shop", timeout=60)[0].port == port
+
+
+@outside_ci
+def test_celery_tasks_call_by_name_with_the_handle_of_django(seed, tmp_path):
+    python("-c", "from shop.tasks import call; call.delay(); call.delay()")
+    with servers_in(tmp_path) as start:
+        worker = start("celery", "-A", "shop.tasks", "worker", "-c1", "--max-tasks-per-child=1")
+        log = tmp_path / "servers.log"
+        eventually(lambda: log.read_text().count("status 200") == 2, 90)
+        worker.terminate()
+        worker.wait(60)
+    assert final_statuses(seed) == ["left"] * 2
+    assert not seed.knows("shop")
+
+
+@outside_ci
+@needs("redis-server")
+@pytest.mark.parametrize("job", ["web.call", "shop.calls.call"])
+def test_rq_jobs_leave_the_mesh(seed, tmp_path, job):
+    url = f"unix://{tmp_path}/redis"
+    with (tmp_path / "shop/calls.py").open("a") as calls:
+        calls.write("import django; django.setup()")
+    command = ["redis-server", "--port", "0", "--save", "", "--unixsocket", "redis"]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as redis:
+        try:
+            eventually((tmp_path / "redis").exists, 30)
+            queue = f"rq.Queue(connection=redis.from_url({url!r}))"
+            python("-c", f"import redis, rq; [{queue}.enqueue({job!r}) for _ in range(3)]")
+            output = python("-m", "rq.cli", "worker", "--burst", "--url", url)
+        finally:
+            redis.terminate()
+    assert output.count("instances 1") + output.count("status 200") == 3, output
+    assert final_statuses(seed) == ["left"] * 3
+
+
+_POOL = """
+import multiprocessing
+from shop.calls import call
+with multiprocessing.get_context("fork").Pool(1, maxtasksperchild=2) as pool:
+    pool.map(call, range(3), chunksize=1)
+"""
+
+
+def test_the_workers_of_a_pool_leave_when_they_are_recycled_or_terminated(seed):
+    assert shell(_POOL).count("status 200") == 3
+    assert final_statuses(seed) == ["left"] * 2
+
+
+_STUCK = """
+import ctypes, multiprocessing, sys
+from shop.calls import call
+
+def hang(connection):
+    call()
+    connection.send(None)
+    libc, mutex = ctypes.CDLL(None), ctypes.create_string_buffer(64)
+    libc.pthread_mutex_lock(mutex)
+    libc.pthread_mutex_lock(mutex)
+
+ours, theirs = multiprocessing.Pipe()
+worker = multiprocessing.get_context("fork").Process(target=hang, args=(theirs,))
+worker.start()
+ours.recv()
+worker.join(0.5)
+worker.terminate()
+worker.join(30)
+print("alive", worker.is_alive())
+worker.kill()
+"""
+
+
+@outside_ci
+def test_terminate_still_ends_a_worker_that_hangs_outside_python(seed):
+    assert "alive False" in shell(_STUCK)
+    assert final_statuses(seed) == ["left"]

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Unpack
 from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.sdk.loops import in_thread
+from gossamer.peers.system.log import logger
 
 from .desired_state import Spec
 from .handles import Attached
@@ -23,6 +24,8 @@ from .masters import Role, find_role
 from .options import HelperOptions, read_options
 from .response_counter import AsgiApplication, ResponseCounter
 from .server_peer import ProcessPeers
+from .serving import when_serving
+from .unused_lifespans import expect_lifespan, note_lifespan
 
 if TYPE_CHECKING:
     from gossamer.peers.sdk.embedding import ThreadedPeer
@@ -62,7 +65,9 @@ def lifespan(
     Raises `BadInput` for an invalid option; invalid `fields` make the server's start fail.
     """
     options = read_options(grace, linger, mark_failing, is_failure, ignore_paths)
-    return ServerLifespan(peer, Spec(service, fields), options, inner)
+    spec = Spec(service, fields)
+    when_serving(partial(expect_lifespan, spec))
+    return ServerLifespan(peer, spec, options, inner)
 
 
 class ServerLifespan:
@@ -86,6 +91,7 @@ class ServerLifespan:
     @asynccontextmanager
     async def __call__(self, app: Any) -> AsyncIterator[Any]:
         """Keep the server registered for as long as the block lasts."""
+        note_lifespan(self._spec)
         role, given = find_role(), self._peers.given
         async with self._running(role) as handle:
             if hasattr(app, "state"):
@@ -107,15 +113,25 @@ class ServerLifespan:
         finally:
             await in_thread(self._peers.close)
 
-    # Starlette has built its middleware by now, and reads this attribute for each request.
+    # Starlette reads this attribute for each request.
     @contextmanager
     def _counting(self, app: Any) -> Iterator[None]:
         self._counter.watch_loop()
-        stack = None if self._has_middleware else getattr(app, "middleware_stack", None)
-        if stack is None:
+        if self._has_middleware or not self._options.mark_failing:
             yield
             return
-        app.middleware_stack = self._counter.wrap_asgi(stack)
+        if not hasattr(app, "build_middleware_stack"):
+            logger.warning(
+                "%s is never marked as failing, because its responses cannot be counted: add"
+                " `app = live.middleware(app)`, where `live` is the result of `lifespan`, or pass"
+                " mark_failing=False",
+                self._spec.service,
+            )
+            yield
+            return
+        # A mounted application builds it only at its first request.
+        stack = app.middleware_stack
+        app.middleware_stack = self._counter.wrap_asgi(stack or app.build_middleware_stack())
         try:
             yield
         finally:

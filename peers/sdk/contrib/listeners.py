@@ -58,6 +58,23 @@ def who_listens(port: object, peer_ports: Collection[int]) -> Listener:
     return Listener.OTHER if port in ports.values() else Listener.NOBODY
 
 
+def is_only_listener(port: object) -> bool:
+    """Return whether this process listens on a port itself, and not for workers that it started."""
+    process = Process.find(os.getpid())
+    if process is None:
+        return False
+    try:
+        inodes = {inode for inode, number in _tcp_listeners() if number == port}
+        holders = [
+            member
+            for member in (process, *process.children())
+            if inodes and not inodes.isdisjoint(_sockets(member))
+        ]
+    except OSError:
+        return False
+    return holders == [process]
+
+
 def _tcp_listeners() -> Iterator[tuple[int, int]]:
     """Yield the inode and port of each listener."""
     for table in ("tcp", "tcp6"):

@@ -25,7 +25,7 @@ from .handles import GivenPeer, await_registry, is_attached, undelegated
 from .keeper_link import KeeperLink, make_hello
 from .keeper_protocol import NoKeeper
 from .listeners import Listener, who_listens
-from .masters import Role
+from .masters import Role, uwsgi
 from .options import HelperOptions
 from .owner_calls import ARRIVAL, ServerDelegate, wait_until
 from .reconciler import Reconciler
@@ -83,6 +83,7 @@ class Listing:
     def register(self) -> None:
         """Begin to register the server; blocks, and raises only errors that no retry can fix."""
         self._is_registering = True
+        self._warn_of_router()
         try:
             self._open_link()
         except NoKeeper as cause:
@@ -100,6 +101,15 @@ class Listing:
         self._add_delegate()
         if self._options.mark_failing:
             threading.Thread(target=self._count, name="gossamer counts", daemon=True).start()
+
+    def _warn_of_router(self) -> None:
+        if not self._role.can_linger and uwsgi().worker_id() == 1:
+            logger.warning(
+                "%s cannot be drained before it stops, because uWSGI ends the router of --http at"
+                " once: use --http-socket",
+                self.spec.service,
+                extra={"peer": self.peer.name},
+            )
 
     def _add_delegate(self) -> None:
         if hasattr(self._handle, "_delegation"):
@@ -192,12 +202,13 @@ class Listing:
         """Have another thread call `then` when this process may stop; for a signal handler."""
         # `uvicorn --reload` stops its worker in the same way for a reload and for its own end.
         reloads = self._role.master is not None and self._role.master.reloads
-        signalled_at, had_callers = time.monotonic(), self.instance is not None and not reloads
+        signalled_at = time.monotonic()
+        lingers = self.instance is not None and self._role.can_linger and not reloads
 
         def drain() -> None:
             try:
                 self._drain()
-                if had_callers and (self.link is None or self.link.is_drained):
+                if lingers and (self.link is None or self.link.is_drained):
                     elapsed = time.monotonic() - signalled_at
                     time.sleep(self._options.linger_after(elapsed, is_interrupt=is_interrupt))
             finally:

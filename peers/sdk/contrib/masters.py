@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from itertools import takewhile
 from math import inf
 from pathlib import Path
 from types import FrameType
@@ -29,6 +30,7 @@ _LOADERS = {
     ("granian._internal", "load_target"),
     ("hypercorn.utils", "load_application"),
     ("flask.cli", "load_app"),
+    ("daphne.utils", "import_by_path"),
 }
 # The packages of programs that import a web application to run its background tasks.
 _TASK_QUEUES = {"celery", "dramatiq", "huey", "rq"}
@@ -105,6 +107,10 @@ class Role(NamedTuple):
     """The seconds in which a worker has to start; 0 without a limit."""
     threads: float = inf
     """How many requests a worker with threads runs at once, if the server says."""
+    is_server: bool = False
+    """Whether a known server has loaded the application in order to serve it."""
+    can_linger: bool = True
+    """False if the server stops responding as soon as it gets a signal to stop."""
 
     def time_to_wait(self) -> float:
         """Return how long this worker can wait now, before its master gives up on it."""
@@ -120,16 +126,12 @@ def find_role() -> Role:
     """Return the role of this process; call it in the server's own thread."""
     callers = list(_callers())
     if (server := uwsgi()) is not None:
-        pid = server.masterpid()
-        process = Process.find(pid) if pid not in {0, os.getpid()} else None
-        master = process and Master(process, generation=getattr(server, "started_on", None))
-        threads = getattr(server, "cores", inf)
-        return Role(master, is_loaded=_has_returned(callers[-1][1]), threads=threads)
+        return _uwsgi_role(server, [frame for _, frame in callers])
     role, parent, is_child = Role(), Process.find(os.getppid()), False
     for module, frame in callers:
         function = module, frame.f_code.co_name
         if function in _LOADERS:
-            role = Role(is_loaded=_has_returned(frame))
+            role = Role(is_loaded=_has_returned(frame), is_server=True)
         elif function == ("multiprocessing.process", "_bootstrap"):
             is_child = True
         elif function == ("gunicorn.workers.base", "init_process"):
@@ -143,6 +145,7 @@ def find_role() -> Role:
             return role._replace(
                 master=parent and Master(parent, reloads=reloads, workers=workers),
                 timeout=0.0 if reloads else getattr(config, "timeout_worker_healthcheck", 0.0),
+                is_server=True,
             )
     return role
 
@@ -156,8 +159,35 @@ def _gunicorn_role(worker: Any, parent: Process | None) -> Role:
         master = master._replace(predecessor=Process.find(int(pid)))
     threads = worker.cfg.threads if type(worker).__name__ == "ThreadWorker" else inf
     return Role(
-        master, is_loaded=lambda: worker.booted, timeout=worker.cfg.timeout, threads=threads
+        master,
+        is_loaded=lambda: worker.booted,
+        timeout=worker.cfg.timeout,
+        threads=threads,
+        is_server=True,
     )
+
+
+def _uwsgi_role(server: Any, frames: list[FrameType]) -> Role:
+    pid = server.masterpid()
+    process = Process.find(pid) if pid not in {0, os.getpid()} else None
+    # uWSGI's call of the application is the outermost frame, except for the launcher of pyuwsgi.
+    loading = [*takewhile(lambda frame: not _launches_uwsgi(frame), frames)]
+    return Role(
+        process and Master(process, generation=getattr(server, "started_on", None)),
+        is_loaded=_has_returned(loading[-1]),
+        threads=getattr(server, "cores", inf),
+        is_server=True,
+        # Its HTTP router is a process of its own, which the master kills first.
+        can_linger={"http", "https", "https2"}.isdisjoint(getattr(server, "opt", ())),
+    )
+
+
+def _launches_uwsgi(frame: FrameType) -> bool:
+    run = getattr(sys.modules.get("pyuwsgi"), "run", None)
+    if run is None:
+        return False
+    names = frame.f_code.co_names
+    return "pyuwsgi" in names or any(frame.f_globals.get(name) is run for name in names)
 
 
 def _has_returned(call: FrameType) -> Callable[[], bool]:
@@ -187,6 +217,11 @@ def preloading() -> Any:
         if module == "gunicorn.arbiter":
             return frame.f_locals["self"].app
     return None
+
+
+def is_under_test() -> bool:
+    """Return whether pytest is among the callers."""
+    return any(module.startswith("_pytest.") for module, _ in _callers())
 
 
 def is_exiting() -> bool:

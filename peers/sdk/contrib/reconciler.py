@@ -93,7 +93,9 @@ class Reconciler:
         self._last_phase = Phase.LOADING
         self._is_reloaded = False
         self._is_ready = False
-        self._waiting_since: float | None = None
+        # What keeps the instance from getting calls at its start, and since when.
+        self._delay: str | None = ""
+        self._delayed_since = 0.0
         self._backoff = Backoff(_FIRST_RETRY, _MAX_RETRY)
         self._logged = ""
 
@@ -200,25 +202,43 @@ class Reconciler:
             self._release(self._handles[:-1])
 
     def _poll_interval(self, now: float) -> float:
+        """Return the seconds until the next step, and log a cause that has delayed the start."""
+        delay = None if self.decisions.removal else self._explain_delay()
+        if delay != self._delay:
+            self._delay, self._delayed_since = delay, now
+        is_slow = now - self._delayed_since >= _SLOW_START
+        if delay is not None and is_slow:
+            self._log(delay)
         if self._is_ready or self.decisions.removal is not None:
-            self._waiting_since = None
             return _SLOW_POLL
-        if self._waiting_since is None or self._last_phase is Phase.LOADING:
-            self._waiting_since = now
-        if now - self._waiting_since < _SLOW_START:
-            return _FAST_POLL
+        return _SLOW_POLL if is_slow and self._last_phase is not Phase.LOADING else _FAST_POLL
+
+    def _explain_delay(self) -> str | None:
+        """Return why the instance is missing or `STARTING`, with the remedy; None if it is not."""
         if self._last_phase is Phase.BYSTANDER:
-            self._log(
+            return (
                 "is not registered by this process, which does not serve its port:"
                 " if it does, register with status='UP'"
             )
-        elif self.instance is not None:
-            self._log(
-                f"stays STARTING, because nothing accepts connections at {self.instance.netloc}:"
-                " let your server listen there, or register the address and port that callers"
-                " use; if this host cannot reach them, register with status='UP'"
+        instance = self.instance
+        if instance is None or instance.own_status != "STARTING":
+            return None
+        if self._last_phase is Phase.LOADING:
+            cause = (
+                "its server has not finished loading the application and the registry: if it"
+                " serves already, register with status='UP'"
             )
-        return _SLOW_POLL
+        elif not self._is_ready:
+            cause = (
+                f"nothing accepts connections at {instance.netloc}: let your server listen there,"
+                " or register the address and port that callers use; if this host cannot reach"
+                " them, register with status='UP'"
+            )
+        elif instance.checks:
+            cause = "its health checks have not passed: 'gossamer lookup --all' shows their output"
+        else:
+            cause = "the application has given that status: call peer.report with 'UP'"
+        return f"stays STARTING, because {cause}"
 
     def _log(self, message: str) -> None:
         if message != self._logged:

@@ -12,6 +12,7 @@ from real.needed import sampled
 from gossamer import GossamerError, NotFound, Unavailable
 from gossamer.client import AccessDenied
 from gossamer.peers.sdk.contrib.desired_state import Phase, Spec
+from gossamer.peers.sdk.contrib.handles import GivenPeer
 from gossamer.peers.sdk.contrib.reconciler import Reconciler
 from gossamer.testing import memory_mesh
 
@@ -215,3 +216,27 @@ async def test_a_failure_is_logged_once_and_retried_with_backoff(caplog, autojum
         await world.run(0.01)
         assert [world.loop.step(0) for _ in range(6)] == [0.2, 0.4, 0.8, 1.6, 2, 2]
         assert caplog.text.count("keeps trying: no peer responds") == 1
+
+
+@pytest.mark.parametrize(
+    ("phase", "fields", "cause"),
+    [
+        (Phase.LOADING, {}, "has not finished loading"),
+        (Phase.LOADED, {}, "nothing accepts connections"),
+        (Phase.LOADED, {"status": "STARTING"}, "call peer.report"),
+        (Phase.LOADED, {"status": "UP"}, None),
+    ],
+)
+async def test_an_instance_that_stays_starting_gets_one_warning(
+    caplog, autojump_clock, phase, fields, cause
+):
+    async with memory_mesh(1) as mesh:
+        spec = Spec("orders", {"port": 8000, **fields})
+        source = GivenPeer(mesh.peers[0])
+        loop = Reconciler(source, spec, lambda: phase, grace=1, probe=lambda _: False)
+        for now in range(10):
+            loop.step(now)
+        assert not caplog.text
+        for now in range(10, 40):
+            loop.step(now)
+    assert [cause in message for message in caplog.messages] == ([True] if cause else [])

@@ -76,10 +76,11 @@ class _View:
 
         @wraps(method)
         async def call(*args: Any, **kwargs: Any) -> Any:
+            bound = getattr(self._form, name)  # a web helper's handle may have another peer now
             if self._form._may_block(name, args, kwargs):
-                (result,) = await in_thread(partial(_boxed, method, args, kwargs), may_abandon=True)
+                (result,) = await in_thread(partial(_boxed, bound, args, kwargs), may_abandon=True)
             else:
-                result = method(*args, **kwargs)
+                result = bound(*args, **kwargs)
             return await result if isawaitable(result) else result
 
         @wraps(method)

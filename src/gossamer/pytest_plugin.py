@@ -4,7 +4,9 @@ pytest loads this file in every test suite, so Gossamer is imported only if a te
 """
 
 import inspect
+import sys
 from collections.abc import AsyncIterator, Iterator
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -14,9 +16,38 @@ if TYPE_CHECKING:
 
 _MARK = "gossamer_mesh"
 
+# Web helpers read it: while a test mesh is expected, they hold their real peers back.
+_run = SimpleNamespace(expects_mesh=False)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests() -> None:
+    """Expect a mesh until the tests are known: their modules import the applications."""
+    _run.expects_mesh = True
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Start the helpers that were held back, unless a test uses a mesh."""
+    _run.expects_mesh = False
+    held_starts = sys.modules.get("gossamer.peers.sdk.contrib.held_starts")
+    has_mesh = "gossamer.testing" in sys.modules or any(map(_has_fixture, session.items))
+    if held_starts is not None and not has_mesh:
+        held_starts.release_all()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Expect the test's mesh already in the fixtures that run before it opens."""
+    _run.expects_mesh = _has_fixture(item)
+
+
+def _has_fixture(item: pytest.Item) -> bool:
+    return _MARK in getattr(item, "fixturenames", ())
+
 
 def pytest_configure(config: pytest.Config) -> None:
     """Register the mark: with `--strict-markers`, pytest refuses unknown ones."""
+    _run.expects_mesh = True  # if a conftest.py has loaded this plugin
     config.addinivalue_line(
         "markers",
         f"{_MARK}(peers=3, **settings): arguments of `memory_mesh` for the fixture `gossamer_mesh`",

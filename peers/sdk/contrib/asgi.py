@@ -25,6 +25,7 @@ from .options import HelperOptions, read_options
 from .response_counter import AsgiApplication, ResponseCounter
 from .server_peer import ProcessPeers
 from .serving import when_serving
+from .simulated import SimulatedServer, current_server
 from .unused_lifespans import expect_lifespan, note_lifespan
 
 if TYPE_CHECKING:
@@ -92,26 +93,38 @@ class ServerLifespan:
     async def __call__(self, app: Any) -> AsyncIterator[Any]:
         """Keep the server registered for as long as the block lasts."""
         note_lifespan(self._spec)
-        role, given = find_role(), self._peers.given
-        async with self._running(role) as handle:
+        server = current_server.get() if isinstance(self._peers.given, PeerConfig) else None
+        running = self._running(app) if server is None else self._simulated(server)
+        async with running as (handle, listing):
             if hasattr(app, "state"):
                 app.state.peer = handle
-            listing = make_listing(handle, given, role, self._spec, self._options, self._counter)
             await in_thread(listing.await_registry)
-            with self._counting(app):
-                async with (
-                    nullcontext() if self._inner is None else self._inner(app) as state,
-                    _registered(listing),
-                ):
-                    yield state
+            async with (
+                nullcontext() if self._inner is None else self._inner(app) as state,
+                _registered(listing),
+            ):
+                yield state
 
     @asynccontextmanager
-    async def _running(self, role: Role) -> AsyncIterator[Any]:
+    async def _running(self, app: Any) -> AsyncIterator[tuple[Any, Listing]]:
+        role, given = find_role(), self._peers.given
         handle = await in_thread(partial(self._peers.start, role))
         try:
-            yield handle
+            listing = make_listing(handle, given, role, self._spec, self._options, self._counter)
+            with self._counting(app):
+                yield handle, listing
         finally:
             await in_thread(self._peers.close)
+
+    # Several servers may share the application, so it gets the handle that finds each one's peer.
+    @asynccontextmanager
+    async def _simulated(self, server: SimulatedServer) -> AsyncIterator[tuple[Any, Listing]]:
+        self._peers.serve_in(server)
+        counter = ResponseCounter(self._options)
+        counter.watch_loop()
+        server.count_with(counter)
+        peer, spec = server.peer, server.adopt(self._spec)
+        yield self.peer, make_listing(peer, peer, Role(), spec, self._options, counter)
 
     # Starlette reads this attribute for each request.
     @contextmanager

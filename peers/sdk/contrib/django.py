@@ -10,7 +10,7 @@ from .django_project import end_search, find_peers
 from .handles import Attached
 from .options import read_options
 from .server_peer import ServerPeer
-from .serving import ServedApplication, when_serving
+from .serving import ServedApplication
 
 if TYPE_CHECKING:
     from gossamer.peers.sdk.embedding import ThreadedPeer
@@ -57,5 +57,5 @@ def register(
     served = ServedApplication(peer, service, options, fields)
     end_search(served.peers)
     _handle._peers = served.peers
-    when_serving(served.start)
+    served.start_when_serving()
     return served.wrap(application)  # type: ignore[return-value]  # it is called in the same way

@@ -10,7 +10,7 @@ from gossamer.peers.runtime.settings import PeerConfig
 from .handles import Attached
 from .options import read_options
 from .service_calls import needs_extra
-from .serving import ServedApplication, when_serving
+from .serving import ServedApplication
 
 if TYPE_CHECKING:
     from gossamer.peers.sdk.embedding import ThreadedPeer
@@ -53,7 +53,7 @@ def register(
     served = ServedApplication(peer, service, options, fields)
     app.wsgi_app = served.wrap(app.wsgi_app)  # type: ignore[method-assign]
     if _is_served():
-        when_serving(served.start)
+        served.start_when_serving()
         if not isinstance(peer, Attached):
             from gossamer.peers.sdk.embedding import close_when_reloading
 

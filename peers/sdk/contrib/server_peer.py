@@ -4,6 +4,8 @@ An embedded peer has a thread, which does not survive a fork, and a helper start
 process that serves. So the handle finds the peer at each use. A process without one, such as
 Gunicorn's master or `flask shell`, starts a *guest* then: a peer without ports for clients and
 without a data directory, which belong to the serving peer.
+
+Under `mesh.serve`, a helper with a configuration starts nothing, and uses the test mesh's peer.
 """
 
 import os
@@ -13,7 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
 
-from gossamer.peers.model import format_address
+from gossamer.peers.model import Unavailable, format_address
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.sdk.async_view import as_async
 
@@ -21,6 +23,7 @@ from .abrupt_exits import leave_before_exit
 from .handles import await_registry, start_own_peer
 from .keeper_protocol import NoKeeper, keeper_settings
 from .masters import Role, find_role
+from .simulated import SimulatedServer, current_server
 
 if TYPE_CHECKING:
     from gossamer.peers.sdk.embedding import ThreadedPeer
@@ -37,6 +40,9 @@ class ProcessPeers:
         self._handles: dict[int, Any] = {}
         self._started: dict[int, list[ThreadedPeer]] = {}
         self._locks: dict[int, threading.Lock] = {}
+        self._simulated_servers: list[SimulatedServer] = []
+        self.before_guest: Callable[[], None] = lambda: None
+        """Starts a helper that was held back, so that the process needs no guest."""
 
     @property
     def handle(self) -> Any:
@@ -46,6 +52,8 @@ class ProcessPeers:
 
     def running(self) -> Any:
         """Return the handle of this process, or None if it has none yet."""
+        if (server := self.simulated_server()) is not None:
+            return self._view(server.peer)
         given = self.given
         is_forked = hasattr(given, "_bridge") and not given._bridge.is_here
         if isinstance(given, PeerConfig) or is_forked:
@@ -56,6 +64,7 @@ class ProcessPeers:
         """Return the handle of this process, starting a guest if necessary; it may block then."""
         if (handle := self.running()) is not None:
             return handle
+        self.before_guest()
         with self._locks.setdefault(os.getpid(), threading.Lock()):
             if self.running() is None:
                 guest = self._start_peer(self._guest_config(), Role())
@@ -63,6 +72,30 @@ class ProcessPeers:
                 await_registry(guest, find_role().time_to_wait())
                 self._handles[os.getpid()] = self._view(guest)
         return self.running()
+
+    def serve_in(self, server: SimulatedServer) -> None:
+        """Note that a test mesh serves the application, for callers outside its requests."""
+        self._simulated_servers.append(server)
+
+    def simulated_server(self) -> SimulatedServer | None:
+        """Return the server of a test mesh whose peer replaces the configured one for this caller.
+
+        Raises `Unavailable` if there are several, and the caller belongs to none of them.
+        """
+        server = current_server.get()
+        if server is not None or not self._simulated_servers:
+            return server if isinstance(self.given, PeerConfig) else None
+        servers = self._simulated_servers = [
+            server for server in self._simulated_servers if server.is_mesh_open
+        ]
+        running = {server.peer.name: server for server in servers if server.peer.is_running}
+        if len(running) > 1:
+            raise Unavailable(
+                f"the application runs at {' and '.join(running)}, and this caller belongs to"
+                " neither: in a test, use mesh.peers; in the application, start threads with"
+                " asyncio.to_thread or contextvars.copy_context().run"
+            )
+        return next(reversed([*running.values()] or servers), None)
 
     def start(self, role: Role) -> Any:
         """Return the handle of a process that serves; raises `ConfigError`."""
@@ -130,8 +163,17 @@ class _LateLoopForm:
     def __getattr__(self, name: str) -> Any:
         return getattr(cast(Any, as_async(self._handle._current()))._form, name)
 
+    @property
+    def kv(self) -> "_LateLoopForm":
+        return _LateKeyValues(self._handle)
+
     def _for_balancers(self) -> "_LateFinder":
         return _LateFinder(self._handle)
+
+
+class _LateKeyValues(_LateLoopForm):
+    def __getattr__(self, name: str) -> Any:
+        return getattr(super().__getattr__("kv"), name)
 
 
 class _LateFinder:
@@ -160,6 +202,10 @@ class _LateFinder:
     def name(self) -> str:
         peers = self._handle._peers
         return socket.gethostname() if peers is None else str((peers.running() or peers.given).name)
+
+    def _simulated_server(self) -> SimulatedServer | None:
+        peers = self._handle._peers
+        return current_server.get() if peers is None else peers.simulated_server()
 
     def _table_owner(self) -> object:
         running: Any = self._handle._peers and self._handle._peers.running()

@@ -14,9 +14,10 @@ Clients share results if they agree on what a failure is, and reach instances in
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from copy import copy
 from operator import add
 from threading import Lock
-from typing import NamedTuple, TypeAlias, TypedDict, Unpack
+from typing import Any, NamedTuple, TypeAlias, TypedDict, Unpack, cast
 
 from gossamer.gossip import BoundedMap
 from gossamer.peers.balancing.balancer import Attempt, Balancer, Deadline, read_peer
@@ -40,7 +41,7 @@ from gossamer.peers.model import (
 from gossamer.peers.sdk.protocols import AsyncView
 
 from .options import read_failure_rule
-from .simulated import SimulatedHost, simulated_host
+from .simulated import SimulatedHost, real_address_hint, simulated_host
 from .tracing import is_instrumented, note_attempt, note_failure, request_span
 
 KEY_HEADER = "Gossamer-Key"
@@ -280,6 +281,7 @@ class ServiceCalls:
         self._balancing = balancing
         self._services = BoundedMap[str, _Service](_SERVICES_LIMIT)
         self._lock = Lock()
+        self._has_helper = hasattr(type(self._peer), "_simulated_server")
         Balancer(self._peer, "any", **balancing)  # refuses wrong arguments before any request
 
     def choose_instance(
@@ -298,6 +300,8 @@ class ServiceCalls:
         name = None if port is not None else self._name(host)
         if name is None:
             return None
+        if self._has_helper and (served := self._in_test_mesh()) is not None:
+            return served.choose_instance(host, port, request, avoid=avoid)
         service = self._services.get(name) or self._find(name)
         if service is None:
             # It is not kept: it only raises the error that there is no instance.
@@ -310,6 +314,8 @@ class ServiceCalls:
 
     def statistics(self) -> dict[str, dict[str, int]]:
         """Return the counters of `Balancer.statistics` for each service that was called."""
+        if self._has_helper and (served := self._in_test_mesh()) is not None:
+            return served.statistics()
         totals: dict[str, dict[str, int]] = {}
         for service in list(self._services.values()):
             total = totals.setdefault(service.name, {})
@@ -329,8 +335,21 @@ class ServiceCalls:
         if (host := self.simulated_host) is not None and host.simulates(address):
             raise error(
                 f"{address} is in a test mesh, where this client cannot connect: call it through"
-                " gossamer.contrib.httpx, or register a stub with address='127.0.0.1'"
+                " gossamer.contrib.httpx, or register a stub with address='127.0.0.1';"
+                f" {real_address_hint(address)}"
             )
+
+    def _in_test_mesh(self) -> "ServiceCalls | None":
+        """Return the copy for the server that calls, so that no results pass to another test."""
+        server = cast(Any, self._peer)._simulated_server()
+        if server is None:
+            return None
+        if self not in server.clients:
+            served = copy(self)
+            served._peer, served._has_helper, served.deadline = server.peer, False, Deadline()
+            served._services = BoundedMap(_SERVICES_LIMIT)
+            server.clients[self] = served
+        return cast(ServiceCalls, server.clients[self])
 
     def _name(self, host: str) -> str | None:
         if self._suffix is not None:

@@ -14,20 +14,23 @@ import sys
 from collections.abc import Callable, Iterable
 from functools import partial
 from inspect import Parameter, iscoroutinefunction, signature
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.sdk.loops import in_thread
+from gossamer.peers.system.log import logger
 
 from .desired_state import Spec
 from .handles import Attached
+from .held_starts import HeldStart, is_test_mesh_expected
 from .listing import Listing, make_listing
 from .masters import find_role, preloading, uwsgi
 from .options import HelperOptions
 from .response_counter import ResponseCounter
 from .server_peer import ProcessPeers
 from .signals import SignalDelay
+from .simulated import SimulatedServer
 
 if TYPE_CHECKING:
     from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
@@ -57,6 +60,29 @@ class ServedApplication:
         self._peer: Any = None
         self._signals: SignalDelay | None = None
         self._listing: Listing | None = None
+        self._held: HeldStart | None = None
+
+    def start_when_serving(self) -> None:
+        """Start now or in each worker; in tests, only when a real peer turns out to be needed."""
+        may_hold = isinstance(self.peers.given, PeerConfig) and is_test_mesh_expected()
+        if may_hold and not find_role().is_server and preloading() is None:
+            self._held = HeldStart(self.start, self._spec.fields.get("port"))
+            self.peers.before_guest = self._held.release
+        else:
+            when_serving(self.start)
+
+    def copy_for(self, server: SimulatedServer) -> "ServedApplication":
+        """Return a helper like this one, which has a configuration, for a test mesh's server."""
+        if self._listing is not None:
+            logger.warning(
+                "%s is also registered in a real mesh, where its helper has started before"
+                " mesh.serve: import the application at the top of the test's module, and use its"
+                " handle only in requests",
+                self._spec.service,
+            )
+        self.peers.serve_in(server)
+        service, fields = server.adopt(self._spec)
+        return ServedApplication(server.peer, service, self._options, cast(ServiceFields, fields))
 
     def start(self) -> None:
         """Start the peer, unless one was given, and register; call it in a process that serves."""
@@ -76,6 +102,8 @@ class ServedApplication:
 
     def close(self) -> None:
         """Undo `start`, in a process that turns out not to serve."""
+        if self._held is not None:
+            self._held.cancel()
         if self._signals is not None:
             self._signals.end()
         self._leave()
@@ -91,18 +119,23 @@ class ServedApplication:
             return self._wrap_asgi(self._counter.wrap_asgi(application))
         return self._wrap_wsgi(self._counter.wrap_wsgi(application))
 
+    def _peer_for_requests(self) -> Any:
+        if (server := self.peers.simulated_server()) is not None:
+            return server.peer
+        return self.peers.handle if self._peer is None and self._held is not None else self._peer
+
     def _wrap_asgi(self, application: Callable[..., Any]) -> Callable[..., Any]:
         is_called = False
 
         async def call(scope: dict[str, Any], receive: object, send: object) -> None:
             nonlocal is_called
-            if self._signals is not None:
-                if not is_called:
-                    # uvicorn loads an application before it sets its signal handlers.
-                    is_called = True
-                    self._signals.install_handlers()
-                    self._counter.watch_loop()
-                scope = {**scope, _KEY: self._peer}
+            if self._signals is not None and not is_called:
+                # uvicorn loads an application before it sets its signal handlers.
+                is_called = True
+                self._signals.install_handlers()
+                self._counter.watch_loop()
+            if (peer := self._peer_for_requests()) is not None:
+                scope = {**scope, _KEY: peer}
             if scope["type"] == "lifespan":
                 await self._run_lifespan(partial(application, scope), receive, send)
             else:
@@ -136,8 +169,8 @@ class ServedApplication:
 
     def _wrap_wsgi(self, application: "WSGIApplication") -> "WSGIApplication":
         def call(environ: "WSGIEnvironment", start_response: "StartResponse") -> Iterable[bytes]:
-            if self._peer is not None:
-                environ[_KEY] = self._peer
+            if (peer := self._peer_for_requests()) is not None:
+                environ[_KEY] = peer
             return application(environ, start_response)
 
         return call

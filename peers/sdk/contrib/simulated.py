@@ -1,6 +1,15 @@
 """How clients and web helpers notice a peer of a test mesh, whose host has no real sockets."""
 
-from typing import Any, Protocol
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, Protocol
+from weakref import WeakKeyDictionary
+
+if TYPE_CHECKING:
+    from gossamer.peers.runtime.peer import PauseSwitch
+    from gossamer.peers.sdk.embedding import ThreadedPeer
+
+    from .desired_state import Spec
+    from .response_counter import ResponseCounter
 
 
 class SimulatedHost(Protocol):
@@ -14,6 +23,37 @@ class SimulatedHost(Protocol):
 
     def route(self, transport: object, instance_address: str | None = None) -> None:
         """Make an httpx transport reach the mesh's hosts, and an instance, in memory."""
+
+
+class SimulatedServer(Protocol):
+    """One call of `mesh.serve`. Its application's helpers use its peer in place of their own."""
+
+    peer: "ThreadedPeer"
+    brake: "PauseSwitch"
+    clients: WeakKeyDictionary[Any, Any]
+    """Its own copies of the clients at module level, which other servers and tests use too."""
+
+    @property
+    def is_mesh_open(self) -> bool:
+        """Whether its test still runs."""
+
+    def adopt(self, spec: "Spec") -> "Spec":
+        """Note a helper's registration, and return it as it is on the simulated host."""
+
+    def count_with(self, counter: "ResponseCounter") -> None:
+        """Count the responses of this server's ASGI application."""
+
+
+current_server = ContextVar[SimulatedServer | None]("current_server", default=None)
+"""Set in the lifespan and the requests of a served application, and in their tasks."""
+
+open_meshes: set[object] = set()
+"""The test meshes of this process."""
+
+
+def real_address_hint(address: str) -> str:
+    """Return how to reach an address that a test mesh simulates."""
+    return f"if a real server has that address, call mesh.add_real_addresses({address!r})"
 
 
 def simulated_host(handle: Any) -> SimulatedHost | None:

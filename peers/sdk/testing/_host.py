@@ -1,12 +1,13 @@
 """A host of a test mesh, as the HTTP clients and web helpers on it see it."""
 
+import re
 from contextlib import suppress
-from ipaddress import ip_address
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any
 
 import trio
 
-from gossamer.peers.model import GossamerError, Instance
+from gossamer.peers.model import BadInput, GossamerError, Instance
 from gossamer.peers.model.failing import COUNT_INTERVAL, FailingRule
 from gossamer.peers.sdk.contrib.handles import GivenPeer
 from gossamer.peers.sdk.contrib.listeners import accepts
@@ -14,10 +15,13 @@ from gossamer.peers.sdk.contrib.listing import Listing
 from gossamer.peers.sdk.contrib.owner_calls import wait_until
 from gossamer.peers.sdk.contrib.reconciler import Reconciler
 from gossamer.peers.sdk.contrib.signals import SignalDelay
+from gossamer.peers.sdk.contrib.simulated import real_address_hint
 from gossamer.simulations import MemoryHost, MemoryNetwork, MemoryStream
 
 from ._httpcore import route_transport
 from ._loop import MeshLoop
+
+_HOST_NAME = re.compile(r"([\w-]+\.)*[\w-]*[a-z][\w-]*\.?", re.IGNORECASE)
 
 
 def _is_loopback(address: str) -> bool:
@@ -28,15 +32,48 @@ def _is_loopback(address: str) -> bool:
     return ip.is_loopback or ip.is_unspecified
 
 
+class RealAddresses:
+    """The addresses outside a test mesh: loopback, and those that the test has added."""
+
+    def __init__(self) -> None:
+        self._networks: list[IPv4Network | IPv6Network] = []
+        self._names: set[str] = set()
+
+    def add(self, address: object) -> None:
+        """Add an IP address, a network or a host name; raises `BadInput`."""
+        if isinstance(address, str):
+            with suppress(ValueError):
+                self._networks.append(ip_network(address, strict=False))
+                return
+            if _HOST_NAME.fullmatch(address):
+                self._names.add(address.lower().rstrip("."))
+                return
+        raise BadInput(
+            "addresses",
+            f"{address!r} is not an IP address, a network such as '172.17.0.0/16', or a host name"
+            " without a port",
+        )
+
+    def __contains__(self, address: str) -> bool:
+        if _is_loopback(address) or address.lower().rstrip(".") in self._names:
+            return True
+        try:
+            return any(ip_address(address) in network for network in self._networks)
+        except ValueError:
+            return False
+
+
 class ProgramHost:
     """The `SimulatedHost` of a `MemoryHost`. Its loopback addresses are the real ones."""
 
-    def __init__(self, host: MemoryHost, network: MemoryNetwork, loop: MeshLoop) -> None:
+    def __init__(
+        self, host: MemoryHost, network: MemoryNetwork, loop: MeshLoop, real: RealAddresses
+    ) -> None:
         self.loop = loop
         self.memory = host
         self.listings: list[SimulatedListing] = []
         """Those of the web helpers that run here."""
-        self._network = network
+        self._network, self._real = network, real
         # Instances may have addresses that no host of the mesh has.
         self._instance_addresses: set[str] = set()
 
@@ -52,7 +89,8 @@ class ProgramHost:
 
     def simulates(self, address: str) -> bool:
         """Return whether connections to an instance's address stay in memory."""
-        return not _is_loopback(address)
+        is_host = self._network.knows(address) and not _is_loopback(address)
+        return is_host or address not in self._real
 
     def is_in_mesh(self, address: str) -> bool:
         """Return whether connections to the host of a URL stay in memory."""
@@ -61,8 +99,14 @@ class ProgramHost:
 
     async def connect(self, address: str, port: int) -> MemoryStream:
         """Open a connection; raises `OSError`."""
-        targets = await self.memory.resolve(address, port)
-        return await self.memory.connect(targets[0])
+        try:
+            targets = await self.memory.resolve(address, port)
+            return await self.memory.connect(targets[0])
+        except OSError as error:
+            if self._network.knows(address):
+                raise
+            hint = real_address_hint(address)
+            raise OSError(f"{address} is no host of the test mesh: {hint}") from error
 
 
 class _SteppedReconciler(Reconciler):

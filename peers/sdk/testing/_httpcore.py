@@ -8,13 +8,14 @@ Only the sockets are replaced. Connection pools, timeouts and HTTP remain those 
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
+from contextvars import ContextVar
 from math import inf
 from typing import Any, Protocol, Self
 
 import trio
 
 from gossamer.peers.model import Unavailable
+from gossamer.peers.sdk.contrib.simulated import current_server
 from gossamer.simulations import MemoryStream
 
 from ._loop import MeshLoop
@@ -35,6 +36,10 @@ class Caller(Protocol):
         """Open a connection; raises `OSError`."""
 
 
+# The host of the request that this task or thread sends.
+_caller = ContextVar[Caller]("caller")
+
+
 def route_transport(transport: object, caller: Caller, depth: int = _MAX_WRAPPERS) -> None:
     """Make a transport, or those that it wraps, connect from a host of the mesh."""
     pool: Any = getattr(transport, "_pool", None)
@@ -42,12 +47,39 @@ def route_transport(transport: object, caller: Caller, depth: int = _MAX_WRAPPER
         if not isinstance(pool._network_backend, _Backend):
             backend = _AsyncBackend if hasattr(pool, "handle_async_request") else _SyncBackend
             pool._network_backend = backend(pool)
-        # A client at module level outlives the mesh of one test.
-        pool._network_backend.caller = caller
+            _separate_callers(pool)
+        # A client at module level outlives the mesh of one test, and several hosts may share it.
+        pool._network_backend.last_caller = caller
+        _caller.set(caller)
     elif depth:
         for inner in getattr(transport, "__dict__", {}).values():
             if hasattr(inner, "handle_request") or hasattr(inner, "handle_async_request"):
                 route_transport(inner, caller, depth - 1)
+
+
+class _HostOfCaller(bytes):
+    """The host of a URL, which equals the same host only for the same caller."""
+
+    key: tuple[Caller, bytes]
+
+    def __eq__(self, other: object) -> bool:
+        return getattr(other, "key", None) == self.key
+
+    __hash__ = bytes.__hash__
+
+
+def _separate_callers(pool: Any) -> None:
+    """Keep a pool from giving one host's connection to another, across a partition."""
+    name = "handle_async_request" if hasattr(pool, "handle_async_request") else "handle_request"
+    send = getattr(pool, name)
+
+    def send_from_caller(request: Any) -> Any:
+        host = _HostOfCaller(request.url.host)
+        host.key = pool._network_backend.caller, request.url.host
+        request.url.host = host
+        return send(request)
+
+    setattr(pool, name, send_from_caller)
 
 
 @contextmanager
@@ -61,11 +93,19 @@ def _errors_of(library: Any, phase: str) -> Iterator[None]:
         raise getattr(library, f"{phase}Error")(str(error)) from error
 
 
-async def _within(
+def _step(
     timeout: float | None, function: Callable[..., Awaitable[Any]], *args: Any
-) -> Any:
-    with trio.fail_after(inf if timeout is None else timeout):
-        return await function(*args)
+) -> Callable[[], Awaitable[Any]]:
+    """Return a call for the mesh's loop, which waits while the calling application is paused."""
+    server = current_server.get()
+
+    async def run() -> Any:
+        if server is not None:
+            await server.brake.released()
+        with trio.fail_after(inf if timeout is None else timeout):
+            return await function(*args)
+
+    return run
 
 
 class _Stream:
@@ -86,14 +126,12 @@ class _Stream:
 class _SyncStream(_Stream):
     def read(self, max_bytes: int, timeout: float | None = None) -> Any:
         with _errors_of(self._library, "Read"):
-            return self._loop.block_on(
-                partial(_within, timeout, self._stream.receive_some, max_bytes)
-            )
+            return self._loop.block_on(_step(timeout, self._stream.receive_some, max_bytes))
 
     def write(self, buffer: bytes, timeout: float | None = None) -> None:
         if buffer:
             with _errors_of(self._library, "Write"):
-                self._loop.block_on(partial(_within, timeout, self._stream.send_all, buffer))
+                self._loop.block_on(_step(timeout, self._stream.send_all, buffer))
 
     def start_tls(self, *_: object, **__: object) -> Self:
         return self  # the servers of a test mesh have no certificates
@@ -102,14 +140,12 @@ class _SyncStream(_Stream):
 class _AsyncStream(_Stream):
     async def read(self, max_bytes: int, timeout: float | None = None) -> Any:
         with _errors_of(self._library, "Read"):
-            return await self._loop.run(
-                partial(_within, timeout, self._stream.receive_some, max_bytes)
-            )
+            return await self._loop.run(_step(timeout, self._stream.receive_some, max_bytes))
 
     async def write(self, buffer: bytes, timeout: float | None = None) -> None:
         if buffer:
             with _errors_of(self._library, "Write"):
-                await self._loop.run(partial(_within, timeout, self._stream.send_all, buffer))
+                await self._loop.run(_step(timeout, self._stream.send_all, buffer))
 
     async def start_tls(self, *_: object, **__: object) -> Self:
         return self
@@ -119,11 +155,15 @@ class _AsyncStream(_Stream):
 
 
 class _Backend:
-    caller: Caller
+    last_caller: Caller
 
     def __init__(self, pool: Any) -> None:
         self._real = pool._network_backend
         self._library = sys.modules[type(pool).__module__.partition(".")[0]]
+
+    @property
+    def caller(self) -> Caller:
+        return _caller.get(self.last_caller)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._real, name)  # Unix sockets, and `sleep`
@@ -135,7 +175,7 @@ class _SyncBackend(_Backend):
         if not caller.is_in_mesh(host):
             return self._real.connect_tcp(host, port, timeout, **rest)
         with _errors_of(self._library, "Connect"):
-            stream = caller.loop.block_on(partial(_within, timeout, caller.connect, host, port))
+            stream = caller.loop.block_on(_step(timeout, caller.connect, host, port))
         return _SyncStream(stream, caller.loop, self._library)
 
 
@@ -147,5 +187,5 @@ class _AsyncBackend(_Backend):
         if not caller.is_in_mesh(host):
             return await self._real.connect_tcp(host, port, timeout, **rest)
         with _errors_of(self._library, "Connect"):
-            stream = await caller.loop.run(partial(_within, timeout, caller.connect, host, port))
+            stream = await caller.loop.run(_step(timeout, caller.connect, host, port))
         return _AsyncStream(stream, caller.loop, self._library)

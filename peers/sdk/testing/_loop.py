@@ -11,6 +11,7 @@ import trio
 from trio.testing import MockClock
 
 from gossamer.peers.model import WrongLoop
+from gossamer.peers.sdk.contrib.simulated import open_meshes
 from gossamer.peers.sdk.embedding import AsyncioProxy, BlockingProxy, ThreadBridge
 
 Result = TypeVar("Result")
@@ -115,5 +116,8 @@ async def open_mesh_loop() -> AsyncIterator[MeshLoop]:
     """Run the tasks of applications until the end of the block."""
     with ExitStack() as stack:
         async with trio.open_nursery() as nursery:
-            yield stack.enter_context(closing(MeshLoop(nursery)))
+            loop = stack.enter_context(closing(MeshLoop(nursery)))
+            open_meshes.add(loop)
+            stack.callback(open_meshes.discard, loop)
+            yield loop
             nursery.cancel_scope.cancel()

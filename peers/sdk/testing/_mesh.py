@@ -15,7 +15,7 @@ from gossamer.peers.sdk.embedding import WaitTimeout
 from gossamer.simulations import MemoryHost, MemoryNetwork, host_address
 
 from ._applications import AsgiLoop
-from ._host import ProgramHost
+from ._host import ProgramHost, RealAddresses
 from ._loop import MeshLoop
 from ._process import Process
 
@@ -74,6 +74,7 @@ class MemoryMesh:
         self._spare = 0
         self._loop = loop or MeshLoop(nursery)
         self._cuts: list[list[set[int]]] = []
+        self._real = RealAddresses()
 
     @property
     def seeds(self) -> list[str]:
@@ -123,11 +124,13 @@ class MemoryMesh:
         With `service`, it is registered as by a web helper; `fields` are those of `Peer.register`.
         Leave it out if the application has its own helper. `port` is by default that helper's, or
         8000. An application that already has the port is replaced, as by a new release.
+        A helper with a `PeerConfig` starts no peer: it and the clients of its handle use this one,
+        and its instance gets this host's address. Several peers may serve one application.
         Returns when the peers that can reach this one show the instance.
 
         Call it through a transport of `gossamer.contrib.httpx` for any peer of the mesh.
         Raises the error of a lifespan that fails to start, and `BadInput` if there is no `service`,
-        no `port` and no helper with this peer.
+        no `port` and no helper with a `PeerConfig` or this peer.
         """
         await self._serve(peer, app, service, fields, "mesh")
 
@@ -142,8 +145,9 @@ class MemoryMesh:
         self._places[number].brake.release()
 
     def pause(self, peer: int) -> AbstractContextManager[object]:
-        """Suspend a peer and its applications as SIGSTOP does, until `resume`.
+        """Suspend a peer, and the requests to and from its applications, until `resume`.
 
+        Unlike with SIGSTOP, an application's own tasks and threads go on until they call the mesh.
         `with mesh.pause(2): …` resumes it at the end of the block. The paused peer still serves
         lookups, from its last state. They are degraded until half a minute after it resumes.
         """
@@ -194,6 +198,15 @@ class MemoryMesh:
                 )
             await trio.sleep(_POLL_INTERVAL)
 
+    def add_real_addresses(self, *addresses: str) -> None:
+        """Let clients reach the instances at these addresses through real sockets, as on loopback.
+
+        Each is an IP address, a network such as `172.17.0.0/16`, or a host name. No fault affects
+        their connections. The hosts of the mesh stay simulated. Raises `BadInput`.
+        """
+        for address in addresses:
+            self._real.add(address)
+
     def host(self, ip: str | None = None) -> MemoryHost:
         """Return a host without a peer, for a peer that the tested program starts itself.
 
@@ -206,7 +219,7 @@ class MemoryMesh:
     def _host(self, ip: str) -> ProgramHost:
         host = self.network.host(ip)
         if host.programs is None:
-            host.programs = ProgramHost(host, self.network, self._loop)
+            host.programs = ProgramHost(host, self.network, self._loop, self._real)
         return cast(ProgramHost, host.programs)
 
     async def _serve(

@@ -7,11 +7,11 @@ from gossamer.peers.model import BadInput, Instance, ServiceFields, Unavailable,
 from gossamer.peers.runtime.peer import PauseSwitch, Peer
 from gossamer.peers.sdk.contrib.options import HelperOptions
 from gossamer.peers.sdk.contrib.serving import ServedApplication, is_asgi
-from gossamer.peers.sdk.embedding import blocking_view
 
 from ._applications import AsgiApplication, AsgiLoop, WsgiApplication
 from ._host import ProgramHost, SimulatedListing
 from ._http import Handler, HttpServer
+from ._server import Server
 
 _DEFAULT_PORT = 8000
 _OPTIONS = HelperOptions(grace=10.0)
@@ -38,28 +38,23 @@ class Process:
         self._check(app, service, fields)
         given_port = fields.get("port")
         port = None if given_port is None else check_port(given_port)
-        loop, helper = self._host.loop, None
+        loop = self._host.loop
         loop.watch_threads()
-        if service is not None:
-            port = port or _DEFAULT_PORT
-            peer = blocking_view(self._peer)
-            registration = cast(ServiceFields, {**fields, "port": port})
-            helper = ServedApplication(peer, service, _OPTIONS, registration)
-            app = helper.wrap(app)
-        application = AsgiApplication(app, loop, on) if is_asgi(app) else WsgiApplication(app, loop)
+        served = Server(app, self._peer, self._brake, loop)
+        application: AsgiApplication | WsgiApplication = WsgiApplication(served.wsgi, loop)
+        if is_asgi(app):
+            application = AsgiApplication(served.asgi, loop, on)
         self._starting.add(application)
         try:
             await application.start()
-            port = port or self._port_of_helper()
-            if helper is not None:
-                helper.start()
+            port = self._register(served, service, fields, port)
             server = await self._server_at(port, application.handle)
             if application not in self._starting:
                 server.kill()
                 raise Unavailable(f"{self._peer.name} has stopped while the application started")
         except BaseException:
             application.kill()
-            if helper is not None:
+            for helper in served.helpers:
                 helper.close()
             raise
         finally:
@@ -99,6 +94,19 @@ class Process:
         if service is None and (unused := sorted(fields.keys() - {"port"})):
             raise BadInput("service", f"{unused[0]} is part of a registration: name the service")
 
+    def _register(
+        self, served: Server, service: str | None, fields: dict[str, Any], port: int | None
+    ) -> int:
+        """Start the helpers of an application whose lifespan has begun, and return its port."""
+        if service is not None:
+            port = port or served.ports.get(service) or _DEFAULT_PORT
+            if fields or service not in served.ports:
+                registration = cast(ServiceFields, {**fields, "port": port})
+                served.add_helper(ServedApplication(served.peer, service, _OPTIONS, registration))
+        for helper in served.helpers:
+            helper.start()
+        return port or self._port_of_helper()
+
     def _unserved(self) -> list[SimulatedListing]:
         return [
             listing
@@ -113,7 +121,7 @@ class Process:
             raise BadInput(
                 "service",
                 f"the application registers nothing at {self._peer.name}: name the service, or give"
-                " its helper that peer of the mesh; to register it yourself, give port",
+                " its helper a PeerConfig or that peer; to register it yourself, give port",
             )
         ports = sorted({listing.port for listing in listings if listing.port})
         if len(ports) > 1:

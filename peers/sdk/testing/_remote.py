@@ -27,6 +27,7 @@ from ._mesh import MemoryMesh
 
 _MESH: Operations = {
     **dict.fromkeys(("cut", "heal", "crash", "resume", "host", "pause"), Operation(Runs.ACTS)),
+    "add_real_addresses": Operation(Runs.ACTS),
     "agreed": Operation(Runs.WAITS, late="the peers have not converged"),
     "start": Operation(Runs.WAITS, late="the peer has not started"),
     "serve": Operation(Runs.WAITS, late="the application has not started"),
@@ -78,6 +79,7 @@ class MeshMethods(ThreadProxy[MemoryMesh], Generic[AnyPeer]):
     crash = ProxiedMethod(MemoryMesh.crash)
     resume = ProxiedMethod(MemoryMesh.resume)
     host = ProxiedMethod(MemoryMesh.host)
+    add_real_addresses = ProxiedMethod(MemoryMesh.add_real_addresses)
     _pause = ProxiedMethod(MemoryMesh.pause)
 
     agreed = ProxiedAsyncMethod(MemoryMesh.agreed)

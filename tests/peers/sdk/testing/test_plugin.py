@@ -76,3 +76,37 @@ def test_light():
 """
     assert "1 passed" in run(tmp_path, suite)
     assert "gossamer_mesh" in run(tmp_path, suite, "--fixtures")
+
+
+SHIPPED = """
+import threading
+
+from gossamer import PeerConfig
+from gossamer.contrib.django import register
+
+def plain(environ, start_response):
+    start_response("200 OK", [])
+    return []
+
+app = register(plain, PeerConfig(name="real", bind="127.0.0.1:0"), "orders", port=8000)
+
+def has_real_peer():
+    return "gossamer real" in [thread.name for thread in threading.enumerate()]
+"""
+
+
+@pytest.mark.long
+def test_an_imported_application_has_a_real_peer_only_in_a_suite_without_a_mesh(tmp_path):
+    (tmp_path / "conftest.py").write_text("import orders")
+    (tmp_path / "orders.py").write_text(SHIPPED)
+    suite = """
+from orders import app, has_real_peer
+
+def test_served(gossamer_mesh):
+    gossamer_mesh.serve(1, app)
+    assert gossamer_mesh.peers[0].lookup("orders")[0].owner == "peer-1"
+    assert not has_real_peer()
+"""
+    assert "1 passed" in run(tmp_path, suite)
+    suite = "from orders import has_real_peer\ndef test_plain(): assert has_real_peer()"
+    assert "1 passed" in run(tmp_path, suite)

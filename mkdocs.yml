@@ -22,6 +22,7 @@ nav:
   - Gossamer: index.md
   - Start:
       - Call a service by name: start/first-calls.md
+      - One service calls another: start/two-services.md
       - Installation: start/install.md
       - A first mesh: start/first-mesh.md
       - A first service: start/first-service.md

@@ -252,6 +252,7 @@ def test_the_tests_in_the_pages_pass(tmp_path: Path) -> None:
     page = manual_page("testing.md")
     for number, block in enumerate(code_blocks(page, "python")):
         (tmp_path / f"test_{number}.py").write_text(block)
+    (tmp_path / "orders.py").write_text(code_blocks(manual_page("first-calls.md"), "python")[0])
     scenario, *_ = code_blocks(manual_page("scenarios.md"), "toml")
     (tmp_path / "checkout.toml").write_text(scenario)
     (tmp_path / "pytest.ini").write_text("[pytest]\nfilterwarnings = error\n")
@@ -283,10 +284,10 @@ def test_the_examples_of_http_clients_run(tmp_path: Path) -> None:
         seed.register("orders", "o1", port=service.port)
         for block in blocks:
             here = f'PeerConfig(bind="127.0.0.1:0", join=["{seed.gossip}"])'
-            program = block.replace('PeerConfig(join=["10.0.0.7:7940"])', here)
+            program = block.replace("PeerConfig.local()", here)
             command = [sys.executable, "-c", program]
             done = subprocess.run(command, check=True, timeout=60, capture_output=True, text=True)
-            assert '"path": "/health"' in done.stdout
+            assert '"path": "/"' in done.stdout
 
 
 @pytest.mark.sockets
@@ -310,8 +311,8 @@ def test_the_trio_example_runs(tmp_path: Path) -> None:
     with peers_in(tmp_path) as peers:
         seed = peers.start("seed")
         seed.register("orders", "o1", port=8080)
-        here = f'name="example", bind="127.0.0.1:0", join=["{seed.gossip}"]'
-        program = block.replace('join=["10.0.0.7:7940"]', here)
+        here = f'PeerConfig(name="example", bind="127.0.0.1:0", join=["{seed.gossip}"])'
+        program = block.replace("PeerConfig.local()", here)
         command = [sys.executable, "-c", program]
         done = subprocess.run(command, check=True, timeout=60, capture_output=True, text=True)
         assert done.stdout == "127.0.0.1 8080\n"

@@ -1,9 +1,12 @@
 """The README and the Start pages work as written, with their own ports, and print what they show.
 
-The tests leave out the installation. `tests/interop/test_service_mesh.py` follows the last page.
+The pages in Python run on a wheel. `tests/interop/test_service_mesh.py` follows the last page.
 """
 
 import re
+import subprocess
+import sys
+import zipfile
 
 import pytest
 from manual import DOCS, code_blocks, manual_page
@@ -24,6 +27,52 @@ def open_shell(tmp_path):
         yield opener
 
 
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("wheel")
+    command = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", folder]
+    subprocess.run(command, cwd=DOCS.parent, check=True, capture_output=True, timeout=200)
+    (built,) = folder.iterdir()
+    return built
+
+
+@pytest.fixture(scope="module")
+def unpacked(wheel, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("unpacked")
+    with zipfile.ZipFile(wheel) as archive:
+        archive.extractall(folder)
+    return folder
+
+
+@pytest.fixture(params=["unpacked", pytest.param("installed", marks=outside_ci)])
+def open_wheel_shell(request, wheel, tmp_path):
+    """Shells with the wheel: ahead of the present packages, or installed as the page says."""
+    if request.param == "unpacked":
+        variables = {"PYTHONPATH": str(request.getfixturevalue("unpacked"))}
+        home = variables["PYTHONPATH"]
+    else:
+        install = code_blocks(manual_page("first-calls.md"), "")[0].replace("GOSSAMER", str(wheel))
+        # Outside the shells' network, which reaches no package index.
+        subprocess.run(["bash", "-ec", install], cwd=tmp_path, check=True, timeout=600)
+        variables = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "", "PYTEST_ADDOPTS": ""}
+        home = str(tmp_path / ".venv")
+    with shells_in(tmp_path, **variables) as opener:
+
+        def open_activated():
+            shell = opener()
+            shell.run("test -d .venv && . .venv/bin/activate")
+            return shell
+
+        where = open_activated().run("python -c 'import gossamer; print(gossamer.__file__)'")
+        assert where.startswith(home)
+        yield open_activated
+
+
+def _save_programs(page, directory):
+    for program in code_blocks(page, "python"):
+        (directory / program.split()[1]).write_text(program)
+
+
 def _await_lines(shell, sample):
     """Wait for the lines of a sample, in order; return all output up to the last one."""
 
@@ -42,14 +91,13 @@ def _await_lines(shell, sample):
     return shell.output()[start:]
 
 
-def test_calls_by_name_survive_a_crash_and_a_bad_release(open_shell, tmp_path):
+def test_calls_by_name_survive_a_crash_and_a_bad_release(open_wheel_shell, tmp_path):
     page = manual_page("first-calls.md")
-    for program in code_blocks(page, "python"):
-        (tmp_path / program.split()[1]).write_text(program)
+    _save_programs(page, tmp_path)
     _install, start, call, kill, release, stop, test = code_blocks(page, "")
     after_kill, after_release = code_blocks(page, "text")
     _activate, run_caller, both_instances = call.splitlines()
-    first, second = open_shell(), open_shell()
+    first, second = open_wheel_shell(), open_wheel_shell()
 
     first.run(start)
     second.type(run_caller.removeprefix("$ "))
@@ -69,13 +117,44 @@ def test_calls_by_name_survive_a_crash_and_a_bad_release(open_shell, tmp_path):
     assert shows(test.partition("\n")[2], first.run(test.splitlines()[0].removeprefix("$ ")))
 
 
+def test_a_service_calls_another_and_shows_in_the_dashboard(open_wheel_shell, tmp_path):
+    page = manual_page("two-services.md")
+    (tmp_path / "orders.py").write_text(code_blocks(manual_page("first-calls.md"), "python")[0])
+    _save_programs(page, tmp_path)
+    start, call, watch, services, kill, outage, restart, recovery, stop, test = code_blocks(
+        page, ""
+    )
+    first, second = open_wheel_shell(), open_wheel_shell()
+    first.run("curl() { command curl -s $@; echo; }")  # without a terminal, it shows its progress
+
+    first.run(start)
+    first.follow(call)
+    second.type(watch)
+    first.follow(services)
+    assert "<title>" in first.run("curl http://127.0.0.1:8761/")
+
+    first.run(kill)
+    first.follow(outage)
+    first.run(restart)
+    first.follow(recovery)
+
+    second.kill()
+    assert "Traceback" not in first.run(f"{stop}\nwait")
+    assert shows(test.partition("\n")[2], first.run(test.splitlines()[0].removeprefix("$ ")))
+
+
+def test_the_first_program_is_the_same_everywhere():
+    pages = _README, manual_page("first-calls.md"), manual_page("python.md")
+    assert len({code_blocks(page, "python")[0] for page in pages}) == 1
+
+
 def test_the_readme_service_is_called_by_name(open_shell, tmp_path):
     service, caller = code_blocks(_README, "python")
     (tmp_path / "orders.py").write_text(service)
     (tmp_path / "caller.py").write_text(caller)
     (command,) = re.findall(r"`(UVICORN_PORT=.*?)`", _README.read_text())
     open_shell().type(command)
-    assert open_shell().run("python caller.py").endswith('"hello"\n')
+    assert open_shell().run("python caller.py").endswith("8001\n")
 
 
 @outside_ci

@@ -64,7 +64,7 @@ class Shell:
 
 
 @contextmanager
-def shells_in(directory: Path) -> Iterator[Callable[[], Shell]]:
+def shells_in(directory: Path, **variables: str) -> Iterator[Callable[[], Shell]]:
     """Yield a function that opens a shell with this Python on its PATH; all end with the block."""
     numbers = count()
     environment = {
@@ -73,6 +73,7 @@ def shells_in(directory: Path) -> Iterator[Callable[[], Shell]]:
         # Other plugins take seconds to load, and no page needs them.
         "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
         "PYTEST_ADDOPTS": "-p gossamer -p trio",
+        **variables,
     }
     with namespace(f"gossamer-shells-{os.getpid()}") as network, ExitStack() as stack:
         ip("-n", network, "link", "set", "lo", "up")

@@ -1,7 +1,6 @@
 """Web servers as processes, which run a program that the test provides."""
 
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -9,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from manual import manual_page
+from manual import code_blocks, manual_page
 
 from gossamer import PeerConfig, ThreadedPeer, run_in_thread
 from real.http_services import http_services
@@ -19,21 +18,42 @@ _INSTANCES = 10_000 if os.environ.get("GOSSAMER_INTEROP") else 300
 StartServer = Callable[..., subprocess.Popen[bytes]]
 """Starts `python -m …` with the given arguments."""
 
+# Tests ask these routes which peer serves them, and what it finds.
+_ROUTES = {
+    "asgi": """
+from fastapi import Request
+
+@app.get("/")
+async def answer(request: Request) -> str:
+    return request.app.state.peer.name
+
+@app.get("/payments")
+async def payments(request: Request) -> list[str]:
+    return [instance.address for instance in request.app.state.peer.lookup("payments")]
+""",
+    "flask": """
+from flask import request
+
+@app.get("/")
+def answer() -> str:
+    return request.environ["gossamer.peer"].name
+""",
+    "django": "",
+}
+
 
 def documented(module: str, service: str, port: str, seed: str) -> str:
-    """Return the program in python.md that uses a module, adapted to a mesh on loopback."""
-    page = manual_page("python.md").read_text()
-    blocks: list[str] = re.findall(r"^```python\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
-    (program,) = (each for each in blocks if f"gossamer.contrib.{module} " in each)
+    """Return the first program in python.md that uses a helper, with a seed and these routes."""
+    blocks = code_blocks(manual_page("python.md"), "python")
+    program = next(block for block in blocks if f"gossamer.contrib.{module} " in block)
     for theirs, ours in (
-        ("PeerConfig(", 'PeerConfig(bind="127.0.0.1:0", '),
-        ("10.0.0.7:7940", seed),
+        ("PeerConfig.local()", f'PeerConfig(bind="127.0.0.1:0", join=["{seed}"])'),
         ('"orders"', repr(service)),
-        ("port=8000", f"port={port}"),
+        ("port=port" if module == "asgi" else "port=8000", f"port={port}"),
     ):
         assert theirs in program
         program = program.replace(theirs, ours)
-    return program
+    return program.partition("@app.get")[0] + _ROUTES[module]
 
 
 @contextmanager

@@ -18,12 +18,12 @@ import pytest
 from manual import manual_page
 from real.ports import free_port
 from real.processes import eventually
+from real.web_servers import documented
 
 from gossamer import PeerConfig, ThreadedPeer, run_in_thread
 
 pytestmark = pytest.mark.processes
 
-PAGES = manual_page("python.md"), manual_page("processes.md")
 # In seconds. Tests stop waiting as soon as the condition is true.
 LIMIT = 60.0
 
@@ -46,17 +46,21 @@ def seed() -> Iterator[ThreadedPeer]:
         yield peer
 
 
-def write(directory: Path, heading: str, seed: ThreadedPeer, port: int = 8000) -> None:
+def write(directory: Path, heading: str, seed: ThreadedPeer) -> None:
     """Write the programs of a section of the page, with addresses of this host."""
-    text = "".join(page.read_text() for page in PAGES)
+    text = manual_page("processes.md").read_text()
     (section,) = re.findall(rf"^###? {heading}\n(.*?)^##", text, re.DOTALL | re.MULTILINE)
     programs = re.findall(r"^```python\n# (\S+)\n(.*?)^```", section, re.DOTALL | re.MULTILINE)
     assert programs
     for name, program in programs:
         here = program.replace("PeerConfig(", 'PeerConfig(bind="127.0.0.1:0", ')
         here = here.replace("10.0.0.7:7940", f"127.0.0.1:{seed.address[1]}")
-        here = here.replace("port=8000", f"port={port}")
         (directory / name).write_text(here)
+
+
+def write_fastapi(directory: Path, seed: ThreadedPeer, port: int) -> None:
+    program = documented("asgi", "orders", str(port), f"127.0.0.1:{seed.address[1]}")
+    (directory / "service.py").write_text(program)
 
 
 @contextmanager
@@ -135,7 +139,7 @@ def test_gunicorns_workers_leave_at_sigterm(
 def test_the_first_program_of_the_page_refuses_no_call(tmp_path: Path, seed: ThreadedPeer) -> None:
     """Callers find the service only while its port is open."""
     port = free_port()
-    write(tmp_path, "FastAPI and Starlette", seed, port)
+    write_fastapi(tmp_path, seed, port)
     calls: Counter[str] = Counter()
 
     def call() -> bool:
@@ -160,7 +164,7 @@ def test_the_first_program_of_the_page_refuses_no_call(tmp_path: Path, seed: Thr
 def test_uvicorn_leaves_at_a_reload_and_at_sigterm(tmp_path: Path, seed: ThreadedPeer) -> None:
     """The old process has left the mesh before the new one joins."""
     port = free_port()
-    write(tmp_path, "FastAPI and Starlette", seed, port)
+    write_fastapi(tmp_path, seed, port)
     with server(tmp_path, "uvicorn", "--reload", f"--port={port}", "service:app") as reloader:
         expect(seed, alive=1)
         assert ask(port) == ["10.1.2.3"]

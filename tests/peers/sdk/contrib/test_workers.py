@@ -39,7 +39,7 @@ from gossamer.contrib.requests import session
 client = session(peer)
 
 def call(_=None):
-    print("status", client.get("http://orders/", timeout=30).status_code, flush=True)
+    print("status %d" % client.get("http://orders/", timeout=30).status_code, flush=True)
 """,
     "shop/tasks.py": """
 from celery import Celery
@@ -70,7 +70,8 @@ def seed(tmp_path, monkeypatch):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text)
     monkeypatch.chdir(tmp_path)
-    with run_in_thread(PeerConfig(name="seed", bind="127.0.0.1:0")) as peer:
+    config = PeerConfig(name="seed", bind="127.0.0.1:0", protocol={"left_for": 600})
+    with run_in_thread(config) as peer:
         monkeypatch.setenv("SEED", "{}:{}".format(*peer.address))
         monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "shop.settings")
         monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)

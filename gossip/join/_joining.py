@@ -271,6 +271,7 @@ class JoinRefusal(Component):
         self._joining = joining
         self._seeds = seeds
         self._ahead: float | None = None
+        self._refused_by: Address | None = None
         self._calm_from = 0.0
         self._asking: Timer | None = None
         context.signals.refused.listen(self._refused)
@@ -298,6 +299,9 @@ class JoinRefusal(Component):
                     # wrote its epoch to disk.
                     self._local_member.lower_epoch(now)
                     return
+                if self._is_fellow_member(address):
+                    return  # that peer has restarted with its clock behind
+                self._refused_by = address
                 before, self._ahead = self._ahead, (self._me.epoch - time) / 1000
                 if before is None:
                     self._events += [ConditionChanged(), ClockRefused(address, self._ahead)]
@@ -307,6 +311,11 @@ class JoinRefusal(Component):
                 )
             case _:
                 pass
+
+    def _is_fellow_member(self, address: Address | None) -> bool:
+        """Whether this peer has joined a mesh that shares its clock and knows an address."""
+        has_mesh_time = self._joining.exchanged and abs(self._clock.offset) * 1000 < _CLOSE_MS
+        return has_mesh_time and any(row.address == address for row in self._table)
 
     def _joined(self, _now: float) -> None:
         self._ahead = None
@@ -332,6 +341,9 @@ class JoinRefusal(Component):
 
     def _ended(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         """Take the name back after a member has admitted this peer."""
+        if self._ahead is not None and self._is_fellow_member(self._refused_by):
+            self._ahead = None  # the peer that refused has joined this one's mesh
+            self._events.append(ConditionChanged())
         if not self._me.aside:
             return
         if reason is None and now >= self._calm_from:

@@ -254,7 +254,8 @@ class Entry:
         """The highest stamp in the records, remote ops and reports."""
         highest = 0
         for record in self.records.values():
-            highest = max(highest, record.stamp, record.override_stamp, record.report_stamp)
+            registered = max(record.stamp, record.accepted_stamp)
+            highest = max(highest, registered, record.override_stamp, record.report_stamp)
         for group in (self.remote_ops, self.reports):
             for remote_op in group.values():
                 highest = max(highest, remote_op.stamp)

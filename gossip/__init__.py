@@ -131,6 +131,7 @@ if TYPE_CHECKING:
         EPOCH_REACH as EPOCH_REACH,
         FRAME_LIMIT as FRAME_LIMIT,
         REFUSAL as REFUSAL,
+        CatchUp as CatchUp,
         Exchange as Exchange,
         is_mass_loss as is_mass_loss,
     )
@@ -159,7 +160,7 @@ else:
         "_core": "Gossip Output",
         "_runner": "Follower Observer Runner",
         "admission": "Absence EarlierMesh Resolved",
-        "context": "EPOCH_REACH FRAME_LIMIT REFUSAL Exchange is_mass_loss",
+        "context": "EPOCH_REACH FRAME_LIMIT REFUSAL CatchUp Exchange is_mass_loss",
         "messages": "MARK_SIZE",
         "join": "SplitProgress SplitFailure",
         "replication": "WriteAck RecordTooLarge",

@@ -29,7 +29,6 @@ from .state import (
     OwnerState,
     PartingOrdered,
     Reason,
-    TimeStepped,
 )
 from .sync import Answerer, QuestionCall
 from .util import GossipConfig, Metric, by_key
@@ -115,7 +114,6 @@ class Gossip:
         # If input arrives this late, the process was suspended.
         self._lag_limit = max(config.probe_timeout / 2, 0.1)
         self._lag_noticed = now
-        self._stepped = 0
 
     # The output
 
@@ -128,9 +126,9 @@ class Gossip:
         context, broadcaster = self._context, self._components.broadcaster
         if broadcaster.flush_at <= now:
             broadcaster.flush(now)
-        if context.clock.stepped != self._stepped:
-            self._stepped = context.clock.stepped
-            context.events.append(TimeStepped())
+        if context.clock.unreported:
+            context.events.extend(context.clock.unreported)
+            context.clock.unreported.clear()
         output, outbox = Output(), context.outbox
         output.datagrams = output.events = output.calls = ()
         if outbox.datagrams:

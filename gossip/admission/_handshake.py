@@ -67,7 +67,8 @@ class Handshake(Component):
         clock = self._clock
         was_alone, before = clock.is_alone, clock.time(now)
         clock.expect(self._table.living)
-        if newcomer:
+        # A peer that has lost all members joins anew, but must not take the time of a paused one.
+        if newcomer and not clock.has_jumped(name, greeting.clock, now):
             clock.adopt(name, greeting.clock, greeting.time, now)
             self._date_birth()
         else:

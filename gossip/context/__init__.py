@@ -23,7 +23,12 @@ from ._local_health import (
     ProbeOutcomes as ProbeOutcomes,
     is_mass_loss as is_mass_loss,
 )
-from ._mesh_clock import EPOCH_REACH as EPOCH_REACH, Epochs as Epochs, MeshClock as MeshClock
+from ._mesh_clock import (
+    EPOCH_REACH as EPOCH_REACH,
+    CatchUp as CatchUp,
+    Epochs as Epochs,
+    MeshClock as MeshClock,
+)
 from ._pending_acks import (
     AckHandler as AckHandler,
     Outcome as Outcome,

@@ -18,12 +18,20 @@ The monotonic time of a suspended machine stands still, so that all clocks seem 
 A driver that knows how long the machine slept calls `wake`. On other systems, a peer whose own
 clock moved compares it with the next clock that it receives: if that one has moved as far, the
 machine was suspended, and no clock was set. A clock that was set as well says so in its acks.
+
+A paused virtual machine stops its wall clock too (`_clock_jumps.py`). In both cases the peer has
+missed time that passed for the others: it catches up, which is no correction and changes no
+lifetime.
 """
 
 from collections.abc import Sequence
 from math import inf
+from typing import NamedTuple
 
+from gossamer.gossip.state import StepCause, TimeStepped
 from gossamer.gossip.util import BoundedMap
+
+from ._clock_jumps import ClockJumps
 
 # The number of clocks that a peer stores; a median of more would be no better.
 _CLOCKS_LIMIT = 256
@@ -43,6 +51,14 @@ _RECENTLY = 600.0
 _SETTLING = 20.0
 
 
+class CatchUp(NamedTuple):
+    """A step over time that this peer had missed."""
+
+    missed_ms: int
+    resumed_ms: int
+    """This peer's time, before the step, at the first sign that it had been paused."""
+
+
 class MeshClock:
     """This host's wall clock in Unix milliseconds, the others' clocks, and the mesh's time."""
 
@@ -57,14 +73,22 @@ class MeshClock:
         # How far this host's clock has moved since another member's clock last arrived.
         self._moved = 0.0
         self._moved_at = -inf
+        self.set_at: int | None = None
+        """What this host's clock showed when it was last set; it tells two settings apart."""
         self._was_set = False
         self._settles_at = -inf
         # Number of clocks to receive again before the median can be trusted, since one was set.
         self._doubted = 0
+        self.jumps = ClockJumps(_CLOCKS_LIMIT, _STEP)
+        # The latest time that the mesh had before a step.
+        self._highest_ms = 0
         self.slewing = 0.0
         """The milliseconds by which the mesh's time has yet to be corrected gradually."""
         self.stepped = 0
-        """The sum of all large corrections, in milliseconds; the sleep of a host is none."""
+        """The sum of all large corrections, in milliseconds; a catch-up is none."""
+        self.last_catch_up: CatchUp | None = None
+        self.unreported: list[TimeStepped] = []
+        """The steps and catch-ups that the core has yet to announce."""
         self._members = 1
         self._up_since = now
         self.has_heard_uptime = False
@@ -88,12 +112,13 @@ class MeshClock:
         self._own = own
         if not self._clocks:
             if abs(own - self._mesh) > _STEP:
-                self.stepped += round(own - self._mesh)
+                self._step(own - self._mesh, "clocks", now)
             self._mesh, self._ahead, self.slewing = own, 0.0, 0.0
         elif abs(moved) > _STEP:
-            self._moved, self._moved_at = self._moved + moved, now
+            self._moved += moved
+            self._mark_set(now)
             self._note_set(None, moved, now)
-            self._correct()
+            self._correct(now)
 
     def wake(self, seconds: float) -> None:
         """Move all clocks forward, since the host has slept; call this before the next `read`."""
@@ -120,6 +145,10 @@ class MeshClock:
         """Return the time of the mesh."""
         return round(self._mesh + now * 1000)
 
+    def order_uncertain_until(self, now: float) -> int | None:
+        """Return the mesh's time until which stamps from before a step back are ahead, if any."""
+        return self._highest_ms if self._highest_ms > self.time(now) else None
+
     def is_after_pending_step(self, time_ms: int, now: float) -> bool:
         """Whether a timestamp is recent on a clock whose step back this peer has not followed."""
         if not self.is_settling(now):
@@ -135,8 +164,9 @@ class MeshClock:
 
     @property
     def is_sure(self) -> bool:
-        """Whether there are enough clocks for a median, all received since one was set."""
-        return len(self._clocks) + 1 >= _LEAST and not self._doubted
+        """Whether there are enough clocks for a median, and no reason to doubt them."""
+        is_doubted = self._doubted or self.jumps.accused_ms < inf
+        return len(self._clocks) + 1 >= _LEAST and not is_doubted
 
     @property
     def offset(self) -> float:
@@ -152,12 +182,24 @@ class MeshClock:
         """Set the number of live members, this peer included; call it before `record`."""
         self._members = min(members, _AWAITED_LIMIT)
 
+    def note_accusation(self, now: float) -> None:
+        """Note that others found this peer silent: its machine may have been paused."""
+        self.jumps.accused_ms = min(self.jumps.accused_ms, self.time(now))
+
+    def has_jumped(self, name: str, wall_ms: int, now: float) -> bool:
+        """Whether a member's clock is known, and it or another one has just jumped."""
+        known = self._clocks.get(name)
+        if known is None:
+            return False
+        return self.is_settling(now) or abs(wall_ms - now * 1000 - known) > _STEP
+
     def adopt(self, name: str, wall_ms: int, time_ms: int, now: float) -> None:
         """Take over the mesh's time from the peer through which this one joins."""
-        self._clocks.keep(name, wall_ms - now * 1000)
-        self._guide, self._ahead = name, float(time_ms - wall_ms)
-        self._was_set = False
-        self._correct()
+        was_alone = self.is_alone
+        self._follow(name, wall_ms, time_ms, now)
+        self._correct(now, "join")
+        if was_alone and abs(self._own - self._mesh) > _STEP:
+            self._mark_set(now)  # it may have been set since this peer's last run
 
     def compare(self, name: str, wall_ms: int, time_ms: int, now: float) -> None:
         """Take a member's clock, and its idea of the mesh's time, into account.
@@ -167,10 +209,17 @@ class MeshClock:
         """
         # Only an ack tells whether a clock was set or this host has slept, so it should come first.
         awaits_ack = self._moved > _STEP and name in self._clocks and self.is_settling(now)
-        if len(self._clocks) + 1 < _LEAST and time_ms > self.time(now) + _STEP:
+        is_behind = len(self._clocks) + 1 < _LEAST and time_ms > self.time(now) + _STEP
+        moved = wall_ms - now * 1000 - self._clocks.get(name, inf)
+        if is_behind and moved > _STEP:
+            self.jumps.note(name, moved, None, self.time(now))
+            self._settles_at = now + _SETTLING
+        if is_behind and self._awaits_explanation(now):
+            self._follow(name, wall_ms, time_ms, now)  # the next ack makes the step
+        elif is_behind:
             self.adopt(name, wall_ms, time_ms, now)
         elif not awaits_ack:
-            self.record(name, wall_ms, now, between=(now - _GREETING_DELAY, now))
+            self.record(name, wall_ms, now, between=(now - _GREETING_DELAY, now), was_set=None)
 
     def record(
         self,
@@ -179,12 +228,13 @@ class MeshClock:
         when: float,
         *,
         between: tuple[float, float] | None = None,
-        was_set: bool = False,
+        was_set: bool | None = False,
     ) -> None:
         """Take a member's clock into account, as it was at the monotonic time `when`.
 
         If that is an estimate, `between` has its bounds. A known clock that fits them is kept, or
         the delays in a busy peer's own queues would make all other clocks seem slow.
+        `was_set` is None for a greeting, which does not tell.
         """
         clock = wall_ms - when * 1000
         before = self._clocks.get(name)
@@ -195,18 +245,38 @@ class MeshClock:
         self._clocks.keep(name, clock)
         self._doubted = max(0, self._doubted - 1)
         if before is not None:
-            moved, own = clock - before, self._moved
-            self._moved = 0.0
-            if own > _STEP and abs(moved - own) <= _STEP and not was_set:
-                self._wake(own, name)
-            elif abs(moved) > _STEP:
-                self._note_set(name, moved, when)
-        self._correct()
+            self._explain_move(name, clock - before, was_set, when)
+        if was_set is not None and self.time(when) >= self.jumps.accused_ms:
+            self.jumps.accused_ms = inf
+        if was_set is not None or not self._awaits_explanation(when):
+            self._correct(when)
 
     def forget(self, name: str) -> None:
         """Drop the clock of a member that will not return."""
+        self.jumps.forget(name)
         if self._clocks.pop(name, None) is not None and len(self._clocks) + 1 < _LEAST:
             self._guide, self._ahead = None, self._mesh - self._own
+
+    def _mark_set(self, now: float) -> None:
+        self._moved_at, self.set_at = now, self.wall(now)
+
+    def _follow(self, name: str, wall_ms: int, time_ms: int, now: float) -> None:
+        self._clocks.keep(name, wall_ms - now * 1000)
+        self._guide, self._ahead = name, float(time_ms - wall_ms)
+        self._was_set = False
+
+    def _explain_move(self, name: str, moved: float, was_set: bool | None, now: float) -> None:
+        """Decide why a member's clock has moved by these milliseconds, if it has."""
+        own, self._moved = self._moved, 0.0
+        self.jumps.note(name, moved, was_set, self.time(now))
+        if own > _STEP and abs(moved - own) <= _STEP and not was_set:
+            self._wake(own, name)
+        elif abs(moved) > _STEP:
+            self._note_set(name, moved, now)
+
+    def _awaits_explanation(self, now: float) -> bool:
+        """Whether clocks have just jumped ahead, and no ack has told whether they were set."""
+        return self.jumps.are_unexplained and self.is_settling(now)
 
     def _note_set(self, name: str | None, moved: float, now: float) -> None:
         """Advance evenly although a clock was set; wait for the other clocks, which may follow."""
@@ -218,15 +288,34 @@ class MeshClock:
 
     def _wake(self, slept: float, heard: str) -> None:
         """Move all clocks forward: they went on while the monotonic time stood still."""
-        for name in self._clocks:
-            if name != heard:
-                self._clocks[name] += slept
-        self._mesh += slept
+        self.jumps.forget(heard)
+        self.jumps.note(heard, slept, False, self.time(self._moved_at))
+        self._catch_up(slept)
         self._moved_at = -inf
         if self._guide is None:
             self._ahead += slept
 
-    def _correct(self) -> None:
+    def _catch_up(self, missed: float) -> None:
+        """Add missed time to the mesh's time, and to the clocks that have not arrived since."""
+        heard = self.jumps.catch_up(missed)
+        resumed_ms = min(jump.noticed_ms for jump in heard.values())
+        self.last_catch_up = CatchUp(round(missed), round(resumed_ms))
+        self.unreported.append(TimeStepped(missed / 1000, "pause"))
+        for name, clock in self._clocks.items():
+            if name not in heard and clock < self._mesh + missed - _STEP:
+                self._clocks[name] += missed
+        self._mesh += missed
+
+    def _step(self, ms: float, cause: StepCause, now: float) -> None:
+        """Correct the mesh's time in one step."""
+        if cause != "join":  # a newcomer corrects its earlier stamps
+            self._highest_ms = max(self._highest_ms, self.time(now))
+        self.stepped += round(ms)
+        self.unreported.append(TimeStepped(ms / 1000, cause))
+        self._mesh += ms
+        self.jumps.clear()
+
+    def _correct(self, now: float, cause: StepCause = "clocks") -> None:
         clocks = [self._own, *self._clocks.values()]
         if len(clocks) >= _LEAST:
             # The median, but the lower of two middle clocks: their mean may be an hour away from
@@ -239,11 +328,13 @@ class MeshClock:
             if self._was_set and max(clocks) - min(clocks) <= _STEP:
                 self._was_set, self._ahead = False, 0.0
             right = self._ahead + (self._own if self._guide is None else self._clocks[self._guide])
-        if abs(right - self._mesh) > _STEP:
-            self.stepped += round(right - self._mesh)
-            self._mesh = right
+        error = right - self._mesh
+        if abs(error) <= _STEP:
+            self._mesh += error * _SLEWED
+        elif self.jumps.were_missed(error):
+            self._catch_up(error)
         else:
-            self._mesh += (right - self._mesh) * _SLEWED
+            self._step(error, cause, now)
         self.slewing = right - self._mesh
 
     def _is_outvoted(self, clocks: Sequence[float]) -> bool:

@@ -55,6 +55,7 @@ class PingResponder(Component):
         ack = Ack(message.sequence, self._digest.value)
         if message.flags & PingFlags.CLOCK:
             ack.clock, ack.was_set = self._clock.wall(now), self._clock.was_set(now)
+            ack.set_at = self._clock.set_at if ack.was_set else None
         if row is not None and row.address != sender and row.epoch == epoch:
             ack.source = sender
         # Only to a known process: the answer is larger than the question.

@@ -191,6 +191,7 @@ class Prober(Component):
         self._next: Timer | None = None
         self._looked_up_at = float("-inf")
         self._periods = 0
+        context.signals.accused.listen(lambda _, now: self._clock.note_accusation(now))
 
     def start(self, now: float) -> None:
         """Start probing, at a random moment within the first period."""
@@ -242,7 +243,8 @@ class Prober(Component):
             round_trip = probe.began_at, now
             self._clock.expect(self._table.living)
             when = sum(round_trip) / 2
-            self._clock.record(source, ack.clock, when, between=round_trip, was_set=ack.was_set)
+            was_set = ack.was_set and self._clock.jumps.is_new_setting(source, ack.set_at)
+            self._clock.record(source, ack.clock, when, between=round_trip, was_set=was_set)
             self._signals.clock_heard(source, now)
             if self._clock.is_settling(now):  # so that all peers correct the mesh's time together
                 self._urgent.draw()

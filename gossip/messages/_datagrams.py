@@ -92,12 +92,12 @@ class Ping:
 
 @slotted
 class Ack:
-    """[1, sequence, digest, clock, source, padding, coordinates, was_set]: I am here; my digest.
+    """[1, sequence, digest, clock, source, padding, coordinates, was_set, set_at]: I am here.
 
     The items behind the digest may be missing, or null: the sender's wall clock in Unix
     milliseconds, if the ping asked for it; [host, port] from which the ping came, if that is not
     the address that the sender has for the other peer; padding; coordinates, if the ping asked for
-    them; and true if the sender's wall clock was set in the last minutes.
+    them; true if the sender's wall clock was set in the last minutes; and what it showed then.
     """
 
     KIND: ClassVar[int] = 1
@@ -108,6 +108,7 @@ class Ack:
     padding: bytes = b""
     coordinates: bytes = b""
     was_set: bool = False
+    set_at: int | None = None
 
     def items(self) -> list[object]:
         """Return the items on the wire."""
@@ -115,7 +116,7 @@ class Ack:
         if self.coordinates or self.padding or self.source is not None or self.was_set:
             items += (self.clock, None if self.source is None else [*self.source])
             if self.was_set:
-                return [*items, self.padding, self.coordinates, True]
+                return [*items, self.padding, self.coordinates, True, self.set_at]
             if self.coordinates:
                 return [*items, self.padding, self.coordinates]
             return [*items, self.padding] if self.padding else items
@@ -317,7 +318,9 @@ def _ack(sequence: int, rest: list[object]) -> Ack:
     clock = None if rest[1] is None else whole(rest[1], EPOCH_LIMIT)
     source = None if len(rest) < 3 or rest[2] is None else parse_source(rest[2])
     was_set = len(rest) > 5 and rest[5] is True
-    return Ack(sequence, digest, clock, source, _padding(rest, 3), _coordinates(rest), was_set)
+    set_at = whole(rest[6], EPOCH_LIMIT) if len(rest) > 6 and rest[6] is not None else None
+    padding, coordinates = _padding(rest, 3), _coordinates(rest)
+    return Ack(sequence, digest, clock, source, padding, coordinates, was_set, set_at)
 
 
 def parse_source(value: object) -> Address:

@@ -62,6 +62,7 @@ from ._events import (
     SeedIsSelf as SeedIsSelf,
     SeedReturned as SeedReturned,
     SeenElsewhere as SeenElsewhere,
+    StepCause as StepCause,
     StrangeMeshMet as StrangeMeshMet,
     TimeCorrected as TimeCorrected,
     TimeStepped as TimeStepped,

@@ -6,7 +6,7 @@ The classes have slots and are not frozen: creating a frozen object takes 2.5 ti
 from collections.abc import Mapping
 from enum import IntFlag
 from math import inf
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from gossamer.gossip.util import slotted
 
@@ -340,9 +340,16 @@ class TimeCorrected:
     seconds: float
 
 
+StepCause = Literal["clocks", "join", "pause"]
+"""Most clocks were set; a newcomer took the mesh's time; or this peer caught up after a pause."""
+
+
 @slotted
 class TimeStepped:
-    """The mesh's time was corrected in one step; `MeshClock.stepped` has the sum of all steps."""
+    """The mesh's time has moved by `seconds` in one step at this peer (negative: back)."""
+
+    seconds: float
+    cause: StepCause
 
 
 @slotted

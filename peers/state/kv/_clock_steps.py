@@ -16,7 +16,8 @@ The peer in charge may stop before it has written the copy, so the others stand 
 correct only writes that have their own time from before the step; in doubt, a key lasts longer.
 
 The first step of a peer that was alone corrects only its new writes: those from its disk have the
-mesh's time already.
+mesh's time already. Likewise, a peer that catches up after a pause corrects only the writes that
+it made after it had noticed the pause; for all others, the missed time has passed.
 """
 
 from collections.abc import Callable
@@ -69,7 +70,7 @@ class ClockSteps:
         self._ends = ends
         self._move_end = move_end
         self._apply = apply
-        self._stepped = clock.stepped
+        self._stepped, self._catch_up = clock.stepped, clock.last_catch_up
         self._corrections: dict[str, _Correction] = {}
         self._due: Deadlines[str] = Deadlines()
         # The ids of the writes with a time to live that were restored while this peer was alone.
@@ -80,7 +81,7 @@ class ClockSteps:
     @property
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
-        if self._stepped != self._clock.stepped:
+        if self._stepped != self._clock.stepped or self._catch_up is not self._clock.last_catch_up:
             return 0.0
         return min(self._due.next, self._ends.deadline)
 
@@ -109,6 +110,8 @@ class ClockSteps:
             self._revive(step_ms, now)
         if self._restored and not self._clock.is_alone:
             self._restored.clear()
+        if self._catch_up is not self._clock.last_catch_up:
+            self._follow_catch_up(now)
 
     def tick(self, now: float) -> None:
         """Replace the writes whose correction is due, at most `SLICE` in one call."""
@@ -122,6 +125,13 @@ class ClockSteps:
                 if not correction.only_if_in_charge or self._is_in_charge(key, write, now):
                     with suppress(Unavailable):
                         self._move_end(key, write, correction.ends_ms, now)
+
+    def _follow_catch_up(self, now: float) -> None:
+        catch_up = self._catch_up = self._clock.last_catch_up
+        assert catch_up is not None
+        for key, write in self._keyspace.expiring():
+            if write.made_ms > catch_up.resumed_ms and self._is_in_charge(key, write, now):
+                self._shift(key, write, catch_up.missed_ms, now)
 
     def _shift(self, key: str, write: Write, step_ms: int, now: float) -> None:
         assert write.ends_ms is not None

@@ -23,7 +23,7 @@ with an equal one.
 from collections.abc import Container
 from typing import Protocol
 
-from gossamer.gossip import STAMP_LIMIT, HybridClock
+from gossamer.gossip import STAMP_LIMIT, CatchUp, HybridClock
 from gossamer.peers.model import MOMENT_MOST
 
 
@@ -41,6 +41,8 @@ class SharedClock(Protocol):
     has_heard_uptime: bool
     stepped: int
     """The sum of all large corrections of the mesh's time, in milliseconds."""
+    last_catch_up: CatchUp | None
+    """The latest step over time that this peer had missed; it is not in `stepped`."""
 
     @property
     def is_alone(self) -> bool:

@@ -1,7 +1,7 @@
 """Messages and frames of a later version: they end with items that this version does not know."""
 
 # For each kind that can be sent with fewer items than this version knows: the full number.
-_MESSAGES = {0: 7, 1: 8}
+_MESSAGES = {0: 7, 1: 9}
 _FRAMES = {0: 6, 1: 4, 3: 3, 5: 3, 6: 4, 11: 2}
 
 

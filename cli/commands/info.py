@@ -27,7 +27,7 @@ _FIRST = (
 # Fields that are present only if something is wrong.
 _TROUBLES = (
     "reasons", "nearly_full", "failing", "maintenance", "conflict", "missing", "preserved",
-    "set_aside", "paths", "seeds_unresolved", "other_meshes",
+    "set_aside", "paths", "seeds_unresolved", "other_meshes", "order_uncertain_until",
 )  # fmt: skip
 _SHOWN_APART = (
     *_TROUBLES,
@@ -157,6 +157,8 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
     match name, value:
         case "clock_offset", _:
             return [(name, clock({name: value}))]
+        case "order_uncertain_until", str():
+            return [("order uncertain", f"until {moment(value)}, since the clocks were set back")]
         case "uptime", float() | int():
             return [(name, brief(value) if terminal() else str(value))]
         case "reasons", list():

@@ -391,6 +391,8 @@ class InfoJson(DoubtJson):
     """Only if its mesh has bridges."""
     other_meshes: NotRequired[list[str]]
     """Only if it has met peers of other meshes lately."""
+    order_uncertain_until: NotRequired[Moment]
+    """Only after the mesh's time was set back: until then a change can lose to an earlier one."""
     lost_services: list[LostServiceJson]
     unreachable_services: list[str]
     drains: list[DrainJson]

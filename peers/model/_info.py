@@ -156,6 +156,8 @@ class PeerInfo(dict[str, Any]):
     """The hosts, zones and members that operators have taken out of service."""
     deregistered_services: tuple[str, ...] = ()
     """Those that ended on request while a member is cut off, which may report them as lost."""
+    order_uncertain_until: float | None = None
+    """Unix time until which a change can lose to an earlier one, since the clocks were set back."""
 
     def __post_init__(self) -> None:
         self.update(self.to_json())
@@ -179,6 +181,7 @@ class PeerInfo(dict[str, Any]):
     def from_json(cls, shown: InfoJson) -> Self:
         """Read the document that `to_json` returns."""
         keys, conflict = shown["keys"], shown["conflict"]
+        uncertain = shown.get("order_uncertain_until")
         return from_document(
             cls,
             InfoJson,
@@ -210,6 +213,7 @@ class PeerInfo(dict[str, Any]):
             ),
             unreachable_services=tuple(shown.get("unreachable_services", ())),
             deregistered_services=tuple(shown.get("deregistered_services", ())),
+            order_uncertain_until=None if uncertain is None else read_moment(uncertain),
             drains=tuple(map(Drain.from_json, shown.get("drains", ()))),
             nearly_full=tuple(shown.get("nearly_full", ())),
             failing=tuple(
@@ -281,6 +285,8 @@ class PeerInfo(dict[str, Any]):
             shown["region"] = self.region
         if self.deregistered_services:
             shown["deregistered_services"] = list(self.deregistered_services)
+        if self.order_uncertain_until is not None:
+            shown["order_uncertain_until"] = show_moment(self.order_uncertain_until)
         if self.other_meshes:
             shown["other_meshes"] = list(self.other_meshes)
         if self.regions:

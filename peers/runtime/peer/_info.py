@@ -223,6 +223,7 @@ def report(
 
     by_status = Counter(member.status for member in gossip.members.values())
     by_status[Status.ALIVE] += 1
+    uncertain_ms = gossip.clock.order_uncertain_until(now)
     return PeerInfo(
         name=gossip.name,
         version=__version__,
@@ -253,6 +254,7 @@ def report(
         maintenance=registry.maintenances[gossip.name],
         health=gossip.health,
         clock_offset=gossip.clock.offset,
+        order_uncertain_until=None if uncertain_ms is None else uncertain_ms / 1000,
         conflict=_conflict(gossip),
         preserved=tuple(registry.preserved(now)),
         set_aside=tuple(set_aside),

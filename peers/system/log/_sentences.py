@@ -39,6 +39,7 @@ from gossamer.gossip import (
     Refuted,
     SeedIsSelf,
     StrangeMeshMet,
+    TimeStepped,
     VersionRefused,
     describe_key,
     describe_time,
@@ -169,6 +170,18 @@ def _sentence(peer: str, event: Event) -> tuple[int, str | None, str] | None:
             return _own_sentence(peer, event)
 
 
+def _describe_step(step: TimeStepped) -> str:
+    length, direction = describe_time(step.seconds), "forward" if step.seconds > 0 else "back"
+    if step.cause == "pause":
+        return f"this peer caught up with the mesh's time: its machine was paused for {length}"
+    if step.cause == "join":
+        return f"this peer set its time {direction} by {length} to join the mesh"
+    sentence = f"the mesh's time stepped {direction} by {length}"
+    if step.seconds > 0:
+        return sentence
+    return f"{sentence}: for that long, a change can lose to an earlier one at another peer"
+
+
 def _own_sentence(peer: str, event: Event) -> tuple[int, str | None, str] | None:
     match event:
         case Refuted(incarnation):
@@ -183,6 +196,8 @@ def _own_sentence(peer: str, event: Event) -> tuple[int, str | None, str] | None
                 " which was too far ahead"
             )
             return logging.WARNING, None, sentence
+        case TimeStepped():
+            return logging.WARNING, None, _describe_step(event)
         case IsolationChanged(isolated):
             if isolated:
                 return (

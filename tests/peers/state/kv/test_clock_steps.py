@@ -9,7 +9,7 @@ import trio
 from virtual.instant_mesh import InstantMesh
 from virtual.whole_peers import PORT, alive, schedule_by_seed, until, wall
 
-from gossamer import PeerConfig, open_peer
+from gossamer import PeerConfig, PeerInfo, open_peer
 from gossamer.peers.model import Drain, Selector
 from gossamer.simulations import open_memory_network
 
@@ -121,6 +121,24 @@ async def test_setting_all_clocks_changes_no_lifetime(
         await hosts.expect_lifetime("key", ends_at)
 
 
+async def test_a_step_is_logged_and_info_shows_until_when_the_order_is_uncertain(
+    monkeypatch, autojump_clock, caplog
+):
+    async with skewed_hosts(1, monkeypatch) as hosts:
+        for offset in (0, 0, 0, HOUR):
+            await hosts.start(offset)
+        assert "this peer set its time back by 60 minutes to join the mesh" in caplog.text
+        assert not any("order_uncertain_until" in peer.info() for peer in hosts.peers)
+        hosts.offsets[:], set_at = [-40] * 4, wall()
+        await trio.sleep(15)
+        assert caplog.text.count("the mesh's time stepped back by 40 seconds") == 4
+        for peer in hosts.peers:
+            info = PeerInfo.from_json(peer.info().to_json())
+            assert set_at <= info.order_uncertain_until < set_at + 15
+        await trio.sleep(40)
+        assert [peer.info().order_uncertain_until for peer in hosts.peers] == [None] * 4
+
+
 @pytest.mark.parametrize("seed", range(3))
 async def test_a_joining_peer_does_not_follow_two_wrong_clocks(seed, monkeypatch, autojump_clock):
     async with skewed_hosts(seed, monkeypatch) as hosts:
@@ -227,7 +245,7 @@ def test_keys_of_a_crashed_writer_stay_expired_and_can_be_written_again():
 def test_a_key_that_expires_before_its_writers_step_ends_at_the_other_peers(monkeypatch):
     mesh = InstantMesh(*"abcde")
     with monkeypatch.context() as patch:
-        patch.setattr(mesh["e"].gossip.clock, "_correct", lambda: None)  # it steps last
+        patch.setattr(mesh["e"].gossip.clock, "_correct", lambda *_: None)  # it steps last
         set_clocks(mesh, -HOUR)
         mesh.run(10)
         mesh["e"].kv.put("key", "1", ttl=2, now=mesh.now)

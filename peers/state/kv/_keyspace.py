@@ -317,6 +317,11 @@ class Keyspace:
         latest = ((key, writes[0]) for key, writes in self._writes.items())
         return [(key, write) for key, write in latest if write.expires]
 
+    def ended(self, time_ms: int) -> list[str]:
+        """Return the keys that were deleted or had expired by a time, except packed deletions."""
+        latest = ((key, writes[0]) for key, writes in self._writes.items())
+        return [key for key, write in latest if write.over_since(time_ms) is not None]
+
     def postpone(self, key: str, ends_ms: int, time_ms: int) -> None:
         """Let a key's latest write expire later, at this peer only."""
         latest, *earlier = self._writes[key]

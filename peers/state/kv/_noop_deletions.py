@@ -17,6 +17,7 @@ from gossamer.peers.state.records import (
     RecordUnknown,
 )
 
+from ._deletion_renewal import renewed
 from ._eviction import Core
 from ._keyspace import Keyspace
 from ._placement import Placement
@@ -57,7 +58,8 @@ class NoopDeletions:
         if noop is None or (history and history[0].id > write.id):
             return
         with suppress(RecordRefused, RecordUnknown):
-            deletion = read_deletion(noop.stamp, noop.data)
+            skipped_ms = self._noops.skipped_ms(noop, now)
+            deletion = renewed(read_deletion(noop.stamp, noop.data), skipped_ms)
             record = record_key(key, deletion.id)
             for each in (*self._keyspace.add(key, deletion, time_ms), record):
                 self._placement.check_soon(each, now)

@@ -82,6 +82,10 @@ class PackedTombstones:
         """The time at which `expire` must be called next, in the mesh's time."""
         return self._due.next
 
+    def records(self) -> list[str]:
+        """Return the keys of all records."""
+        return list(self._records)
+
     def find(self, key: str) -> Write | None:
         """Return the packed deletion of a key, if there is one."""
         found = self._deletions.get(key)

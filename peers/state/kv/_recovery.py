@@ -29,6 +29,7 @@ from gossamer.peers.state.records import (
 )
 
 from ._chunks import CHUNKS, check_chunk, chunk_key
+from ._deletion_renewal import renewed
 from ._disk_notices import DiskNotices
 from ._eviction import Core
 from ._keyspace import Keyspace
@@ -217,14 +218,14 @@ class WriteRecovery:
             writes.setdefault(key, []).append(write)
         latest = latest_writes(records)
         for record, deletions in _read_packed(records):
-            renewed = {
+            kept = {
                 key: _renewed(write, age_ms, time_ms)
                 for key, write in deletions.items()
                 if latest[key] == write
             }
-            if renewed:
+            if kept:
                 same = whole_days(absence.length) == 0
-                found = (record, records[record]) if same else pack(renewed)
+                found = (record, records[record]) if same else pack(kept)
                 self._first.append([_Stored(*found, record in own)])
         waiting: list[_Group] = []
         for key, found_writes in writes.items():
@@ -372,18 +373,7 @@ def _renewed(end: Write, age_ms: float, time_ms: int) -> Write:
     """
     since = end.over_since(time_ms) or 0
     days = whole_days(min(age_ms, time_ms - since) / 1000) if age_ms < inf else 0
-    if days <= 0:
-        return end
-    return make_write(
-        end.stamp + 1,
-        base=end.base if end.context else end.id,
-        by=end.show("").by,
-        content_type=DEFAULT_TYPE,
-        value=None,
-        ttl_ms=since - end.written_ms + days * _DAY_MS,
-        context=end.context,
-        kept_conflicts=end.kept_conflicts,
-    )
+    return renewed(end, days * _DAY_MS)
 
 
 def _later(copies: Iterable[str], own: Iterable[str]) -> list[str]:

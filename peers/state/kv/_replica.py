@@ -28,6 +28,7 @@ from gossamer.peers.state.records import KEY_NOTICE, Deadlines, family_of
 
 from ._chunks import CHUNKS, check_chunk
 from ._clock_steps import ClockSteps
+from ._deletion_renewal import DeletionRenewal
 from ._disk_notices import DiskNotices
 from ._ephemeral import EphemeralKeys, InstanceRegistry
 from ._eviction import Core, QuotaWarnings
@@ -43,7 +44,7 @@ from ._record_format import (
     split_record_key,
     with_content,
 )
-from ._recovery import WriteRecovery
+from ._recovery import OUTAGE, WriteRecovery
 from ._writer import Writer
 
 # In seconds.
@@ -99,6 +100,7 @@ class KeyReplica:
             self.writer.move_end,
             self._apply_write,
         )
+        self._renewal = DeletionRenewal(mesh, self.keyspace, self.placement, spared=OUTAGE)
         self._notices = DiskNotices(mesh, self.placement.doubts, now)
         self.recovery = WriteRecovery(
             mesh,
@@ -164,12 +166,14 @@ class KeyReplica:
             self.ephemeral.deadline,
             self._returned.next,
             self._steps.deadline,
+            self._renewal.deadline,
             ends,
         )
 
     def handle_all(self, events: Iterable[Event], now: float) -> None:
         """Handle a batch of events of the core."""
         self._steps.follow(now)
+        self._renewal.follow(now)
         for event in events:
             match event:
                 case PreviousLife():
@@ -190,8 +194,10 @@ class KeyReplica:
     def tick(self, now: float) -> None:
         """Handle everything that is due; an early or a late call does no harm."""
         self._steps.tick(now)
-        for record in self.keyspace.expire(self._mesh.clock.time(now)):
-            self._drop(record, now)
+        self._renewal.tick(now)
+        if not self._renewal.is_pending:
+            for record in self.keyspace.expire(self._mesh.clock.time(now)):
+                self._drop(record, now)
         self._end_returned(now)
         self.recovery.tick(now)
         self.placement.tick(now)
@@ -217,6 +223,7 @@ class KeyReplica:
 
     def _apply_write(self, key: str, write: Write, now: float) -> None:
         self._steps.follow(now)
+        self._renewal.renew_now(key, now)
         self.writer.stamps.observe(write.stamp, now)
         chunks, record = self.keyspace.chunks, record_key(key, write.id)
         if not all(each in chunks for each in write.needs):

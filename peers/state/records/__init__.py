@@ -14,7 +14,12 @@ _absence         what returns from an old disk
 _deadlines       a queue of timers
 """
 
-from ._absence import WAIT_FOR_MESH as WAIT_FOR_MESH, Absence as Absence, whole_days as whole_days
+from ._absence import (
+    WAIT_FOR_MESH as WAIT_FOR_MESH,
+    Absence as Absence,
+    renewal_ms as renewal_ms,
+    whole_days as whole_days,
+)
 from ._deadlines import Deadlines as Deadlines
 from ._downgrade import (
     is_of_later_version as is_of_later_version,

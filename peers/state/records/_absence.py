@@ -3,6 +3,7 @@
 Peers remember a deletion for two days, and time in which all peers were down does not count.
 
 - A returning peer renews the deletions on its disk by the whole days of its absence.
+- A large step forward of the mesh's time renews them too, since that time has not passed.
 - If the mesh ran on without it for longer than deletions are remembered, its disk may have missed
   one. Then nothing returns that only this disk has. Otherwise everything does.
 
@@ -21,11 +22,20 @@ WAIT_FOR_MESH = 60.0
 # In seconds. Peers that start within this time of one another return together.
 _TOGETHER = 3600.0
 _DAY = 24 * 3600
+_HOUR_MS = 3600 * 1000
 
 
 def whole_days(seconds: float) -> int:
     """Return the days by which an absence renews deletions; none if its length is unknown."""
     return 0 if seconds == inf else int(seconds // _DAY)
+
+
+def renewal_ms(step_ms: float) -> int:
+    """Return by how much a step renews deletions: whole hours, so that all peers agree.
+
+    Small steps, which are frequent and harmless, renew nothing.
+    """
+    return max(0, round(step_ms / _HOUR_MS)) * _HOUR_MS
 
 
 class Absence(NamedTuple):

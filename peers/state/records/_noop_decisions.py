@@ -41,6 +41,7 @@ from gossamer.peers.model import (
     has_effect,
 )
 
+from ._absence import renewal_ms
 from ._families import (
     FORM,
     NOOPS,
@@ -93,6 +94,8 @@ class NoopDecision(NamedTuple):
     stamp: int
     peer: str
     data: bytes
+    stepped: int
+    """`MeshClock.stepped` when this peer learned of it."""
     is_of_this_life: bool = False
 
 
@@ -123,7 +126,9 @@ class NoopDecisions:
         stamp = stamp_at(self._mesh.clock.time(now))
         last = self.known[kind].get(names) if kind is NoopKind.REPORT else None
         is_frequent = last is not None and written_at(stamp - last.stamp) < _REPORTS_EVERY * 1000
-        self._keep(kind, names, NoopDecision(stamp, self._mesh.name, data, is_of_this_life=True))
+        stepped = self._mesh.clock.stepped
+        noop = NoopDecision(stamp, self._mesh.name, data, stepped, is_of_this_life=True)
+        self._keep(kind, names, noop)
         self._changed(kind, names, is_urgent=not is_frequent)
         self._unshared.keep((kind, names), now + _RECENT)
         if not self._may_be_partitioned():
@@ -142,11 +147,16 @@ class NoopDecisions:
         age_ms = self._mesh.clock.time(now) - made_ms
         is_close = age_ms < _PROMPT_MS and made_ms - written_at(stamp) < _CLOCK_ERROR_MS
         # A no-op from the future was made before the mesh's time was set back.
-        if is_close or not -_PROMPT_MS < age_ms < self._kept_ms:
+        if is_close or not -_PROMPT_MS < age_ms < self._kept_ms + self.skipped_ms(noop, now):
             del self.known[kind][names]
             self._changed(kind, names)
             return None
         return noop
+
+    def skipped_ms(self, noop: NoopDecision, now: float) -> int:
+        """Return how much of a no-op's age is due to steps of the mesh's time."""
+        age_ms = self._mesh.clock.time(now) - written_at(noop.stamp)
+        return renewal_ms(min(self._mesh.clock.stepped - noop.stepped, age_ms))
 
     def save_with(self, save: Callable[[bool], object]) -> None:
         """Call `save` after each change for the disk, with whether to write it soon."""
@@ -247,7 +257,7 @@ class NoopDecisions:
             raise RecordUnknown(f"a repeat of the kind {word}") from None
         if len(names) != (1 if kind.startswith("delete") else 2):
             raise RecordRefused("a no-op record is malformed")
-        noop = NoopDecision(stamp, peer, data)
+        noop = NoopDecision(stamp, peer, data, self._mesh.clock.stepped)
         known = self.known[kind].get(names)
         if known is None or known.stamp < noop.stamp:
             self._keep(kind, names, noop)

@@ -54,6 +54,7 @@ from gossamer.peers.state.records import (
     Replication,
     Stamps,
     remote_op_record_key,
+    renewal_ms,
     report_key,
 )
 
@@ -295,8 +296,10 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
             _resume_maintenance(inside, {}, now)
         case TimeCorrected(seconds):
             inside.reconciler.correct(round(seconds * 1000), now)
-        case TimeStepped():
+        case TimeStepped(seconds, cause):
             inside.own.follow_step()
+            if cause == "clocks" and renewal_ms(seconds * 1000):
+                inside.reconciler.renew_remote_ops(now)
         case DoubtChanged(owner, doubt):
             inside.view.services.set_doubt(owner, doubt, inside.view.instances_of(owner))
         case LeasesRenewed():

@@ -122,6 +122,11 @@ class OwnRecordReconciler:
         self._remote_ops.correct(ms, now)
         self._reports.correct(ms, now)
 
+    def renew_remote_ops(self, now: float) -> None:
+        """Keep a step forward of the mesh's time from aging the remote ops and reports."""
+        self._remote_ops.renew(now)
+        self._reports.renew(now)
+
     def review(self, owner: str, now: float) -> None:
         """Check the pending remote ops and reports for an owner whose state changed."""
         self._remote_ops.review(owner, now)

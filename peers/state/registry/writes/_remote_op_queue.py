@@ -151,6 +151,19 @@ class RemoteOpQueue:
             with suppress(RecordTooLarge):  # it keeps its old times
                 self._replace(subject, corrected_remote_op(written, ms), now)
 
+    def renew(self, now: float) -> None:
+        """Give the remote ops their real age again, after a step forward of the mesh's time.
+
+        The next life of this peer, and a peer that inherits them, know only the published age.
+        """
+        time_ms = self._mesh.clock.time(now)
+        self.end_drains(None, now)  # the step has ended them, and they must not begin again
+        for subject, written in list(self._written.items()):
+            age = now + self._config.override_kept_for - self._kept_until[subject]
+            written_ms = time_ms - round(age * 1000)
+            with suppress(RecordTooLarge):  # it keeps its old time
+                self._replace(subject, replace(written, written_ms=written_ms), now)
+
     def end_drains(self, subjects: Iterable[InstanceKey] | None, now: float) -> None:
         """End the grace periods of this peer's removals of these instances, or of all."""
         for subject in list(self._written if subjects is None else subjects):

@@ -12,8 +12,10 @@ An edit writes values and no lifetime, and a drain is a deregistration. Only the
 of a TTL depend on how fast peers are. What the manual does not promise is excused:
 
 - A request without a clear answer may count or not; a lost one may arrive until the round ends.
-- Writes at two peers within `SKEW` have no order. Nor have they while the mesh's time is being
-  set back, or in a partition or after an outage until it has caught up.
+- Writes at two peers within `SKEW` have no order. After most clocks were set back, neither have
+  writes at peers that may not have heard of each other's, for as long as the step.
+- A peer that starts or resumes with a wrong clock needs `_SYNCHRONIZED_AFTER` seconds. Until then
+  its writes may lose, and it may be wrong about TTLs.
 - A write may end with a killed process or a lost disk, unless it was safe (`_is_safe`).
 - Two compare-and-sets with one stamp may succeed in a partition, or if several peers are killed.
 - A degraded answer may lack everything but the peer's own writes. So may a peer that started in a
@@ -22,19 +24,21 @@ of a TTL depend on how fast peers are. What the manual does not promise is excus
   An instance that may have ended in that way may have lost its override, its status and its edits.
 - In a partition, an instance that ends on one side may show the earlier values of the other side.
   It keeps them only if the peer that had the later ones has restarted.
-- While peers correct their time, a new write with a TTL may seem expired at some of them.
+- For a minute around a step of most clocks, a new write with a TTL may seem expired at some peers.
+  A pause of most machines may prolong a TTL by its length. An outage only counts towards a TTL.
 - A service's earlier address may show for one TTL, and in a partition (`_is_overdue`).
 - Just after a partition, an instance that ends may show an earlier registration at another peer,
   until it is gone there (`_may_be_uncovered`). A peer at which a lease has expired may show the
   earlier values of the side that has continued it, until the peers have come to rest.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import pairwise
 from math import inf
 
-from .history import Answer, History, Life, Request, Round, Subject
+from .history import Answer, ClockStep, History, Life, Request, Round, Subject
 
 SKEW = 1.0
 """By how many seconds the mesh's time may differ between peers on a busy machine."""
@@ -48,6 +52,10 @@ _ON_DISK_AFTER = 3.0
 _EXPIRY_DELAY = 2.0 + SKEW
 # Seconds until six peers have declared a silent one dead.
 _DETECTION = 15.0
+# Seconds until all peers have followed a step of most clocks.
+_STEP_SPREAD = 60.0
+# Seconds until a peer with a wrong clock has heard most others; it asks every 8 s.
+_SYNCHRONIZED_AFTER = 12.0
 
 DRAINING = "OUT_OF_SERVICE"
 """The status that an instance has during a drain; no client reports it."""
@@ -90,11 +98,17 @@ class _Write:
     is_acknowledged: bool = True
     is_safe: bool = True
     address: str | None = None
-    skew: float = SKEW
+    unordered: tuple[tuple[float, float], ...] = ()
+    """The periods in which other lives' writes may lose to it, unless they had heard of it."""
+    shown_at: Mapping[str, float] | None = None
+    """When each life first showed it, as far as answers tell."""
 
     def is_before(self, other: "_Write") -> bool:
-        is_exact = self.life == other.life or None in (self.life, other.life)
-        return self.end + (0 if is_exact else self.skew) < other.start
+        if self.life == other.life or None in (self.life, other.life):
+            return self.end < other.start
+        if any(start <= other.start <= end for start, end in self.unordered):
+            return max(self.end + SKEW, self.shown_at.get(other.life, inf)) < other.start
+        return self.end + SKEW < other.start
 
 
 def disagreement(answers: Sequence[Answer]) -> str:
@@ -279,12 +293,55 @@ class _Case:
                 end = during.end if each.outcome == "lost" else each.end
                 is_sure, is_safe = each.outcome == "acknowledged", self._is_safe(each, during)
                 write = each.value, each.start, end, each.life, is_sure, is_safe, each.address
-                was_set_back = any(x.clock_step < 0 and x.start < end for x in self._rounds)
-                is_unordered = was_set_back and (during.cut or during.clock_step)
-                written = _Write(*write, during.end - each.end if is_unordered else SKEW)
-                is_blind = self._may_lack_stamps(self._lives[each.life], during)
-                writes.append(_optional(written) if was_set_back and is_blind else written)
+                unordered = self._unordered(each, during)
+                written = _Write(*write, unordered, self._shown_at(each) if unordered else None)
+                writes.append(_optional(written) if self._may_lose(each, during) else written)
         return writes
+
+    def _steps_back(self, time: float) -> list[ClockStep]:
+        """Return the steps back after which the mesh's time has not caught up by a time."""
+        return [
+            step
+            for step in self._history.steps
+            if step.seconds < 0 and step.start <= time
+            if self._history.elapsed(step.end, time) < _STEP_SPREAD - step.seconds
+        ]
+
+    def _unordered(self, request: Request, during: Round) -> tuple[tuple[float, float], ...]:
+        """Return when writes may lose to an earlier one that their peers have not heard of."""
+        steps = self._steps_back(request.end)
+        steps += [x for x in self._history.steps if x.seconds < 0 and request.end < x.start]
+        periods = []
+        for step in steps:
+            settled_at = step.end + _STEP_SPREAD
+            if during.cut:
+                periods.append((step.start, min(during.end, settled_at - step.seconds)))
+            elif step.start >= during.start:  # peers hear of writes at once, but not of repeats
+                periods.append((step.start, settled_at))
+        return tuple(periods)
+
+    def _shown_at(self, request: Request) -> Mapping[str, float]:
+        """Return when each life first showed a write; empty if its value does not identify it."""
+        if sum(other.value == request.value for other in self._requests) > 1:
+            return {}
+        return self._first_shown.get(request.value, {})
+
+    @cached_property
+    def _first_shown(self) -> dict[str | None, dict[str, float]]:
+        """By value or override: when each life first showed it."""
+        first: dict[str | None, dict[str, float]] = {}
+        for answer in filter(self._is_native, self._history.answers):
+            shown = answer.shown.get(self._subject.name, {})
+            for value in filter(None, (shown.get("value"), shown.get("override"))):
+                first.setdefault(value, {}).setdefault(answer.life, answer.end)
+        return first
+
+    def _may_lose(self, request: Request, during: Round) -> bool:
+        """Whether a write may lose even to those of earlier rounds."""
+        if self._is_unsynchronized(request.life, request.start):
+            return True
+        is_blind = self._may_lack_stamps(self._lives[request.life], during)
+        return is_blind and bool(self._steps_back(request.end))
 
     @staticmethod
     def _may_lack_stamps(life: Life, during: Round) -> bool:
@@ -370,16 +427,24 @@ class _Case:
         # During a round, a peer need not know the writes of that round.
         known_until = inf if answer in self._round.final else self._round.start
         known = [x for x in writes if x.is_acknowledged and x.is_safe and x.end < known_until]
-        if self._round.clock_step and known_until < inf and len(writes) > len(known):
-            return True  # the writer's time may differ from this peer's for some seconds
-        # An outage may take hours.
-        outages = [round_.end for round_ in self._rounds[1:] if round_.outage]
+        if known_until < inf and len(writes) > len(known) and self._may_differ_in_time(answer):
+            return True
         return any(
-            write.start + self._subject.ttl - SKEW < answer.end
-            or any(write.start < end for end in outages)
+            self._history.elapsed(write.start, answer.end) > self._subject.ttl - SKEW
             for write in writes
             if not any(write.is_before(later) for later in known)
         )
+
+    def _may_differ_in_time(self, answer: Answer) -> bool:
+        """Whether a peer's time may differ from that of a writer, since they step one by one."""
+        return any(self._is_in_step(step, answer.end) for step in self._history.steps)
+
+    def _is_in_step(self, step: ClockStep, time: float) -> bool:
+        return step.start <= time and self._history.elapsed(step.end, time) < _STEP_SPREAD
+
+    def _is_unsynchronized(self, life: str, time: float) -> bool:
+        since = self._round_at(time).unsynchronized.get(life, inf)
+        return since - SKEW <= time < since + _SYNCHRONIZED_AFTER
 
     def _is_drained(self, answer: Answer) -> bool:
         return any(x.action == "drain" and x.start <= answer.end for x in self._requests)
@@ -465,8 +530,7 @@ class _Case:
             return None
         shown = answer.shown[self._subject.name]
         if self._subject.kind == "key":
-            written = [x.end for x in self._writes_of("write") if x.value == shown["value"]]
-            return KEY_EXPIRES if max(written, default=inf) < deadline else None
+            return KEY_EXPIRES if self._has_expired(shown["value"], answer) else None
         # Each side of a partition times a lease by itself, and a crash restarts it when detected.
         rounds = [round_ for round_ in self._rounds if round_.end > deadline - self._subject.ttl]
         if any(round_.cut or round_.outage for round_ in rounds):
@@ -479,6 +543,16 @@ class _Case:
             return None if is_same else NEW_ADDRESS
         renewals = [x for x in self._registrations + self._heartbeats if x.start <= answer.end]
         return ENDS_WITH_LEASE if all(x.end < deadline for x in renewals) else None
+
+    def _has_expired(self, value: str | None, answer: Answer) -> bool:
+        """Whether the TTL of a key's value must be over at a peer."""
+        written = [x.end for x in self._writes_of("write") if x.value == value]
+        if not written or self._is_unsynchronized(answer.life, answer.start):
+            return False
+        pauses = [x for x in self._history.steps if x.is_pause and x.start <= answer.end]
+        paused = sum(-x.seconds for x in pauses if max(written) < x.end + _STEP_SPREAD)
+        age = self._history.elapsed(max(written), answer.start)
+        return age - paused > self._subject.ttl + _EXPIRY_DELAY
 
     def _address_at(self, time: float) -> str | None:
         return [write.address for write in self._registrations if write.start <= time][-1]

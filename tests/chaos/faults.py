@@ -142,6 +142,7 @@ class Faults:
             self._terminate([each for each in self._hosts if each is not unlucky])
             self._terminate([unlucky])
             self._note("two hours pass")
+            self._history.skips.append((self._history.now(), 7200))
             for each in self._hosts:
                 each.move_clocks(ahead=7200)
             self._lose_disk(unlucky)

@@ -82,6 +82,17 @@ class Answer:
     interface: str = "native"
 
 
+@dataclass(frozen=True)
+class ClockStep:
+    """Most clocks were moved by `seconds`, one after the other from `start` to `end`."""
+
+    start: float
+    end: float
+    seconds: float
+    is_pause: bool = False
+    """Whether they fell behind because their machines were paused."""
+
+
 @dataclass
 class Round:
     """Some faults, their repair, and the answers of all peers when they have come to rest."""
@@ -95,8 +106,8 @@ class Round:
     """Whether messages were lost, or held up by SIGSTOP."""
     outage: bool = False
     """Whether all peers were down at once."""
-    clock_step: float = 0.0
-    """By how many seconds all clocks were corrected; the rest of the run is shorter."""
+    unsynchronized: dict[str, float] = field(default_factory=dict)
+    """The lives that started or resumed with a wrong clock, each with the time of that."""
     full_disks: list[str] = field(default_factory=list)
     final: list[Answer] = field(default_factory=list)
     incarnations: dict[str, str] = field(default_factory=dict)
@@ -119,11 +130,18 @@ class History:
     rounds: list[Round] = field(default_factory=list)
     requests: list[Request] = field(default_factory=list)
     answers: list[Answer] = field(default_factory=list)
+    steps: list[ClockStep] = field(default_factory=list)
+    skips: list[tuple[float, float]] = field(default_factory=list)
+    """When time passed that the run did not wait for, and how many seconds."""
     origin: float = field(default_factory=time.monotonic)
 
     def now(self) -> float:
         """Return the time of the run."""
         return time.monotonic() - self.origin
+
+    def elapsed(self, start: float, end: float) -> float:
+        """Return the seconds that passed for the hosts between two times of the run."""
+        return end - start + sum(seconds for time, seconds in self.skips if start <= time <= end)
 
     def note(self, text: str) -> None:
         """Record what happens to the hosts."""
@@ -146,4 +164,6 @@ class History:
             [Round(**each) for each in saved["rounds"]],
             [Request(**each) for each in saved["requests"]],
             [Answer(**each) for each in saved["answers"]],
+            [ClockStep(**step) for step in saved["steps"]],
+            [(time, seconds) for time, seconds in saved["skips"]],
         )

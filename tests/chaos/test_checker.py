@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from . import checker
-from .history import Answer, History, Life, Request, Round, Subject
+from .history import Answer, ClockStep, History, Life, Request, Round, Subject
 
 
 class Story:
@@ -172,15 +172,61 @@ def test_a_lease_that_expired_in_a_partition_may_return_with_earlier_values(but)
     assert bool(story.broken()) == (but is not None)
 
 
-@pytest.mark.parametrize("but", [None, "no cut", "no step", "with its disk"])
+@pytest.mark.parametrize("but", [None, "no cut", "no step", "with its disk", "long ago"])
 def test_after_a_step_back_the_write_of_an_empty_peer_in_a_partition_may_lose(but):
     story = Story("key")
-    story.history.rounds[0].clock_step = 0 if but == "no step" else -600
+    story.history.steps = [] if but == "no step" else [ClockStep(2, 3, -600)]
+    story.history.skips = [(12, 7200)] if but == "long ago" else []
     story.round.cut = but != "no cut"
     story.restart(15, "b", lose_disk=but != "with its disk")
     story.ask(20, "b2", "write", "v2")
     story.round.final = [story.answer(49, "a", "v1")]
     assert bool(story.broken()) == (but is not None)
+
+
+@pytest.mark.parametrize("but", [None, "no cut", "no step", "heard of it", "long ago"])
+def test_after_a_step_back_a_write_may_lose_to_one_that_its_peer_has_not_heard_of(but):
+    story = Story("key")
+    story.history.steps = [] if but == "no step" else [ClockStep(2, 3, -600)]
+    story.history.skips = [(12, 7200)] if but == "long ago" else []
+    story.round.cut = but != "no cut"
+    story.ask(20, "a", "write", "v2")
+    story.shows(25, "b", "v2" if but == "heard of it" else "v1")
+    story.ask(30, "b", "write", "v3")
+    assert bool(story.broken_if_it_ends_with("v2")) == (but is not None)
+
+
+@pytest.mark.parametrize(
+    ("skipped", "value", "broken"),
+    [
+        (0, None, [checker.KEYS_STAY]),
+        (400, None, [checker.KEYS_STAY]),
+        (400, "v1", []),
+        (7200, None, []),
+        (7200, "v1", [checker.KEY_EXPIRES]),
+    ],
+)
+def test_an_outage_excuses_a_key_only_if_its_ttl_has_passed(skipped, value, broken):
+    story = Story("key", ttl=500)
+    story.round.outage, story.history.skips = True, [(20, skipped)]
+    assert story.broken_if_it_ends_with(value) == broken
+
+
+@pytest.mark.parametrize(("paused", "broken"), [(10, [checker.KEY_EXPIRES]), (20, [])])
+def test_a_pause_of_most_machines_prolongs_a_ttl_by_its_length(paused, broken):
+    story = Story("key", ttl=30)
+    story.history.steps = [ClockStep(35, 35, -paused, is_pause=True)]
+    assert story.broken_if_it_ends_with("v1") == broken
+
+
+@pytest.mark.parametrize(
+    ("time", "life", "is_excused"), [(31, "a", True), (31, "b", False), (45, "a", False)]
+)
+def test_only_a_peer_that_has_just_resumed_may_show_an_expired_key(time, life, is_excused):
+    story = Story("key", ttl=15)
+    story.round.unsynchronized = {"a": 30}
+    story.shows(time, life, "v1")
+    assert story.broken() == ([] if is_excused else [checker.KEY_EXPIRES])
 
 
 def test_a_peer_shows_no_instance_that_it_has_deregistered():

@@ -2,14 +2,18 @@
 
 import pytest
 
+from gossamer.peers.model import DRAIN_KEYS
+from gossamer.peers.state.kv._recovery import WriteRecovery
 from gossamer.peers.state.registry import Registry
 
+from .checker import KEYS_STAY
 from .simulated.__main__ import main, make_plan, read_options
 from .simulated.clients import SUBJECTS
+from .simulated.clock_faults import CLOCK_KINDS
 from .simulated.plan import Plan, Turn, shrink
 from .simulated.run import KINDS
 
-SEEDS = range(10)
+SEEDS = range(12)
 
 
 def options_of(seed):
@@ -25,13 +29,13 @@ def test_random_histories_break_no_promise(seed):
 @pytest.mark.long
 @pytest.mark.parametrize("seed", [1038, 1063])
 def test_no_peer_corrects_its_time_so_late_that_it_shows_an_expired_key(seed):
-    assert main([*options_of(seed), "--no-shrink", "--ballast", "never"]) == 0
+    assert main([*options_of(seed), "--no-shrink", "--no-clock-faults", "--ballast", "never"]) == 0
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [7424, 7688, 8358, 8435, 10301, 13132])
+@pytest.mark.parametrize("seed", [227, 7424, 7688, 8358, 8435, 10301, 13132])
 def test_histories_that_once_broke_a_promise(seed):
-    assert main([*options_of(seed), "--no-shrink", "--ballast", "never"]) == 0
+    assert main([*options_of(seed), "--no-shrink", "--no-clock-faults", "--ballast", "never"]) == 0
 
 
 @pytest.mark.long
@@ -41,9 +45,14 @@ def test_ballast_that_once_wedged_a_restarted_peer(seed):
     assert main([*options_of(seed), "--no-shrink", "--ballast", "always"]) == 0
 
 
+@pytest.mark.long
+def test_hosts_that_boot_in_1970_do_not_degrade_the_peer_that_they_refuse():
+    assert main([*options_of(30005), "--no-shrink"]) == 0
+
+
 def test_these_seeds_bring_every_fault_and_every_client():
     plans = [make_plan(seed, read_options(options_of(seed))) for seed in SEEDS]
-    assert {kind for plan in plans for _, kind in plan.rounds} == {*KINDS, "split", "partial"}
+    assert {kind for plan in plans for _, kind in plan.rounds} == {*KINDS, *CLOCK_KINDS}
     assert {subject for plan in plans for subject in plan.subjects} == set(SUBJECTS)
 
 
@@ -56,6 +65,20 @@ def test_a_planted_bug_is_found_and_shrunk(capsys, monkeypatch):
     assert "a.1 shows {'value': 'v1'" in trace
     assert story.count("a client") == 2
     assert "sets the override" in story
+
+
+@pytest.mark.long
+def test_a_peer_that_loses_drains_in_a_power_cut_is_found(capsys, monkeypatch):
+    restore = WriteRecovery._restore_record
+
+    def restore_without_drains(recovery, record, *details):
+        if DRAIN_KEYS not in record:
+            restore(recovery, record, *details)
+
+    monkeypatch.setattr(WriteRecovery, "_restore_record", restore_without_drains)
+    only = ["--only", "outage", "--rounds", "1", "--subjects", "key-3", "host"]
+    assert main([*options_of(23011), *only, "--no-shrink"]) == 1
+    assert f"host, broken: {KEYS_STAY}" in capsys.readouterr().out
 
 
 def test_shrinking_keeps_only_what_a_failure_needs():

@@ -6,6 +6,7 @@ run        one run of a plan, with its faults and its trace
 site       hosts with peers of this version or of a release
 clients    services, operators and writers of keys
 ballast    hundreds of bystanders, and the forced backlog
+clock_faults  paused machines, and clocks that are set
 """
 
 import sys

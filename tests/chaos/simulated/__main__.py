@@ -14,6 +14,7 @@ from tests.chaos.checker import Breach, tell_calls
 
 from .ballast import choose_ballast
 from .clients import SUBJECTS
+from .clock_faults import CLOCK_KINDS, choose_clock_rounds
 from .plan import Plan, Turn, shrink
 from .run import KINDS, run
 from .site import HOSTS
@@ -23,6 +24,8 @@ def make_plan(seed: int, options: argparse.Namespace) -> Plan:
     """Return the plan of a seed; consecutive seeds take turns through all faults and clients."""
     rng = Random(f"{seed} plan")
     kinds = _take(options.only, options.rounds, seed)
+    if options.clock_faults and options.only == KINDS:
+        kinds += choose_clock_rounds(seed, KINDS)  # last, so that they change no earlier round
     subjects = _take(options.subjects, min(options.clients, len(options.subjects)), seed)
     older = rng.sample(HOSTS, options.older or rng.randint(1, len(HOSTS) - 1))
     releases = tuple(options.release if host in older else None for host in HOSTS)
@@ -53,7 +56,13 @@ def read_options(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser("python -m tests.chaos.simulated", description=__doc__)
     add = parser.add_argument
     add("--seeds", nargs=2, type=int, required=True, metavar=("FROM", "TO"), help="without TO")
-    add("--only", nargs="+", choices=KINDS, default=KINDS, help="bring only these faults")
+    add("--only", nargs="+", choices=KINDS + CLOCK_KINDS, default=KINDS, help="only these faults")
+    add(
+        "--clock-faults",
+        action=argparse.BooleanOptionalAction,
+        default=True,
+        help="end each odd seed with a clock fault, and perhaps one more fault",
+    )
     add("--rounds", type=int, default=2, help="faults for each seed (default: %(default)s)")
     add("--subjects", nargs="+", choices=SUBJECTS, default=SUBJECTS, help="only these clients")
     add("--clients", type=int, default=9, help="clients for each seed (default: %(default)s)")

@@ -134,7 +134,7 @@ class _Simulated:
             turn = turn._replace(round=clients.round, step=step)
             self._random = Random(f"{clients.seed} {turn}")
             is_planned = clients.plan.turns is None or turn in clients.plan.turns
-            clients.deciding = clients.is_in_fault and is_planned
+            clients.deciding = clients.is_in_fault and is_planned and not clients.site.is_quiet
             known = len(clients.history.requests)
             self._step()
             actions = {request.action for request in clients.history.requests[known:]}

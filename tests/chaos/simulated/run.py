@@ -8,12 +8,13 @@ from campaigns.containment import strictly
 from tests.chaos.__main__ import say
 from tests.chaos.agreement import come_to_rest, has_right_members
 from tests.chaos.checker import Breach, disagreement, judge
-from tests.chaos.faults import KINDS as REAL_KINDS, PARTIAL, SPLITS, Faults
+from tests.chaos.faults import KINDS as REAL_KINDS, PARTIAL, SPLITS
 from tests.chaos.history import History, Round
 from tests.chaos.internal_errors import NO_ERROR
 
 from .ballast import Bystanders, forcing_paths
 from .clients import SERVICE, SimulatedClients, read
+from .clock_faults import ClockFaults
 from .plan import Plan, Turn
 from .site import SimulatedHost, SimulatedSite
 
@@ -21,7 +22,7 @@ KINDS = [*(kind for kind in REAL_KINDS if kind != "full"), "restart", "clock"]
 _TRACE_INTERVAL = 0.05
 
 
-class SimulatedFaults(Faults):
+class SimulatedFaults(ClockFaults):
     """The faults of real hosts, and those that would make their run too long."""
 
     def bring(self, kind: str, seed: str) -> None:
@@ -41,17 +42,6 @@ class SimulatedFaults(Faults):
         if is_cut:
             self._wait(0, 2)
             self._heal()
-
-    def clock(self) -> None:
-        """Correct the clocks of all hosts by ten minutes, one after the other."""
-        seconds = self._random.choice([600, -600])
-        self._history.rounds[-1].clock_step = seconds
-        self._wait(3, 5)
-        for host in self._random.sample(self._hosts, len(self._hosts)):
-            self._note(f"the clock of {host.name} moves by {seconds} s")
-            host.move_clocks(ahead=seconds)
-            self._wait(0, 1)
-        self._wait(3, 5)
 
 
 class Result(NamedTuple):

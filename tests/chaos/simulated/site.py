@@ -44,6 +44,44 @@ class Version:
         self.disks = import_module(f"{package}.simulations.mesh.disks")
 
 
+class _Overlay:
+    """An object with some of its attributes replaced."""
+
+    def __init__(self, original: object, **replaced: object) -> None:
+        vars(self).update(replaced, _original=original)
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._original, name)
+
+
+class _HostClock:
+    """The monotonic clock of one host: that of the mesh, less the time for which it has stopped."""
+
+    def __init__(self, mesh: Mesh) -> None:
+        self._clock, self.lag = mesh.clock, 0.0
+
+    @property
+    def now(self) -> float:
+        return self._clock.now - self.lag
+
+    def call_at(self, time: float, action: Callable[[object], None], argument: object) -> None:
+        shared = time + self.lag
+        while shared - self.lag < time:  # a timer that is rounded down would never be due
+            shared = nextafter(shared, inf)
+        self._clock.call_at(max(shared, self._clock.now), action, argument)
+
+
+class _HostMesh(_Overlay):
+    """The mesh as the processes of one host see it."""
+
+    def __init__(self, mesh: Mesh, clock: _HostClock) -> None:
+        super().__init__(mesh, clock=clock, fabric=_Overlay(mesh.fabric, clock=clock))
+
+    @property
+    def now(self) -> float:
+        return self.clock.now
+
+
 class SimulatedHost:
     """Stands in for `hosts.Host`, which describes the methods."""
 
@@ -55,7 +93,7 @@ class SimulatedHost:
         self._letter = self.name = HOSTS[number]
         self._lives = self._lost_disks = 0
         self._disks = self.version.disks.TimedDisks()
-        self._skew = 0.0
+        self._skew, self._clock = 0.0, _HostClock(site.mesh)
         self._guard: Guard | None = None
         self.address, self.zone = (f"10.0.0.{number + 1}", 7940), f"z{number // 2 + 1}"
         self.is_up = self.is_paused = False
@@ -83,7 +121,8 @@ class SimulatedHost:
         if not self._lives or self.process.name != self.name:
             config = self.version.gossip.GossipConfig.profile("lan", name=self.name, zone=self.zone)
             rng = Random(site.random.getrandbits(64))
-            self.process = self.version.mesh.SimulatedPeer(mesh, config, self.address, rng, skew=0)
+            view = _HostMesh(mesh, self._clock)
+            self.process = self.version.mesh.SimulatedPeer(view, config, self.address, rng, skew=0)
         self._lives += 1
         from_disk = self.process in self._disks.of
         life = Life(f"{self.name}.{self._lives}", self.disk, site.history.now(), from_disk)
@@ -136,9 +175,17 @@ class SimulatedHost:
             self.name = f"{self._letter}{self._lost_disks}"
 
     def move_clocks(self, *, ahead: float = 0, slept: float = 0) -> None:
-        self._skew += ahead  # all peers share one monotonic clock, so a sleep is only a pause
+        self._skew += ahead
         if self.is_up:
             self.process.skew = self._skew
+        if slept and self._site.sleep_stops_clock:
+            self._clock.lag += slept
+            self.process.gossip.clock.wake(slept)  # as the driver does, from CLOCK_BOOTTIME
+
+    def stop_clocks(self, seconds: float) -> None:
+        """Take the last seconds, in which the peer was paused, off all clocks of the host."""
+        self._clock.lag += seconds
+        self.move_clocks(ahead=-seconds)
 
     def drop(self, senders: list["SimulatedHost"], protocol: str, percent: int) -> None:
         if self._guard is not None:
@@ -161,6 +208,10 @@ class SimulatedSite:
         self.mesh = Mesh(seed, trace=False, keep_history=False, latency=latency)
         self.sleep = self.mesh.run_for
         self.history = VirtualHistory(self.mesh)
+        self.is_quiet = False
+        """Whether the clients make no decisions, although a fault lasts."""
+        self.sleep_stops_clock = False
+        """Whether a sleeping host's monotonic clock stops; otherwise a sleep is only a pause."""
         self.hosts = [SimulatedHost(self, *numbered) for numbered in enumerate(releases)]
 
     def spawn(self, task: Iterator[float]) -> None:

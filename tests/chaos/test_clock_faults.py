@@ -1,0 +1,227 @@
+"""Paused machines and jumps of all clocks revive nothing, at simulated hosts with disks."""
+
+import signal
+
+import pytest
+
+from gossamer.gossip import TimeStepped
+from gossamer.peers.model import Drain, Registration, Selector
+from gossamer.peers.state.kv._eviction import Eviction
+
+from .history import Round
+from .simulated.site import SimulatedSite
+
+pytestmark = pytest.mark.long
+
+DAY = 24 * 3600
+DRAIN = Selector.read("host", "192.0.2.1").key
+BOTH = ["key", DRAIN]
+
+
+def start(count, seed=1):
+    site = SimulatedSite(seed, [None] * count)
+    site.history.rounds.append(Round(0))
+    for host in site.hosts:
+        host.start()
+    site.wait_until_ready(site.hosts)
+    site.sleep(10)
+    return site
+
+
+def put(host, keys, ttl=None):
+    for key in keys:
+        host.store.put(key, Drain.encode(None), ttl=ttl, now=host.process.now)
+    host.process.drain()
+
+
+def delete(host, keys):
+    for key in keys:
+        host.store.delete(key, now=host.process.now)
+    host.process.drain()
+
+
+def stop(host):
+    host.send(signal.SIGTERM)
+    host.wait()
+
+
+def pause(site, host, seconds):
+    host.send(signal.SIGSTOP)
+    site.sleep(seconds)
+    host.stop_clocks(seconds)
+    host.send(signal.SIGCONT)
+
+
+def move_clocks(site, seconds):
+    for host in site.hosts:
+        host.move_clocks(ahead=seconds)
+        site.sleep(0.3)
+
+
+def cut_off(site, host, is_cut=True):
+    others = [other for other in site.hosts if other is not host]
+    host.drop(others if is_cut else [], "", 100)
+    for other in others:
+        other.drop([host] if is_cut else [], "", 100)
+
+
+def shown(hosts, keys):
+    return [(host.name, key) for host in hosts if host.is_up for key in keys if host.store.get(key)]
+
+
+def expect_missing(site, hosts, keys, seconds):
+    for _ in range(seconds * 10):
+        site.sleep(0.1)
+        assert not shown(hosts, keys)
+
+
+@pytest.mark.parametrize(
+    ("count", "set_after", "is_cut"),
+    [(3, 25, False), (3, 25, True), (3, 0.3, True), (3, 0, False), (2, 5, False), (6, 25, True)],
+)
+def test_a_paused_machine_revives_no_expired_key_or_drain(count, set_after, is_cut):
+    site = start(count)
+    *others, paused = site.hosts
+    put(paused, BOTH, ttl=30)
+    site.sleep(0.3)
+    cut_off(site, paused, is_cut)  # or else the packets wait in a buffer
+    pause(site, paused, 50)
+    cut_off(site, paused, False)
+    site.sleep(set_after % 1)
+    expect_missing(site, others, BOTH, int(set_after))
+    paused.move_clocks(ahead=50)
+    expect_missing(site, others, BOTH, 15)
+    assert not shown([paused], BOTH)
+
+
+def test_a_pause_revives_nothing_although_all_clocks_were_just_set():
+    site = start(3)
+    *others, paused = site.hosts
+    move_clocks(site, 600)
+    site.sleep(15)
+    put(paused, BOTH, ttl=30)
+    site.sleep(1)
+    pause(site, paused, 50)
+    expect_missing(site, others, BOTH, 15)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_pause_changes_no_lifetime_and_keys_written_after_it_keep_their_ttl(seed):
+    site = start(3, seed)
+    paused, steps = site.hosts[2], []
+    site.mesh.watchers.append(lambda _, __, event: steps.append(event))
+    put(paused, ["before"], ttl=70)
+    site.sleep(1)
+    pause(site, paused, 49)
+    site.sleep(0.005)
+    put(paused, BOTH, ttl=20)
+    assert paused.process.gossip.clock.time(paused.process.now) / 1000 < site.mesh.wall - 48
+    site.sleep(19)
+    assert len(shown(site.hosts, ["before", *BOTH])) == 9
+    site.sleep(2)
+    assert not shown(site.hosts, ["before", *BOTH])
+    [step] = [event for event in steps if isinstance(event, TimeStepped)]
+    assert (step.cause, round(step.seconds)) == ("pause", 49)
+
+
+def test_clocks_that_are_corrected_by_rolling_restarts_are_not_taken_for_a_pause():
+    site = start(3)
+    put(site.hosts[2], BOTH, ttl=120)
+    for host in site.hosts[:2]:
+        stop(host)
+        host.move_clocks(ahead=600)
+        host.start()
+        site.sleep(15)
+    assert len(shown(site.hosts, BOTH)) == 6
+
+
+@pytest.mark.parametrize(
+    ("days", "delay", "is_set_back"), [(3, 300, True), (400, 3, True), (3, 3, False)]
+)
+def test_a_jump_of_all_clocks_revives_no_deleted_key_or_drain(days, delay, is_set_back):
+    site = start(4)
+    a, *_, d = site.hosts
+    keys = [*BOTH, "expired"]
+    put(d, keys)
+    site.sleep(1)
+    stop(d)
+    delete(a, BOTH)
+    put(a, ["expired"], ttl=1)
+    site.sleep(delay)
+    move_clocks(site, days * DAY)
+    expect_missing(site, site.hosts, keys, 20)
+    if is_set_back:
+        move_clocks(site, -days * DAY)
+        expect_missing(site, site.hosts, keys, 20)
+    d.start()
+    site.sleep(70)  # an old disk holds back its keys for a minute
+    assert not shown(site.hosts, keys)
+    assert all(len(host.store.history("key")) <= 3 for host in site.hosts)
+    put(d, keys)
+    site.sleep(1)
+    assert len(shown(site.hosts, keys)) == 12
+
+
+def test_a_jump_ages_no_packed_deletion_even_if_the_other_peers_restart(monkeypatch):
+    site = start(4)
+    *others, d = site.hosts
+    keys = [f"key-{number}" for number in range(150)]
+    put(d, keys)
+    site.sleep(2)
+    stop(d)
+    delete(others[0], keys)
+    site.sleep(2)
+    eviction = others[0].store._replica.placement.eviction
+    monkeypatch.setattr(Eviction, "_can_pack", True)
+    while eviction.pack_deletions(others[0].process.now):
+        others[0].process.drain()
+    site.sleep(2)
+    assert len(others[1].store._keyspace.packed) == len(keys)
+    move_clocks(site, 3 * DAY)
+    site.sleep(20)
+    for host in others:
+        stop(host)
+        host.start()
+        site.sleep(3)
+    d.start()
+    site.sleep(70)
+    assert not shown(site.hosts, keys)
+
+
+def test_a_jump_ages_no_deletion_of_a_missing_key():
+    site = start(4)
+    a, *_, d = site.hosts
+    cut_off(site, d)
+    put(d, BOTH)
+    site.sleep(3)
+    delete(a, BOTH)
+    site.sleep(10)
+    move_clocks(site, 3 * DAY)
+    site.sleep(20)
+    cut_off(site, d, False)
+    site.sleep(20)
+    assert not shown(site.hosts, BOTH)
+
+
+def test_a_jump_ages_no_deregistration_that_waits_for_its_owner():
+    site = start(4)
+    *others, owner = site.hosts
+    owner.registry.register(Registration(service="s", id="1", port=80), owner.process.now)
+    owner.process.drain()
+    site.sleep(1)
+    cut_off(site, owner)
+    others[0].registry.deregister("s", "1", others[0].process.now)
+    others[0].process.drain()
+    site.sleep(10)
+    move_clocks(site, 3 * DAY)
+    site.sleep(20)
+    [removal] = others[1].registry._view.entry(("s", "1")).remote_ops.values()
+    assert others[1].process.wall() - removal.written_ms / 1000 == pytest.approx(31, abs=1)
+    for host in others:  # only the remote op outlives their memory of the deregistration
+        stop(host)
+    for host in others:
+        host.start()
+    site.sleep(30)
+    cut_off(site, owner, False)
+    site.sleep(20)
+    assert not [host.name for host in site.hosts if host.registry.find("s", "1")]

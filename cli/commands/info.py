@@ -28,6 +28,7 @@ _FIRST = (
 _TROUBLES = (
     "reasons", "nearly_full", "failing", "maintenance", "conflict", "missing", "preserved",
     "set_aside", "paths", "seeds_unresolved", "other_meshes", "order_uncertain_until",
+    "refused",
 )  # fmt: skip
 _SHOWN_APART = (
     *_TROUBLES,
@@ -167,6 +168,8 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
             return [(f"reason {each['code']}", name_flags(each["text"])) for each in value]
         case "nearly_full", list():
             return [("nearly full", each) for each in value]
+        case "refused", list():
+            return [("refused", sentence) for sentence in value]
         case "other_meshes", list():
             return [("other mesh", sentence) for sentence in value]
         case "missing", list():

@@ -393,6 +393,8 @@ class InfoJson(DoubtJson):
     """Only if it has met peers of other meshes lately."""
     order_uncertain_until: NotRequired[Moment]
     """Only after the mesh's time was set back: until then a change can lose to an earlier one."""
+    refused: NotRequired[list[str]]
+    """Only if it has refused requests at the APIs of other systems in the last hour."""
     lost_services: list[LostServiceJson]
     unreachable_services: list[str]
     drains: list[DrainJson]

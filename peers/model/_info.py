@@ -148,6 +148,8 @@ class PeerInfo(dict[str, Any]):
     """All regions, its own first; empty in a mesh without bridges."""
     other_meshes: tuple[str, ...] = ()
     """A warning, with a suggested fix, for each peer of another mesh that it met recently."""
+    refused: tuple[str, ...] = ()
+    """A sentence for each endpoint of another system's API that it refused in the last hour."""
     lost_services: tuple[LostService, ...] = ()
     """Each stays until it returns, an operator accepts the loss, or 24 hours have passed."""
     unreachable_services: tuple[str, ...] = ()
@@ -215,6 +217,7 @@ class PeerInfo(dict[str, Any]):
             deregistered_services=tuple(shown.get("deregistered_services", ())),
             order_uncertain_until=None if uncertain is None else read_moment(uncertain),
             drains=tuple(map(Drain.from_json, shown.get("drains", ()))),
+            refused=tuple(shown.get("refused", ())),
             nearly_full=tuple(shown.get("nearly_full", ())),
             failing=tuple(
                 from_document(FailingComponent, FailingJson, each, since=read_moment(each["since"]))
@@ -287,6 +290,8 @@ class PeerInfo(dict[str, Any]):
             shown["deregistered_services"] = list(self.deregistered_services)
         if self.order_uncertain_until is not None:
             shown["order_uncertain_until"] = show_moment(self.order_uncertain_until)
+        if self.refused:
+            shown["refused"] = list(self.refused)
         if self.other_meshes:
             shown["other_meshes"] = list(self.other_meshes)
         if self.regions:

@@ -10,7 +10,7 @@ import trio
 
 from gossamer.peers.model import DnsConfig
 from gossamer.peers.model.api import Kind, Metric, Statistic, counter, family, gauge
-from gossamer.peers.system.process import open_listeners
+from gossamer.peers.system.process import Refusals, open_listeners
 
 from ._answers import DnsAnswers
 from ._reply_cache import ReadyAnswers
@@ -36,6 +36,7 @@ class DnsFront:
         zone: str | None,
         own: "Callable[[], Address]",
         connections: int | None = None,
+        refusals: Refusals | None = None,
     ) -> None:
         """`zone` is the peer's, and `own` returns where others reach it.
 
@@ -44,6 +45,7 @@ class DnsFront:
         self._config = config
         self._zone = zone
         self._own = own
+        self._refusals = refusals or Refusals()
         self._counts = Counter[str]()
         self._sources = ResponseRateLimiter(config.allowance)
         self._most = connections or most_connections()
@@ -79,7 +81,9 @@ class DnsFront:
             answers = DnsAnswers(catalog, self._config, zone=self._zone, own=self._own)
             recursors = Recursors(self._config.recursors, self._counts)
             ready = ReadyAnswers()
-            self._responder = DnsResponder(answers, ready, recursors, self._sources, self._counts)
+            self._responder = DnsResponder(
+                answers, ready, recursors, self._sources, self._counts, refusals=self._refusals
+            )
         return self._responder
 
     def reload(self) -> None:

@@ -12,7 +12,7 @@ import dns.rcode
 import trio
 
 from gossamer.peers.model.api import Address, BoundedMap
-from gossamer.peers.system.process import open_socket
+from gossamer.peers.system.process import Refusals, open_socket
 
 from ._answers import DnsAnswers, Later
 from ._messages import HEAD, MOST_BY_TCP, DnsQuery, DnsRefusal, MessageStream, read_query, refuse
@@ -36,6 +36,9 @@ _SOURCES = 16_384
 _ALL_CLIENTS = ""
 # Seconds between two warnings; a flood has thousands of addresses.
 _SILENCE = 60.0
+
+_NO_RECURSOR = "The name is outside this peer's domains: give --dns-recursor for other names."
+_NO_QUERY = "A peer responds only to well-formed standard queries."
 
 
 class ResponseRateLimiter:
@@ -169,24 +172,25 @@ class DnsResponder:
         recursors: Recursors,
         sources: ResponseRateLimiter,
         counts: Counter[str],
+        *,
+        refusals: Refusals,
     ) -> None:
+        self._refusals = refusals
         self._answers = answers
         self._ready = ready
         self._recursors = recursors
         self._sources = sources
         self._counts = counts
 
-    def respond(self, data: bytes, host: str | None) -> bytes | Waiting | None:
-        """Return an answer, or a function that builds it; None if there is nothing to answer.
-
-        `host` is the sender of a datagram, and None for TCP.
-        """
+    def respond(self, data: bytes, caller: str, *, by_tcp: bool = False) -> bytes | Waiting | None:
+        """Return an answer, or a function that builds it; None if there is nothing to answer."""
+        host = None if by_tcp else caller  # only a datagram has limits
         try:
-            return self._respond(data, host)
+            return self._respond(data, host, caller)
         except Exception:  # noqa: BLE001 - one client must not end a peer, whatever it sends
             return self._fail(data, host)
 
-    def _respond(self, data: bytes, host: str | None) -> bytes | Waiting | None:
+    def _respond(self, data: bytes, host: str | None, caller: str) -> bytes | Waiting | None:
         if host is not None and (answer := self._ready.find(data)) is not None:
             self._counts["answers_noerror"] += 1
             return self._limit(answer, data, host)
@@ -195,17 +199,18 @@ class DnsResponder:
             self._counts["ignored"] += 1
             return None
         if isinstance(query, DnsRefusal):
-            return self._refuse(query)
+            return self._refuse(query, caller)
         try:
             reply = self._answers.find(query)
         except ValueError:
-            return self._refuse(refuse(data, dns.rcode.FORMERR))
+            return self._refuse(refuse(data, dns.rcode.FORMERR), caller)
         if isinstance(reply, DnsReply):
             answer = self._encode(reply, query, data, host)
             if host is not None:
                 self._ready.keep(data, query, reply)
             return answer
         if reply is None and not self._recursors:
+            self._refusals.note("DNS", "a query", "REFUSED", _NO_RECURSOR, caller=caller)
             return self._encode(self._answers.refusal(dns.rcode.REFUSED), query, data, host)
         return partial(self._wait, reply, query, data, host)
 
@@ -215,7 +220,9 @@ class DnsResponder:
         assert isinstance(query, DnsQuery), "anything else was answered before"
         return self._encode(self._answers.refusal(dns.rcode.SERVFAIL), query, data, host)
 
-    def _refuse(self, refusal: DnsRefusal) -> bytes:
+    def _refuse(self, refusal: DnsRefusal, caller: str) -> bytes:
+        status = dns.rcode.to_text(dns.rcode.Rcode(refusal.code))
+        self._refusals.note("DNS", "a message", status, _NO_QUERY, caller=caller)
         self._count(refusal.code)
         return refusal.wire
 

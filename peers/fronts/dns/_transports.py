@@ -249,7 +249,7 @@ class TcpConnections:
             self._sources.prove(host)
             if scope in self._open:
                 self._open.move_to_end(scope)
-            answer = self._responder.respond(query, None)
+            answer = self._responder.respond(query, host, by_tcp=True)
             if answer is None:
                 return  # the client does not speak DNS
             if not isinstance(answer, bytes):

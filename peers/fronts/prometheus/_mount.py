@@ -306,7 +306,9 @@ class PrometheusMount(MetricsMount):
     """The metrics of a peer, and the HTTP service discovery of Prometheus."""
 
     prefixes = ("/metrics", "/v1/sd")
-    remedies = Remedies(unknown_path="Prometheus reads /metrics and /v1/sd/prometheus")
+    remedies = Remedies(
+        reported_as="Prometheus", unknown_path="Prometheus reads /metrics and /v1/sd/prometheus"
+    )
 
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes."""

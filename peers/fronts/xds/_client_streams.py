@@ -156,6 +156,7 @@ class XdsClient:
         Raises `HttpError` for an unknown token.
         """
         self.address = stream.call.client.address
+        self._note_refusal = stream.call.note_refusal
         self.node = ""
         self.kinds: dict[str, Subscription] = {}
         self._place = ClientLocality()
@@ -299,6 +300,8 @@ class XdsClient:
                 raise HttpError(400, f"This stream has only resources of the type {self._only}.")
             request.type_url = self._only
         if request.type_url not in KINDS or (request.type_url == HOSTS and self._hosts is None):
+            sentence = "A peer does not serve this type here: configure it in the client."
+            self._note_refusal(request.type_url, "no response", sentence)
             return None
         if request.HasField("error_detail"):
             self._refused(self, request.type_url, request.error_detail.message)

@@ -18,6 +18,7 @@ from gossamer.peers.model.api import (
     measured,
 )
 from gossamer.peers.system.http import AccessControl
+from gossamer.peers.system.process import Refusals
 
 from ._conflicts import left_out_metric
 
@@ -47,7 +48,7 @@ class XdsFront:
 
     name = "xds"
 
-    def __init__(self, access: AccessControl, keys: KeyValueAccess) -> None:
+    def __init__(self, access: AccessControl, keys: KeyValueAccess, refusals: Refusals) -> None:
         # With it comes asyncio, and each peer with HTTP imports this file.
         from gossamer.peers.system.grpc import GrpcHost
 
@@ -59,7 +60,14 @@ class XdsFront:
             for service, method, kind in _SERVICES
             for form in ("Stream", "Delta")
         }
-        self._grpc = GrpcHost({}, streams, name=self.name, extra="xds", access=access)
+        self._grpc = GrpcHost(
+            {},
+            streams,
+            name=self.name,
+            extra="xds",
+            access=access,
+            on_refusal=partial(refusals.note, "xDS"),
+        )
         self._discovery: Discovery | None = None
         self._following = trio.Lock()
 

@@ -71,6 +71,7 @@ class XdsMount:
     prefixes = ("/v3",)
     skips_empty = False
     remedies = Remedies(
+        reported_as="xDS",
         unknown_path="Envoy asks at /v3/discovery:endpoints and similar paths",
         body_bytes=_BODY_BYTES,
     )

@@ -136,7 +136,7 @@ def _nacos(peer: Peer) -> Front:
 def _xds(peer: Peer) -> Front:
     from gossamer.peers.fronts.xds import XdsFront
 
-    return XdsFront(_access(peer), peer.kv)
+    return XdsFront(_access(peer), peer.kv, peer.supervisor.refusals)
 
 
 def _probes(peer: Peer) -> Front:
@@ -152,7 +152,12 @@ def _dns(peer: Peer) -> Front:
     from gossamer.peers.fronts.dns import DnsFront
 
     config = peer.config
-    return DnsFront(config.dns_config(), zone=config.zone, own=lambda: peer.address)
+    return DnsFront(
+        config.dns_config(),
+        zone=config.zone,
+        own=lambda: peer.address,
+        refusals=peer.supervisor.refusals,
+    )
 
 
 def _refuse_itself(config: PeerConfig) -> None:

@@ -223,6 +223,7 @@ class Peer(Lookups, Actions, Broadcasting):
             set_aside=self._life.quarantine.listed,
             nearly_full=self._kv.start().nearly_full,
             failing=self.supervisor.failing,
+            refused=self.supervisor.refusals.recent(),
             region=self.region,
             regions=self._bridged_regions(),
         )

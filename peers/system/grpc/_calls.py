@@ -36,8 +36,11 @@ class GrpcCall:
         connection: str,
         metadata: Iterable[tuple[str, str | bytes]] = (),
         access: AccessControl | None = None,
+        on_refusal: Callable[..., None] | None = None,
     ) -> None:
+        """`on_refusal` is `Refusals.note` for the API of the call."""
         self.client = client
+        self._on_refusal = on_refusal
         self.connection = connection
         """Names the client's connection: equal for all calls and streams in it."""
         self._headers: Headers = tuple(
@@ -60,6 +63,11 @@ class GrpcCall:
             caller = self._access.identify(Request("POST", (), "", headers), self.client)
         begin_request(caller, self._check(token))
         return caller
+
+    def note_refusal(self, endpoint: str, status: str, reason: str) -> None:
+        """Report that a request of this client is refused, in trio's thread."""
+        if self._on_refusal is not None:
+            self._on_refusal(endpoint, status, reason, caller=self.client.address)
 
     def _check(self, token: str) -> Callable[[], None]:
         def check() -> None:

@@ -113,16 +113,19 @@ class GrpcioServer(grpc.GenericRpcHandler):
             ("grpc.http2.min_ping_interval_without_data_ms", _PINGS_APART),
         ]
 
-    def service(
-        self, details: grpc.HandlerCallDetails
-    ) -> "grpc.RpcMethodHandler[bytes, bytes] | None":
-        """Return the handler of a method; None if there is no such method."""
+    def service(self, details: grpc.HandlerCallDetails) -> "grpc.RpcMethodHandler[bytes, bytes]":
+        """Return the handler of a method."""
         name = details.method
         if name in self._host.calls:
             return grpc.unary_unary_rpc_method_handler(partial(self._answer, name))
         if name in self._host.streams:
             return grpc.stream_stream_rpc_method_handler(partial(self._converse, name))
-        return None
+        return grpc.stream_stream_rpc_method_handler(partial(self._refuse, name))
+
+    async def _refuse(self, name: str, _: object, context: _Context) -> None:
+        call, sentence = await self._call(context), "A peer does not serve this method."
+        self._to_trio.post(partial(call.note_refusal, name, "UNIMPLEMENTED", sentence))
+        await context.abort(grpc.StatusCode.UNIMPLEMENTED, sentence)
 
     async def _answer(self, name: str, message: bytes, context: _Context) -> bytes:
         call = await self._call(context)
@@ -213,7 +216,7 @@ class GrpcioServer(grpc.GenericRpcHandler):
         else:
             await context.abort(grpc.StatusCode.UNAVAILABLE, "Connect with TLS.")
         metadata = context.invocation_metadata() or ()
-        return GrpcCall(client, peer, metadata, self._host.access)
+        return GrpcCall(client, peer, metadata, self._host.access, self._host.on_refusal)
 
     def _count(self, key: str) -> None:
         self._to_trio.post(partial(self._host.counts.update, (key,)))

@@ -51,8 +51,10 @@ class GrpcHost:
         extra: str,
         limits: GrpcLimits | None = None,
         access: AccessControl | None = None,
+        on_refusal: Callable[..., None] | None = None,
     ) -> None:
         """`name` is the front's, and `extra` the one with which the library is installed."""
+        self.on_refusal = on_refusal
         self.calls = calls
         self.streams = streams
         self.limits = limits or GrpcLimits.of_process()
@@ -129,7 +131,7 @@ class GrpcHost:
         """Return the answer to a call; raises `Refused`."""
         self.counts["calls"] += 1
         await self._turns.admit_request()
-        with self._translated(name):
+        with self._translated(name, call):
             return await self.calls[name](call, message)
 
     async def converse(self, name: str, stream: GrpcStream) -> None:
@@ -137,7 +139,7 @@ class GrpcHost:
         self.counts["streams"] += 1
         self.counts["streams_open"] += 1
         try:
-            with self._translated(name):
+            with self._translated(name, stream.call):
                 await self.streams[name](stream)
             if stream.dropped:
                 self.counts["streams_dropped"] += 1
@@ -147,13 +149,16 @@ class GrpcHost:
             stream.outbox.end()
 
     @contextmanager
-    def _translated(self, name: str) -> Iterator[None]:
+    def _translated(self, name: str, call: GrpcCall) -> Iterator[None]:
         try:
             yield
         except HttpError as error:
             # The error is in a cycle, and would keep the message until a rare collection.
             clear_frames(error.__traceback__)
-            raise Refused(_STATUSES.get(error.status, "INVALID_ARGUMENT"), str(error)) from None
+            status = _STATUSES.get(error.status, "INVALID_ARGUMENT")
+            if status != "UNAVAILABLE":
+                call.note_refusal(name, status, str(error))
+            raise Refused(status, str(error)) from None
         except Exception as error:  # noqa: BLE001 - one client must not end a peer
             self.counts["calls_failed"] += 1
             if reason := installation.explain(error):

@@ -82,7 +82,7 @@ class Connection:
         self._phase: _Phase = "idle"
         self._buffered = 0  # bytes given to h11 since the head began; at least what it holds
         self._answering = ResponseWriter(self._h11, counts)
-        self._refusals = RefusalWords(site, limits)
+        self._refusals = RefusalWords(site, limits, client.address)
         self._admission = RequestAdmission(
             self._refusals, self._answering, limits, client, access, prepared
         )

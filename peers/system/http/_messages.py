@@ -133,6 +133,8 @@ class HttpError(Exception):
         self.field = field
         self.headers = headers
         self.document = document
+        self.subject = ""
+        """What was refused, for the log; a handler may set it."""
 
 
 def json_response(document: object, status: int = 200, headers: Headers = ()) -> Response:

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from gossamer.gossip import late_dataclass
+from gossamer.peers.system.process import Refusals
 
 from ._messages import HttpError, Response
 from ._router import Route, RouteMatch, Router, split_pattern
@@ -16,6 +17,8 @@ from ._router import Route, RouteMatch, Router, split_pattern
 if TYPE_CHECKING:
     from gossamer.peers.model import Registration
     from gossamer.peers.model.api import Catalog
+
+_NAMED_SEGMENTS = 5
 
 
 @late_dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,6 +39,9 @@ class Remedies:
 
     own_hosts: bytes = b""
     """A pattern of names for `Host` that only this peer's own DNS answers, and no public one."""
+
+    reported_as: str = ""
+    """The name of another system's API, whose refusals are logged and listed in `info`."""
 
     unknown_path: str = "use a path that is served"
     large_body: str = "send less"
@@ -143,6 +149,16 @@ class MountedRoutes:
             segments = [each for each in segments if each]
         return self._router.resolve(method, segments)
 
+    def endpoint(self, method: str, segments: Sequence[str]) -> tuple[str, bool]:
+        """Return a request's endpoint without ids and keys, and whether it has a route."""
+        try:
+            match = self.resolve(method, segments)
+        except HttpError:
+            return f"{method} /{'/'.join(segments[:_NAMED_SEGMENTS])}", False
+        # A tail named `rest` stands for several endpoints, which differ in their next segment.
+        action = match.parameters.get("rest", "").partition("/")[0]
+        return f"{method} {match.route[1].replace('{rest...}', action)}", True
+
     def refuse(self, error: HttpError) -> Response:
         """Return the answer to a refused request."""
         response = self.mount.refuse(error)
@@ -157,7 +173,8 @@ class Site:
     the error names both mounts.
     """
 
-    def __init__(self, mounts: Sequence[MountedRoutes]) -> None:
+    def __init__(self, mounts: Sequence[MountedRoutes], refusals: Refusals | None = None) -> None:
+        self.refusals = refusals or Refusals()
         self._first = mounts[0]
         self.followers = [each.mount for each in mounts if isinstance(each.mount, WorkingMount)]
         """The mounts that work between requests."""

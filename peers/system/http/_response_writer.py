@@ -126,13 +126,15 @@ def _date(second: int) -> bytes:
 
 # Enough for a method and the prefix of any mount.
 _OPENING_BYTES = 256
+_TRANSIENT = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.SERVICE_UNAVAILABLE)
 
 
 class RefusalWords:
     """Finds the API of the present request, and words refusals for its clients."""
 
-    def __init__(self, site: Site, limits: HttpLimits) -> None:
+    def __init__(self, site: Site, limits: HttpLimits, caller: str) -> None:
         self._site = site
+        self._caller = caller
         self._limits = limits
         self._opening = b""
         self._place: MountedRoutes | None = None
@@ -157,13 +159,36 @@ class RefusalWords:
 
     def answer(self, error: HttpError) -> Response:
         """Return a refusal in the form of the request's API."""
-        response = self._mount().refuse(error)
+        mounted = self._mount()
+        if mounted.remedies.reported_as:
+            self._report(mounted, error)
+        response = mounted.refuse(error)
         if self.for_page:
             # The browser would ask its user for a name and a password, and the page would wait.
             response.headers = tuple(
                 each for each in response.headers if not each[1].startswith(b"Basic ")
             )
         return response
+
+    def _report(self, mounted: MountedRoutes, error: HttpError) -> None:
+        """Report a refusal, unless it is a normal response of the API or a passing state."""
+        # Of the server's errors, only those about a field are the request's fault.
+        if error.status in _TRANSIENT or (error.status == 500 and error.field is None):
+            return
+        method = self._opening.lstrip().partition(b" ")[0].decode("latin-1")
+        if (segments := guess_segments(self._opening)) == ("favicon.ico",):
+            return
+        endpoint, has_route = mounted.endpoint(method, segments) if segments else ("no path", False)
+        if error.status == HTTPStatus.NOT_FOUND and has_route:
+            return  # such as a missing key, or a heartbeat before a registration
+        self._site.refusals.note(
+            mounted.remedies.reported_as,
+            endpoint,
+            str(error.status),
+            str(error),
+            caller=self._caller,
+            subject=error.subject,
+        )
 
     def malformed(self, error: h11.RemoteProtocolError) -> HttpError:
         """Return the refusal of a request that h11 does not accept."""

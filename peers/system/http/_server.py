@@ -232,7 +232,7 @@ class HttpFront:
             for mount in self._mounts:
                 if isinstance(mount, Describer):
                     mount.set_routes([route for each in mounted for route in each.routes])
-            site = Site(mounted)
+            site = Site(mounted, self._supervisor.refusals)
             self._server = HttpServer(
                 site, self._limits, self._counts, self._access, self._supervisor, self._group_commit
             )

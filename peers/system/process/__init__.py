@@ -9,6 +9,7 @@ from ._process import (
     collect_rarely as collect_rarely,
     when_forked as when_forked,
 )
+from ._refusals import Refusals as Refusals
 from ._resource_shortage import (
     RAISE as RAISE,
     PatientListener as PatientListener,

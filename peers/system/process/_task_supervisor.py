@@ -24,6 +24,7 @@ from gossamer.gossip import Backoff, Metric, counter, describe_error, gauge
 from gossamer.peers.model import FailingComponent
 
 from ._installation import installation
+from ._refusals import Refusals
 
 _log = logging.getLogger("gossamer")
 
@@ -73,6 +74,8 @@ class Supervisor:
         self._wall = wall
         self._components: dict[str, _Component] = {}
         self._troubled: list[ReportsProblems] = [installation]
+        self.refusals = Refusals(peer, wall)
+        """What its fronts have refused."""
 
     @property
     def failing(self) -> tuple[FailingComponent, ...]:

@@ -159,6 +159,7 @@ class ConsulMount:
     prefixes = ("/", "/v1")
     skips_empty = False
     remedies = Remedies(
+        reported_as="Consul",
         unknown_path="docs/reference/consul-api.md lists the supported Consul endpoints",
         large_body=f"a value may have at most {KV_VALUE_BYTES} bytes",
         body_bytes=KV_VALUE_BYTES,

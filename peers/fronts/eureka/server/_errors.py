@@ -1,6 +1,5 @@
-"""Refusals of requests from Eureka's clients: as HTTP errors, and in the log."""
+"""Refusals of requests from Eureka's clients, as HTTP errors."""
 
-import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -12,9 +11,7 @@ from gossamer.peers.model import (
     TooLarge,
     Unavailable,
 )
-from gossamer.peers.system.http import HttpError, current_caller
-
-_log = logging.getLogger("gossamer.http")
+from gossamer.peers.system.http import HttpError
 
 _STATUSES: tuple[tuple[type[GossamerError], int], ...] = (
     (NotFound, 404),
@@ -35,14 +32,3 @@ def refusing() -> Iterator[None]:
             if isinstance(error, kind):
                 raise HttpError(status, str(error), error.field) from error
         raise HttpError(500, str(error), error.field) from error
-
-
-def log_refusal(whom: str, error: Exception) -> None:
-    """Log why a request is refused, since the client's own log has only the status."""
-    extra = {
-        "peer": current_caller().peer or None,
-        "event": "Refused",
-        "kind": ("Refused", "eureka"),
-        "about": whom,
-    }
-    _log.warning("refused %s: %s", whom, error, extra=extra)

@@ -26,7 +26,7 @@ from gossamer.peers.system.http import (
     json_response,
 )
 
-from ._errors import log_refusal, refusing
+from ._errors import refusing
 
 if TYPE_CHECKING:
     from ._handlers import Handlers
@@ -65,6 +65,7 @@ class EurekaMount:
     prefixes = ("/eureka", "/eureka/v2")
     skips_empty = True
     remedies = Remedies(
+        reported_as="Eureka",
         unknown_path="Eureka's interface begins at /eureka/apps",
         large_body="register an instance with less metadata",
         foreign_host="use 127.0.0.1 or localhost, which a proxy must send as Host, or listen on"
@@ -141,8 +142,6 @@ class EurekaMount:
 
         Java's clients fail on text where they expect an instance.
         """
-        if error.status == 413 and error.field == "body":  # refused before any handler could log it
-            log_refusal("a Eureka client", error)
         if error.document:
             return json_response(dict(error.document), error.status)
         body = b"" if error.status == 404 else str(error).encode("utf-8", "replace")
@@ -159,8 +158,9 @@ class BesideEureka:
     prefixes = ("/actuator", "/apps", "/vips", "/svips", "/instances")
     skips_empty = True
     remedies = Remedies(
+        reported_as="Eureka",
         unknown_path="Eureka's interface is below /eureka: end the client's address with it, as in"
-        " http://10.0.0.7:8761/eureka/"
+        " http://10.0.0.7:8761/eureka/",
     )
 
     def routes(self, catalog: Catalog) -> list[Route]:
@@ -177,14 +177,17 @@ class BesideEureka:
                 return show_live(request)
             return json_response({"status": "OUT_OF_SERVICE"}, 503)
 
+        def refuse_others(_: Request) -> Response:
+            raise HttpError(404, "A peer has only /actuator/health; its metrics are at /metrics.")
+
         return [
+            Route("GET", "/actuator", refuse_others, is_open=True),
+            Route("GET", "/actuator/{path...}", refuse_others, is_open=True),
             Route("GET", "/actuator/health", show_ready, is_open=True),
             Route("GET", "/actuator/health/readiness", show_ready, is_open=True),
             Route("GET", "/actuator/health/liveness", show_live, is_open=True),
         ]
 
     def refuse(self, error: HttpError) -> Response:
-        """Return an error with its sentence; the log has it too, since clients do not show it."""
-        if error.status == 404:
-            log_refusal("a Eureka client", error)
+        """Return an error with its sentence."""
         return json_response({"error": str(error), "field": error.field}, error.status)

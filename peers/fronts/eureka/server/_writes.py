@@ -27,10 +27,10 @@ from gossamer.peers.model import (
     own_override,
 )
 from gossamer.peers.model.api import Catalog
-from gossamer.peers.system.http import HttpError, Request, Response, current_caller, shorten
+from gossamer.peers.system.http import HttpError, Request, Response, shorten
 
 from ._applications import Applications
-from ._errors import log_refusal
+from ._errors import refusing
 
 # A client that stops sends `DOWN` and cancels at the same time, and `DOWN` may arrive last.
 LATE = 30.0
@@ -49,10 +49,10 @@ class WriteHandlers:
         app = request.parameters["app"]
         document = read_body(request)
         try:
-            return self._store(document, app)
-        except (GossamerError, HttpError) as error:
-            name, caller = shorten(str(document.get("instanceId"))), current_caller()
-            log_refusal(f"{name} of {shorten(app)} from {caller.address or 'this host'}", error)
+            with refusing():
+                return self._store(document, app)
+        except HttpError as error:
+            error.subject = f"{shorten(str(document.get('instanceId')))} of {shorten(app)}"
             raise
 
     def _store(self, document: Document, app: str) -> Response:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 
 import trio
 
@@ -76,6 +77,7 @@ class NacosFront:
             extra="nacos",
             limits=replace(GrpcLimits.of_process(), message_bytes=MESSAGE_BYTES),
             access=access,
+            on_refusal=partial(supervisor.refusals.note, "Nacos"),
         )
 
     async def serve(

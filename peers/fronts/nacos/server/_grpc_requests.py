@@ -74,9 +74,15 @@ class Requests:
 
     async def answer(self, call: GrpcCall, message: bytes) -> bytes:
         """Return the answer to a request; errors are answers too."""
-        kind = "ErrorResponse"
+        kind, endpoint = "ErrorResponse", "a gRPC request"
+
+        def refuse(code: int, sentence: str) -> bytes:
+            call.note_refusal(endpoint, str(code), sentence)
+            return write_payload(kind, _error(code, sentence))
+
         try:
             envelope = read_envelope(message)
+            endpoint = envelope.type
             if len(envelope.body) > SMALL_BYTES:
                 kind = self._table.get(envelope.type, (kind,))[0]
                 caller = call.identify(envelope.token())
@@ -93,7 +99,7 @@ class Requests:
             if payload.type == "HealthCheckRequest":
                 return write_payload("HealthCheckResponse", _success({}))
             if payload.type not in self._table:
-                return write_payload(kind, _error(302, "RequestHandler Not Found"))
+                return refuse(302, "RequestHandler Not Found")
             if payload.type in _READS and not self._catalog.condition().answers:
                 return write_payload(kind, _error(*_STARTING))
             kind, act = self._table[payload.type]
@@ -101,19 +107,17 @@ class Requests:
             answer = _success(await act(_Request(client, payload.fields, token)))
             return write_payload(kind, await encode_in_steps(answer, Pacer()))
         except Oversized as error:
-            return write_payload(kind, _error(400, str(error)))
+            return refuse(400, str(error))
         except Malformed:
-            return write_payload(kind, _error(502, "Nacos deserialize failed."))
+            return refuse(502, "Nacos deserialize failed.")
         except Unregistered as error:
             return write_payload("ErrorResponse", _error(301, str(error)))
         except HttpError as error:
-            return write_payload(kind, _error(403, str(error)))
+            return refuse(403, str(error))
         except (BadInput, TooLarge) as error:
             sentence = str(error)
             is_check = sentence.startswith("Param '")
-            return write_payload(
-                kind, _error(400, f"Param check invalid:{sentence}" if is_check else sentence)
-            )
+            return refuse(400, f"Param check invalid:{sentence}" if is_check else sentence)
         except GossamerError as error:
             return write_payload(kind, _error(500, str(error)))
 

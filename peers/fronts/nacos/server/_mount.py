@@ -59,6 +59,7 @@ class NacosMount:
     prefixes = ("/nacos",)
     skips_empty = True
     remedies = Remedies(
+        reported_as="Nacos",
         unknown_path="a peer has only the paths that Nacos' clients and scripts use",
         large_body=f"a configuration may have at most {KV_VALUE_BYTES} bytes",
         # A form needs three bytes for some characters.

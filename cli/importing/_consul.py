@@ -101,9 +101,7 @@ class ConsulAgents:
         """
         wait = _WAIT if index else 0
         blocking = {"index": index, "wait": f"{wait}s"} if index else {}
-        # Consul's free edition refuses every namespace, even the default one.
-        place = {"dc": self._datacenter, "ns": self._namespace or None}
-        whole = f"/v1/{path}{query_of({**place, **blocking, **query})}"
+        whole = self._target(path, {**blocking, **query})
         answer = await self._apis.ask(partial(_read, path=whole), _LATE + wait)
         wanted = self._namespace or DEFAULT_NAMESPACE
         # Checks of nodes are in the answers for every namespace.
@@ -115,6 +113,30 @@ class ConsulAgents:
                     f" or {DEFAULT_NAMESPACE}, in CONSUL_NAMESPACE"
                 )
         return answer
+
+    async def list_of(self, path: str) -> list[Mapping[str, Any]]:
+        """Return the objects at a path, which an agent may lack; raises `RegistryUnavailable`."""
+        return await self._apis.ask(partial(_read_list, path=self._target(path, {})), _LATE)
+
+    def _target(self, path: str, query: Mapping[str, object]) -> str:
+        # Consul's free edition refuses every namespace, even the default one.
+        place = {"dc": self._datacenter, "ns": self._namespace or None}
+        return f"/v1/{path}{query_of({**place, **query})}"
+
+
+async def _read_list(api: Api, path: str) -> list[Mapping[str, Any]]:
+    async with api.stream(path) as stream:
+        try:
+            document = await stream.document()
+        except ApiRefusal as error:
+            # Each version of Consul knows other kinds of config entries.
+            if error.status in (404, 501) or "invalid config entry kind" in str(error):
+                return []
+            raise
+        if stream.header("X-Consul-Results-Filtered-By-ACLs") == "true" and not document:
+            raise ApiUnavailable("the token may not read them")
+    items = document if isinstance(document, list) else ()
+    return [item for item in items if isinstance(item, dict)]
 
 
 async def _read(api: Api, path: str) -> Answer:
@@ -146,7 +168,7 @@ class ConsulRegistry:
         self._peers = set(map(node_id, peers))
         self._ids = ConsulIds(peers, look_up)
         self.listing = WholeListing()
-        self._agents = agents
+        self.agents = agents
         # The index of each answer; empty after a failure.
         self._seen: dict[str, int] = {}
         self._instances: list[ForeignEntry] = []
@@ -158,7 +180,7 @@ class ConsulRegistry:
     @property
     def url(self) -> str:
         """The agent that answers."""
-        return self._agents.url
+        return self.agents.url
 
     def service_of(self, key: Key) -> str:
         """Return the name of a service in the mesh."""
@@ -176,13 +198,13 @@ class ConsulRegistry:
         """Wait for a change for up to 30 s, and fetch it; raises `RegistryUnavailable`."""
         seen, self._seen = self._seen, {}
         if seen:
-            waits = [partial(self._agents.ask, path, index=seen[path]) for path in seen]
+            waits = [partial(self.agents.ask, path, index=seen[path]) for path in seen]
             await ask_all(waits, until_first=True)
         await self._update(seen)
 
     async def fetch_all(self) -> None:
         """Fetch the present state; raises `RegistryUnavailable`."""
-        nodes = await self._agents.ask("catalog/nodes")
+        nodes = await self.agents.ask("catalog/nodes")
         if any(each["ID"] in self._peers for each in nodes.document):
             raise RegistryUnavailable(f"{self.url} is a peer of this mesh")
         self._ids.nodes = {each["Node"].lower() for each in nodes.document}
@@ -193,7 +215,7 @@ class ConsulRegistry:
         """Do nothing: Consul's checks find the silent instances."""
 
     async def _update(self, seen: Mapping[str, int]) -> None:
-        names = await self._agents.ask(_CATALOG)
+        names = await self.agents.ask(_CATALOG)
         services = sorted((names.document or {}).keys() - {"consul"})  # without its own servers
         if names.version != seen.get(_CATALOG) or trio.current_time() > self._read_at + _READ_ALL:
             lists = await ask_all([partial(self._read_service, name) for name in services])
@@ -201,7 +223,7 @@ class ConsulRegistry:
             self._ids.retain(services)
             self._read_at = trio.current_time()
         # The checks come last: otherwise a new instance could lack those that fail.
-        checks = await self._agents.ask(_CHECKS)
+        checks = await self.agents.ask(_CHECKS)
         # Without rights, lists are empty; even a Consul without services has checks of its servers.
         if not names.document or not (checks.document or self._instances):
             raise RegistryUnavailable(
@@ -214,7 +236,7 @@ class ConsulRegistry:
         self._seen = {_CATALOG: names.version, _CHECKS: checks.version}
 
     async def _read_service(self, name: str) -> list[ForeignEntry]:
-        answer = await self._agents.ask(f"catalog/service/{quote(name, '')}")
+        answer = await self.agents.ask(f"catalog/service/{quote(name, '')}")
         if answer.document is None:
             return [unreadable(name, "its name is not a valid path segment; rename it")]
         # Consul ignores the letter case here, but not in its list of names.

@@ -21,6 +21,7 @@ from gossamer.cli.common.standard_streams import never_wait
 from gossamer.peers.inputs import Credentials, Json, clean_token, routes
 
 if TYPE_CHECKING:
+    from ._consul_unsupported import UnsupportedFeatures
     from ._copy_loop import ImportEvent, OtherRegistry
     from ._instance_copies import InstanceCopies
     from ._key_copies import OtherKeys
@@ -87,7 +88,7 @@ def import_command(
     """
     import trio
 
-    from ._copy_loop import ImportEvent, ImportFollower
+    from ._copy_loop import ImportFollower
     from ._eureka import RegistryUnavailable
     from ._instance_copies import LEASE
     from ._key_copies import follow_keys
@@ -137,12 +138,13 @@ def import_command(
                 f"Services cannot be copied ({error});"
                 f" give the address of a running server of the other registry{plain}."
             ) from None
-        if kind == "consul" and (advice := _advise_region(registry, client)):
-            output.show(ImportEvent("notice", said=advice))
+        unsupported = await _advise(registry, client, output.show) if kind == "consul" else None
         output.sum_up(copies.copied, count, registry.url, once)
         if once:
             return
         async with trio.open_nursery() as nursery:
+            if unsupported is not None:
+                nursery.start_soon(unsupported.follow)
             if keys is not None:
                 nursery.start_soon(follow_keys, keys, interval, output.show)
             denial = await follower.follow()
@@ -224,12 +226,27 @@ def _consul_token() -> Callable[[], str | None]:
     return read
 
 
-def _advise_region(registry: OtherRegistry, client: PeerClient) -> str | None:
-    """Return a sentence if Consul's clients know their datacenter by a name that the peer lacks."""
+async def _advise(
+    registry: OtherRegistry, client: PeerClient, report: Callable[[ImportEvent], None]
+) -> UnsupportedFeatures:
+    """Report what would break if Consul's clients moved now."""
     from ._consul import ConsulRegistry
+    from ._consul_unsupported import UnsupportedFeatures
+    from ._copy_loop import ImportEvent
+
+    def warn(sentence: str) -> None:
+        report(ImportEvent("notice", said=sentence))
 
     assert isinstance(registry, ConsulRegistry)
-    name = registry.datacenter
+    if advice := _advise_region(registry.datacenter, client):
+        warn(advice)
+    unsupported = UnsupportedFeatures(registry.agents, warn)
+    await unsupported.check()
+    return unsupported
+
+
+def _advise_region(name: str | None, client: PeerClient) -> str | None:
+    """Return a sentence if Consul's clients know their datacenter by a name that the peer lacks."""
     if name in {None, "dc1", client.ask(routes.INFO).get("region")}:
         return None
     return (

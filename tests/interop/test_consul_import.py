@@ -201,3 +201,24 @@ def test_other_servers_are_refused(agent: Agent, peers: Peers) -> None:
     refused = gossamer(*arguments, http=peer.http, CONSUL_NAMESPACE="staging")
     assert (refused.code, "Namespaces is a Consul Enterprise" in refused.err) == (3, True)
     assert gossamer(*arguments, "--kv", http=peer.http, CONSUL_NAMESPACE="staging").code == 2
+
+
+def test_what_peers_lack_is_named_before_anyone_moves(agent: Agent, peers: Peers) -> None:
+    peer = peers.start("mesh")
+
+    def notices() -> list[str]:
+        command = ["import", f"consul://{agent.http}", "--once", "--json", "--http", peer.http]
+        result = gossamer(*command)
+        assert result.code == 0, result
+        events = map(json.loads, result.out.splitlines())
+        return [json.dumps(event) for event in events if event["event"] == "notice"]
+
+    assert notices() == []
+    put(agent, "session/create", {"Name": "rabbitmq"})
+    put(agent, "config", {"Kind": "service-defaults", "Name": "web", "Protocol": "http"})
+    query = json.dumps({"Name": "nearest-db", "Service": {"Service": "db"}})
+    assert ask(agent.http, "POST", "/v1/query", query).status == 200
+    sessions, queries, entries = notices()
+    assert "live sessions: rabbitmq on node-1" in sessions
+    assert "prepared queries: nearest-db" in queries
+    assert "config entries: service-defaults web" in entries

@@ -9,6 +9,7 @@ from typing import Any, Protocol
 
 import trio
 
+from gossamer.gossip import Address
 from gossamer.peers.model import (
     IMPORT,
     BadInput,
@@ -33,6 +34,10 @@ _SERVICES = 50
 
 class OwnRegistry(Catalog, Protocol):
     """The registry without a caller's rights, and what only an agent needs of its peer."""
+
+    @property
+    def addresses(self) -> Mapping[str, Sequence[Address]]:
+        """The addresses of the peer's fronts, by name."""
 
     def _check_definitions(self, service: str, id: str) -> Sequence[CheckDefinition]:
         """Return the definitions of an instance's checks, if they have come from the disk."""

@@ -17,7 +17,7 @@ from gossamer.peers.system.http import (
 
 from ._documents import node_id
 from ._mapping import Document
-from ._nodes import Nodes
+from ._nodes import Nodes, OwnRegistry
 from ._requests import Steps, done, read_flag, read_query
 
 SERVER = "consul"
@@ -32,7 +32,7 @@ _LEVELS = {"trace", "debug", "info", "warn", "err", "error"}
 class SelfHandlers:
     """The handlers of requests about this peer and the others."""
 
-    def __init__(self, registry: Reading, nodes: Nodes, settings: Settings | None) -> None:
+    def __init__(self, registry: OwnRegistry, nodes: Nodes, settings: Settings | None) -> None:
         self._registry = registry
         self._nodes = nodes
         self._settings = settings
@@ -51,7 +51,7 @@ class SelfHandlers:
             "NodeName": own.name,
             "NodeID": node_id(own.name),
             "Revision": "",
-            "Version": f"{_LIKE}+gossamer.{own.version}",
+            "Version": _version_of(own),
         }
         stats = {
             "build": {"prerelease": "", "revision": "", "version": own.version or ""},
@@ -70,7 +70,7 @@ class SelfHandlers:
         return json_response(
             {
                 "Config": {**names, "Server": True},
-                "DebugConfig": names,
+                "DebugConfig": {**names, **self._show_listeners()},
                 "Coord": None if coordinate is None else show_coordinate(coordinate),
                 "Member": self._show_member(own),
                 "Stats": stats,
@@ -78,6 +78,17 @@ class SelfHandlers:
                 "xDS": None,
             }
         )
+
+    def _show_listeners(self) -> Document:
+        """Return the settings from which Nomad learns what an agent offers; -1 is a closed port."""
+        dns = self._registry.addresses.get("dns", ())
+        return {
+            "ConnectEnabled": False,
+            "GRPCPort": -1,
+            "GRPCTLSPort": -1,
+            "DNSPort": dns[0][1] if dns else -1,
+            "DNSAddrs": [f"{kind}://{format_address(at)}" for at in dns for kind in ("tcp", "udp")],
+        }
 
     def show_members(self, request: Request) -> Steps:
         """Return the members of the mesh; there are none of other datacenters."""
@@ -98,7 +109,8 @@ class SelfHandlers:
                 "dc": self._nodes.region,
                 "id": node_id(member.name),
                 "role": "consul",
-                "build": member.version or "",
+                "segment": "",
+                "build": f"{_version_of(member)}:gossamer",
             },
             "Status": _MEMBER_STATUSES[member.status],
         }
@@ -134,6 +146,10 @@ class SelfHandlers:
             if refused:
                 raise HttpError(500, "; ".join(refused))
         return done()
+
+
+def _version_of(member: MemberInfo) -> str:
+    return f"{_LIKE}+gossamer.{member.version}" if member.version else _LIKE
 
 
 def show_coordinate(found: Coordinate) -> Document:

@@ -11,6 +11,7 @@ from ._instances import (
     changed_at as changed_at,
     clean_whole as clean_whole,
     is_held_up as is_held_up,
+    is_listed as is_listed,
     read_instance as read_instance,
     read_known as read_known,
     read_status as read_status,

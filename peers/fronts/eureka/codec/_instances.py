@@ -20,6 +20,7 @@ from gossamer.peers.model import (
     InstanceStatus,
     KnownStatus,
     Registration,
+    can_be_called,
     check_ip,
     clean_address,
 )
@@ -49,6 +50,8 @@ _TEXTS = (
 )
 # Java's clients send these for a missing value, and Eureka's server does not return them.
 _MISSING = {("sid", "na"), ("sid", "unknown")}
+# Programs that serve nothing register with these, as Spring's do with `server.port=-1`.
+_NO_PORT = ("0", "-1")
 _CENTERS = ("Netflix", "Amazon", "MyOwn")
 
 
@@ -309,12 +312,21 @@ def _read_port(port: object, otherwise: int) -> Any:
     number = port.get("$") if isinstance(port, Mapping) else port
     if number is None:
         return otherwise
+    if str(number).strip() in _NO_PORT:
+        return "none"
     return clean_whole(number, -1, INT_MOST) if isinstance(number, str) else number
 
 
 def _read_duration(lease: object) -> int:
     seconds = lease.get("durationInSecs") if isinstance(lease, Mapping) else None
     return min(clean_whole(seconds, DURATION, INT_MOST) or DURATION, int(TTL_MOST))
+
+
+def is_listed(instance: Instance) -> bool:
+    """Whether Eureka's clients see an instance; without a port, only if one has registered it."""
+    if can_be_called(instance.address, instance.port):
+        return True
+    return instance.port == 0 and unpack(instance.foreign) is not None
 
 
 def changed_at(instance: Instance) -> int:
@@ -390,7 +402,8 @@ def _show_own(instance: Instance) -> Document:
         {
             "homePageUrl": instance.url(path="/"),
             "statusPageUrl": "",
-            "healthCheckUrl": "",
+            # Spring Boot Admin omits an instance without one. This is Spring's own default.
+            "healthCheckUrl": instance.url(path="/actuator/health"),
             "vipAddress": instance.service,
             "secureVipAddress": instance.service,
         }

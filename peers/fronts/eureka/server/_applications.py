@@ -21,9 +21,9 @@ from typing import NamedTuple
 
 import trio
 
-from gossamer.peers.fronts.eureka.codec import INT_MOST, vip_addresses, with_held_up
+from gossamer.peers.fronts.eureka.codec import INT_MOST, is_listed, vip_addresses, with_held_up
 from gossamer.peers.fronts.eureka.codec.encodings import Action, Form
-from gossamer.peers.model import Instance, NotFound, Unavailable, can_be_called
+from gossamer.peers.model import Instance, NotFound, Unavailable
 from gossamer.peers.model.api import Catalog, unguarded
 
 # As on Eureka's server: six times the interval of the clients.
@@ -106,7 +106,7 @@ class Applications:
         self.registered: deque[tuple[float, Subject]] = deque(maxlen=LAST)
         self.cancelled: deque[tuple[float, Subject]] = deque(maxlen=LAST)
         for at, instance in catalog.ended():
-            if not can_be_called(instance.address, instance.port):
+            if not is_listed(instance):
                 continue
             shown = CachedInstance(instance, "DELETED", time.time() + at - clock())
             self._keep((instance.service.upper(), instance.id), shown, at)
@@ -180,9 +180,8 @@ class Applications:
         usual = app.lower()
         for service in (usual, *sorted(self._names.get(app.upper(), set()) - {usual})):
             with suppress(NotFound):
-                # Eureka cannot show that an instance has no port, or no host.
                 found = self._guarded.find(service, id)
-                if can_be_called(found.address, found.port):
+                if is_listed(found):
                     return found
         raise NotFound(f"application {app.upper()} has no instance {id!r}", field="id")
 
@@ -253,7 +252,7 @@ class Applications:
         names.add(service)
         found: dict[str, Instance] = {}
         for name in sorted(names, reverse=True):
-            instances = self._catalog.lookup(name, all=True)
+            instances = list(filter(is_listed, self._catalog.lookup(name, all=True, portless=True)))
             if not instances:
                 names.discard(name)
             found |= {each.id: each for each in instances}

@@ -56,3 +56,14 @@ async def test_a_refusal_says_why(
 ) -> None:
     reply = await client.get(path)
     assert (reply.status, bool(reply.body)) == (status, True)
+
+
+async def test_the_agent_has_the_fields_of_nomads_fingerprint(
+    client: Client, autojump_clock: MockClock
+) -> None:
+    agent = await client.read("agent/self")
+    version, _, revision = agent["Member"]["Tags"]["build"].partition(":")
+    assert (version, bool(revision)) == (agent["Config"]["Version"], True)
+    assert agent["Member"]["Tags"]["segment"] == ""
+    closed = {"ConnectEnabled": False, "GRPCPort": -1, "DNSPort": -1, "DNSAddrs": []}
+    assert closed.items() <= agent["DebugConfig"].items()

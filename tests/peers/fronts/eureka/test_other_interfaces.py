@@ -1,5 +1,6 @@
 """Eureka clients and other interfaces see each other's instances."""
 
+import pytest
 from trio.testing import MockClock
 from vendors.eureka import Client, instance
 from virtual.whole_peers import until
@@ -108,3 +109,34 @@ async def test_a_check_that_another_interface_defined_decides(
     peer.report_check("orders", shown.id, "queue", "passing")
     await until(lambda: peer.lookup("orders"), 1)
     assert peer.lookup("orders")[0].metadata == {"release": "2"}
+
+
+@pytest.mark.parametrize(
+    "ports",
+    [
+        {"port": {"$": 0, "@enabled": "true"}},
+        {"port": {"$": "-1", "@enabled": "true"}},
+        {"port": -1},
+        {"securePort": {"$": 0, "@enabled": "true"}},
+    ],
+)
+async def test_a_client_without_a_port_has_a_whole_life_and_is_not_called(
+    ports: dict[str, object], peer: Peer, client: Client
+) -> None:
+    document = instance(7, **ports)
+    path = f"/apps/ORDERS/{document['instanceId']}"
+    assert (await client.ask("POST", "/apps/ORDERS", {"instance": document})).status == 204
+    assert list(await client.instances()) == [document["instanceId"]]
+    assert not peer.lookup("orders")
+    for request in (f"PUT {path}", f"PUT {path}/metadata?a=b", f"GET {path}", f"DELETE {path}"):
+        assert (await client.ask(*request.split())).status == 200
+    assert await client.instances() == {}
+
+
+async def test_an_instance_of_another_interface_has_a_health_url(
+    peer: Peer, client: Client
+) -> None:
+    """Spring Boot Admin omits an instance without one."""
+    peer.register("web", id="one", address="10.1.0.1", port=80)
+    shown = (await client.instances())["one"]
+    assert shown["healthCheckUrl"] == "http://10.1.0.1:80/actuator/health"

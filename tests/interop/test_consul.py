@@ -17,7 +17,7 @@ import dns.rdatatype
 import pytest
 from manual import known_differences
 from real.http_services import HttpService
-from real.processes import RunningPeer, eventually, peers_in
+from real.processes import Peers, RunningPeer, eventually, peers_in
 from vendors.consul_programs import LIMIT, NODE, Agent, Answer, address, agent_in, ask, needs_consul
 
 pytestmark = needs_consul
@@ -99,10 +99,15 @@ def _name(item: dict[str, Any]) -> str:
     return next(str(item[name]) for name in names if item.get(name))
 
 
+def _range_of(number: int) -> str:
+    """Return the narrowest type for a number: clients use what the real agent's numbers fit."""
+    return next(f"{bits} bits" for bits in (31, 53, 64) if number < 1 << bits)
+
+
 def _constant(value: Any, path: str) -> Any:
     """Return the value, or a constant for one that differs between any two servers."""
-    if path.endswith("Index") and int(value) > 0:
-        return "an index"
+    if path.endswith(("Index", "LTime")) and int(value) > 0:
+        return f"an index of {_range_of(int(value))}"
     if isinstance(value, list):
         return sorted(_constant(each, path) for each in value)
     if path.lower().endswith("port") and int(value) > _OWN_PORTS:
@@ -135,7 +140,9 @@ def test_peers_answer_as_a_real_agent(agent: Agent, peer: RunningPeer) -> None:
         if line.startswith("PUT /v1/agent/"):
             agent.await_synced()
         for each in differences(theirs, ours):
-            seen.setdefault(f"{line}: {each}", f"\n   {theirs}\n   {ours}")
+            # So that a pattern can allow a difference for one endpoint alone.
+            endpoint = re.split(r"[/? ]", line.partition("/v1/")[2])[0]
+            seen.setdefault(f"{line}: {each} at /{endpoint}", f"\n   {theirs}\n   {ours}")
     listed = known_differences("consul.md")
     unlisted = [
         f"{name}{answers}"
@@ -145,6 +152,19 @@ def test_peers_answer_as_a_real_agent(agent: Agent, peer: RunningPeer) -> None:
     assert not unlisted, "\n".join(unlisted)
     stale = {each for each in listed if not any(each in name for name in seen)}
     assert not stale, "these responses do not differ"
+
+
+def test_small_indexes_give_all_numbers_in_bodies_the_range_of_a_real_agents(
+    peers: Peers, tmp_path: Path
+) -> None:
+    flags = "--consul", "127.0.0.1:0", "--consul-small-indexes"
+    own, wider = Player(address(peers.start(NODE, *flags), "consul")), set()
+    with agent_in(tmp_path) as agent:
+        real = Player(agent.http)
+        for line in requests(REQUESTS):
+            found = differences(real.send(line), own.send(line))
+            wider |= {text.partition(" ")[0] for text in found if re.search("(53|64) bits", text)}
+    assert wider == {".X-Consul-Index"}
 
 
 def test_mistakes_change_nothing(peer: RunningPeer) -> None:

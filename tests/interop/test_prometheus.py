@@ -68,6 +68,7 @@ def test_prometheus_scrapes_a_mesh_and_what_it_lists(
     eventually(lambda: alerts.isdisjoint(prometheus.firing()), LIMIT, pause=0.2)
     mesh[2].kill()
     eventually(lambda: alerts <= prometheus.firing(), LIMIT, pause=0.2)
-    # A target disappears with its instance.
+    # The dead peer's instance stays a target, which is down.
     left = addresses - {mesh[2].http}
     eventually(lambda: prometheus.healthy("services").keys() == left, LIMIT, pause=0.2)
+    assert prometheus.targets("services") == addresses

@@ -11,6 +11,9 @@ time at which the instance is known to have existed:
 - Otherwise it is the instance's last update, since the instance may have been deregistered at any
   time after that, unseen. But it follows the removals that this peer has seen before.
 
+A deregistration is a loss too if it ends the last instance shortly after another one has failed,
+with none started since. So the order of these two ends does not decide.
+
 An acceptance is a record `[FORM, timestamp]`, so that it reaches all peers. Its key has the
 service's `accepted_name`, or an empty name for all services.
 """
@@ -42,6 +45,12 @@ _SLACK = 10.0
 _AHEAD = 30.0
 # In seconds. A member that is cut off is declared dead within this time.
 _DETECTION = 60.0
+
+# In seconds. A failure this long before the last deregistration still makes the service lost.
+_CLOSE_ENDS = 60.0
+# In milliseconds. Such a loss outranks the deregistration as other peers timed it; they may have
+# missed the failure.
+_SPREAD_MS = 2000
 
 _DECISIONS = ("deregistered", "accepted")
 # A cause that a peer has stated beats one that is inferred from a silent or absent owner.
@@ -92,6 +101,8 @@ class LostServices:
         # Two tables, so that frequent deregistrations do not evict losses.
         self._losses = BoundedMap[str, KnownEnding](MAX_LOST)
         self._decisions = BoundedMap[str, KnownEnding](MAX_LOST)
+        # By service: the last failure that left other instances, unless one has started since.
+        self._failures = BoundedMap[str, Ending](MAX_LOST)
         self._accepted_at = BoundedMap[str, int](MAX_LOST)
         self._published: dict[str, None] = {}
         # These may have been deregistered while this peer was down.
@@ -139,8 +150,10 @@ class LostServices:
 
     def listed(self, instance: Shown, now: float, *, is_new: bool) -> None:
         """Note that lookups show an instance."""
-        if is_new and instance.service in self._losses:
-            self._note_change(now)
+        if is_new:
+            self._failures.pop(instance.service, None)
+            if instance.service in self._losses:
+                self._note_change(now)
         if instance.verified:
             self._only_on_disk.discard(instance.service)
         elif is_new and has_effect(self._mesh.reasons, Effect.FROM_DISK):
@@ -149,8 +162,10 @@ class LostServices:
     def ended(self, shown: Shown, why: str, now: float, *, is_prompt: bool) -> None:
         """Note the end of an instance; `is_prompt` if this peer sees it without a delay."""
         service, time = shown.service, self._mesh.clock.time(now)
-        is_stated = why in _CERTAINTY
-        if not self._is_listed(service):
+        is_stated, is_last = why in _CERTAINTY, not self._is_listed(service)
+        if self._is_certain_failure(shown, why):
+            self._failures.keep(service, Ending(service, time, why, shown.owner, time))
+        if is_last:
             if service in self._losses:
                 self._note_change(now)
             is_outdated = service in self._only_on_disk and why != "peer-died"
@@ -164,7 +179,26 @@ class LostServices:
         order = max(round(unpacked(shown).updated_at * 1000), self._next_order(shown, now))
         if is_stated and is_prompt:
             order = max(order, time)
-        self._merge(KnownEnding(Ending(service, time, why, shown.owner, order)), now)
+        ending = Ending(service, time, why, shown.owner, order)
+        if is_last and why == "deregistered":
+            ending = self._after_failure(ending)
+        self._merge(KnownEnding(ending), now)
+
+    def _is_certain_failure(self, shown: Shown, why: str) -> bool:
+        """Whether nobody asked for an end, and it cannot be a deregistration behind a partition."""
+        if why == "peer-died":
+            member = self._mesh.members.get(shown.owner)
+            return member is not None and member.definite
+        return why == "failed" or (why == "lease-over" and shown.verified)
+
+    def _after_failure(self, last: Ending) -> Ending:
+        """Return the deregistration of the last instance, as a loss if it follows a failure."""
+        failure = self._failures.pop(last.service, None)
+        if failure is None or last.since - failure.since > _CLOSE_ENDS * 1000:
+            return last
+        if self.is_accepted(last.service, failure.since):
+            return last
+        return failure._replace(since=last.since, order=last.order + _SPREAD_MS)
 
     def _next_order(self, shown: Shown, now: float) -> int:
         """Return the lowest order of an end that follows the known one."""

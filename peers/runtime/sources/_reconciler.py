@@ -144,6 +144,8 @@ class Reconciler:
         self._unread: tuple[str, ...] = ()
         self._left_out: dict[str, str] = {}
         self._steps = 0
+        self.has_unlisted = False
+        """Whether instances of an earlier life stay only because the list is not complete."""
         self.trouble: FailingComponent | None = None
         """The entries that cannot be read or registered now; None if there are none."""
 
@@ -263,6 +265,7 @@ class Reconciler:
         kept = {held.subject for held in self._held.values()} | spared
         # Unreadable parts may define instances of an earlier life, so these stay for now.
         mine = present.keys() if is_complete else {held.subject for held in before.values()}
+        self.has_unlisted = bool(present.keys() - mine - kept)
         for subject in (present.keys() & mine) - kept:
             await self._end(present[subject], failed=subject in failed)
         self._note_trouble()

@@ -2,10 +2,11 @@
 
 A file counts when it was the same twice, a second apart. So half-written files are not read, and a
 file that is removed and written again does not end its services.
-If a file is damaged or cannot be read, its services stay as they were.
+If a file is damaged, empty or cannot be read, its services stay as they were.
 """
 
 import re
+from codecs import BOM_UTF8
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -52,6 +53,7 @@ class _File:
     """None if the file was never valid."""
     trouble: str | None = None
     """Why it cannot be read now."""
+    is_empty: bool = False
 
 
 class FileSource:
@@ -194,6 +196,15 @@ class FileSource:
                 why = f"a bug in gossamer: {path} cannot be read, {describe_fault(error)}"
                 self._refuse(path, file, why)
             return False
+        file.is_empty = not data.removeprefix(BOM_UTF8).strip()
+        # A full disk or a failed template leaves an empty file, so that is no decision.
+        if file.is_empty and file.services:
+            self._refuse(path, file, _describe_empty(path))
+            return False
+        if file.is_empty and is_alone and file.services is None:
+            file.trouble = None  # it may have had services in an earlier run; see `_troubles`
+            self._complain_once(f"{path} defines no service")
+            return False
         if file.services is not None or file.trouble:
             what = path if is_alone else f"the [[service]] tables of {path}"
             logger.info("reloaded %s: %d services", what, len(services), extra=self._extra(path))
@@ -254,6 +265,9 @@ class FileSource:
         if self._left_out is not None:
             yield self._left_out
         yield from (each.trouble for each in self._files.values() if each.trouble is not None)
+        if self._reconciler is not None and self._reconciler.has_unlisted:
+            unknown = ((path, file) for path, file in self._files.items() if file.services is None)
+            yield from (_describe_empty(path) for path, file in unknown if file.is_empty)
         yield from self._doubles
 
     def _offer_all(self, reconciler: Reconciler) -> None:
@@ -283,6 +297,10 @@ class FileSource:
                 self._complaints.clear()
             self._complaints[sentence] = None
             logger.warning("%s", sentence, extra={"peer": self._peer, "topic": "files"})
+
+
+def _describe_empty(path: Path) -> str:
+    return f"{path} is empty: restore it, or delete it to deregister its services"
 
 
 def _parse(path: Path, data: bytes, is_alone: bool, peer: str) -> tuple[Registration, ...]:

@@ -26,12 +26,36 @@ class LineFile:
         # The bytes of the next line that the file has already.
         self._partial = 0
         self._needs_newline = False
+        self._size = 0
+        # Such as a redirected /dev/stdout.
+        self._was_deleted = os.fstat(self._descriptor).st_nlink == 0
         self.batch_bytes = _BATCH_BYTES if self._is_regular else PIPE_BUF
         """The most bytes for one `append`; a pipe takes that many whole, or none."""
 
     def is_same(self, other: "LineFile") -> bool:
         """Return whether both are one file."""
         return os.path.sameopenfile(self._descriptor, other._descriptor)
+
+    def is_deleted(self) -> bool:
+        """Return whether the file has lost its last name since it was opened."""
+        with suppress(OSError):  # the next write reports it
+            is_unlinked = os.fstat(self._descriptor).st_nlink == 0
+            return is_unlinked and self._is_regular and not self._was_deleted
+        return False
+
+    def has_shrunk(self) -> bool:
+        """Return whether another program has truncated the file since the last call or write."""
+        before = self._size
+        self._note_size()
+        if self._size >= before:
+            return False
+        self._partial = 0
+        return True
+
+    def _note_size(self) -> None:
+        if self._is_regular:
+            with suppress(OSError):
+                self._size = os.fstat(self._descriptor).st_size
 
     def repair(self) -> bool:
         """Remove a line that an earlier run left unfinished; return whether there was one."""
@@ -62,6 +86,7 @@ class LineFile:
             if self._partial and self._cut(self._partial):
                 self._partial = 0
             raise
+        self._note_size()
         self._partial = end - (data.rfind(b"\n", 0, end) + 1)
         return data.count(b"\n", 0, end)
 
@@ -85,6 +110,7 @@ class LineFile:
             os.ftruncate(self._descriptor, os.fstat(self._descriptor).st_size - size)
         except OSError:
             return False
+        self._note_size()
         return True
 
 

@@ -5,7 +5,8 @@ response. If the disk is slow, hangs or fails, the peer keeps accepting changes:
 a bounded buffer, and `info` reports the failure.
 
 A `gap` line stands where lines are missing. Its `dropped` counts those that overflowed the buffer,
-or still waited at a stop. After a kill the number is unknown, and `dropped` is null.
+or still waited at a stop. After a kill the number is unknown, and `dropped` is null. The same
+holds if another program deletes or truncates the file; a deleted one is created again.
 """
 
 import json
@@ -95,7 +96,7 @@ class AuditLog:
         while True:
             await self._needs_retry.wait()
             is_reported = False
-            while self._lines:
+            while self._lines or self._failure is not None:
                 if not is_reported and (trouble := self.trouble) is not None:
                     is_reported = True
                     self._log_error(f"{trouble.reason}; retrying")
@@ -150,13 +151,20 @@ class AuditLog:
                 self._changed.wait_for(
                     lambda: not self._has_work and self._busy_since is None, _WAIT
                 )
-        if self._lines:
+        if self._lines or self._failure is not None:
             self._needs_retry.set()
 
     def _append(self, fields: Mapping[str, object], changes: int | None) -> None:
         line = {"time": show_moment(time.time()), "peer": self._peer, **fields}
         self._lines.append(_Line(f"{json.dumps(line)}\n".encode(), changes))
         self._size += len(self._lines[-1].data)
+
+    def _prepend_gap(self, cause: str) -> None:
+        """Put a gap before the waiting lines, for those that the file has lost."""
+        message = f"lines may be missing here: the log was {cause}"
+        with self._changed:
+            self._append({"operation": "gap", "dropped": None, "message": message}, None)
+            self._lines.rotate()
 
     def _append_gap(self, dropped: int | None) -> None:
         message = f"the lines of {dropped} changes are missing here"
@@ -200,8 +208,12 @@ class AuditLog:
         while True:
             batch = self._next_batch(file.batch_bytes)
             # After the batch is taken, so that no line follows a reload into the old file.
-            if self._must_reopen:
+            if self._must_reopen or file.is_deleted():
                 file = self._reopened(file)
+                if file.is_deleted():
+                    return file  # the lines wait for the next attempt
+            elif file.has_shrunk():
+                self._prepend_gap("truncated")
             elif not batch:
                 self._failure = None
                 return file
@@ -223,9 +235,7 @@ class AuditLog:
         try:
             written = file.append(batch)
         except OSError as error:
-            since = time.time() if self._failure is None else self._failure.since
-            reason = self._describe(error.strerror)
-            self._failure = FailingComponent("audit log", True, 1, since, reason)
+            self._note_failure(error)
             return False
         with self._changed:
             for _ in range(written):
@@ -235,25 +245,35 @@ class AuditLog:
                 self._dropped = 0
         return True
 
+    def _note_failure(self, error: OSError) -> None:
+        since = time.time() if self._failure is None else self._failure.since
+        reason = self._describe(error.strerror)
+        self._failure = FailingComponent("audit log", True, 1, since, reason)
+
     def _reopened(self, file: LineFile) -> LineFile:
         self._must_reopen = False
         try:
             new = LineFile(self._path)
         except OSError as error:
-            reason = self._describe(error.strerror)
-            self._log_error(f"{reason}; the open file stays in use")
+            if file.is_deleted():
+                self._note_failure(error)
+            else:
+                self._log_error(f"{self._describe(error.strerror)}; the open file stays in use")
             return file
         if new.is_same(file):
             new.close()
             return file
         new.repair()
+        if file.is_deleted():
+            self._prepend_gap("deleted")
         if not file.close():
             with self._changed:
                 self._append_gap(None)
         return new
 
     def _end(self, file: LineFile) -> None:
-        is_synced = file.close()
+        is_deleted = file.is_deleted()
+        is_synced = file.close() and not is_deleted
         if self._is_abandoned:
             return  # another peer may have opened the log since
         if self._failure is not None:

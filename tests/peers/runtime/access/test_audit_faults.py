@@ -17,6 +17,8 @@ from gossamer import Unavailable
 from gossamer.peers.runtime.peer import http_front
 from gossamer.peers.system.log import audit
 
+FAULTS = ("fill", "free", "rotate", "stop", "kill", "delete", "truncate")
+
 
 class Disk:
     """Handles the writes to the log's files: it fills up in the middle of a line, or hangs."""
@@ -77,7 +79,7 @@ def test_lines_and_gaps_account_for_all_changes(tmp_path, monkeypatch, seed):
     (directory := tmp_path / "log").mkdir()
     log = start(directory)
     for step in range(60):
-        match random.choice(["write", "write", "write", "fill", "free", "rotate", "stop", "kill"]):
+        match random.choice([*["write"] * 3, *FAULTS]):
             case "write":
                 for _ in range(random.choice([1, 3, 20])):
                     log.write({"id": accepted, "key": "é" * random.randrange(30)})
@@ -89,6 +91,14 @@ def test_lines_and_gaps_account_for_all_changes(tmp_path, monkeypatch, seed):
             case "rotate":
                 (directory / "audit.jsonl").rename(directory / f"{step:02}.jsonl")
                 log.reopen()
+            case "delete" if has_kills:
+                (directory / "audit.jsonl").unlink()
+                log.write({"id": accepted})
+                accepted += 1
+            case "truncate" if has_kills:
+                (directory / "audit.jsonl").write_text("")
+                log.write({"id": accepted})
+                accepted += 1
             case "kill" if has_kills:
                 # The next start sees the files as they are now, perhaps in the middle of a write.
                 directory = shutil.copytree(directory, tmp_path / str(step))
@@ -105,6 +115,22 @@ def test_lines_and_gaps_account_for_all_changes(tmp_path, monkeypatch, seed):
     lines = read_lines(directory)
     assert_accounted(lines, accepted)
     assert has_kills or all(line.get("dropped", 1) for line in lines)
+
+
+def test_lines_wait_while_the_directory_of_the_log_is_gone(tmp_path, monkeypatch):
+    monkeypatch.setattr(audit, "_WAIT", 10)
+    monkeypatch.setattr(audit, "_QUICK", 10)
+    (directory := tmp_path / "log").mkdir()
+    log = start(directory)
+    log.write({"id": 0})
+    shutil.rmtree(directory)
+    log.write({"id": 1})
+    assert "No such file" in log.trouble.reason
+    directory.mkdir()
+    log.write({"id": 2})
+    assert log.trouble is None
+    log.close()
+    assert [line.get("id", "gap") for line in read_lines(directory)] == ["gap", 1, 2]
 
 
 def test_a_hanging_disk_delays_no_change_and_is_reported(tmp_path, monkeypatch, caplog):

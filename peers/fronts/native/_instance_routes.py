@@ -73,6 +73,8 @@ class RegistrationJson(RegistrationFields, total=False):
     output: str
     override: OverrideJson | None
     region: str
+    routed: bool
+    zone_from: str
     rtt: float | None
 
 

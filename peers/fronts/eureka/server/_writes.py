@@ -6,6 +6,7 @@ from dataclasses import replace
 from gossamer.peers.fronts.eureka.codec import (
     LONG_MOST,
     Document,
+    EurekaRegistration,
     changed_at,
     clean_whole,
     is_held_up,
@@ -76,6 +77,8 @@ class WriteHandlers:
             status = "UP" if wanted.status == "OUT_OF_SERVICE" else wanted.status
             wanted = replace(wanted, status=status, foreign=with_held_up(str(wanted.foreign), True))
             sent = sent._replace(override=None)
+        elif present is not None and _repeats_override(sent, present):
+            wanted = replace(wanted, status=present.own_status)
         instance, _ = self._catalog.register_or_replace(wanted)
         if wanted.is_change:
             with suppress(NotFound):
@@ -181,3 +184,9 @@ class WriteHandlers:
 
 def _names(request: Request) -> tuple[str, str]:
     return request.parameters["app"], request.parameters["id"]
+
+
+def _repeats_override(sent: EurekaRegistration, present: Instance) -> bool:
+    """Whether a document is one that a peer returned, whose status is that of the override."""
+    override = present.override
+    return override is not None and override.status == sent.override == sent.registration.status

@@ -52,6 +52,7 @@ from ._lifecycle import Lifecycle
 from ._observers import (
     SupervisedPoison,
     WithdrawalLog,
+    copy_guard,
     dropped_conflicts,
     earlier_members_log,
     event_log,
@@ -181,6 +182,9 @@ async def build_peer(
             observers.append(Observer(keys.handle_all))
         observers.append(earlier_members_log(gossip))
         observers.append(parting_orders(gossip, resources.storage))
+        if resources.storage is not None:
+            # `life` is made below, before the first event.
+            observers.append(copy_guard(gossip, resources.storage, lambda: life.request_leave()))  # noqa: PLW0108
         if bridge is not None:
             await bridge.open(network, on_failure, gossip, wall=wall, rng=rng)
             observers.append(bridge.follow(gossip, state))

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from gossamer.gossip import (
+    Address,
     Capability,
     Doubt,
     DoubtChanged,
@@ -26,7 +27,7 @@ from gossamer.gossip import (
     Quarantine,
     SetAside,
 )
-from gossamer.peers.model import BadInput
+from gossamer.peers.model import BadInput, format_address
 from gossamer.peers.state.records import INSTANCES, LARGE, VALUES, family_of, names_in
 from gossamer.peers.state.registry import (
     Contested,
@@ -41,6 +42,7 @@ from gossamer.peers.system.log import log_event, logger
 from gossamer.peers.system.process import Supervisor
 
 if TYPE_CHECKING:
+    from gossamer.peers.runtime.storage import DataDirectory
     from gossamer.peers.state.history import HistoryRecorder
 
 # The most names that one line of the log lists.
@@ -114,6 +116,27 @@ def _in_words(key: str, value: bytes) -> str | None:
     if family == INSTANCES:
         return f"instance {name} of {first}"
     return f"key {name}" if family == VALUES else None
+
+
+def copy_guard(gossip: Gossip, storage: DataDirectory, leave: Callable[[], None]) -> Observer:
+    """Return a follower that stops the peer of a copied directory when its name is refused.
+
+    It would otherwise keep asking, and get the name when the original restarts.
+    """
+    admitted_at: Address | None = None
+
+    def handle(events: Sequence[Event], _: float) -> None:
+        nonlocal admitted_at
+        if gossip.joined and admitted_at != gossip.address:
+            admitted_at = gossip.address
+            storage.note_admitted(format_address(admitted_at))
+        is_refused = gossip.aside and any(isinstance(event, NameTaken) for event in events)
+        if not is_refused or gossip.served or gossip.rival is None:
+            return
+        if storage.refuse_if_copy(format_address(gossip.address), format_address(gossip.rival)):
+            leave()
+
+    return Observer(handle)
 
 
 def earlier_members_log(gossip: Gossip) -> Observer:
@@ -207,6 +230,11 @@ def dropped_conflicts(peer: str) -> Callable[[int, str], None]:
 def _withdrawal(change: OwnChange) -> tuple[int, str]:
     what = f"instance {change.id} of {change.service}"
     match change:
+        case Lapsed(ttl=ttl, was_edited=True):
+            return logging.WARNING, (
+                f"{what} has expired: it got only edits for {ttl:g} s, and an edit renews no lease;"
+                " send heartbeats too, or register it without the field owner"
+            )
         case Lapsed(ttl=ttl):
             return logging.INFO, f"{what} has expired: its service sent no heartbeat for {ttl:g} s"
         case MarkChanged(reason=None):

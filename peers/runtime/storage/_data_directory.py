@@ -13,6 +13,10 @@ Only if the clock was never set since the machine started, the file wins.
 The file identifies the mesh by its ids, its cluster and the seeds that the peer had last. All
 other files of the directory belong to that mesh.
 
+The file also has the address at which the mesh last admitted the peer. If a peer at another address
+finds its name taken, its directory is a copy. The marker `refused` then stops every later start,
+which would otherwise take over when the original restarts, until an operator deletes it.
+
 A peer starts even if the disk is full or read-only, and goes on in memory. The next successful
 write to the directory includes the file.
 """
@@ -23,6 +27,7 @@ import logging
 import os
 import shlex
 from collections.abc import Sequence
+from contextlib import suppress
 from math import floor
 from pathlib import Path
 from typing import Self
@@ -44,6 +49,7 @@ LOCK = "lock"
 FLUSH_REQUEST = "flush"
 # Marks a directory that was restored from a snapshot; see `_unmerged.py`.
 RESTORED = "restored"
+REFUSED = "refused"
 UNKNOWN_AGE = 3 * 24 * 3600
 """The seconds that count for a backup without a timestamp: more than deletions are remembered."""
 # A peer's name and the ids of its mesh take less than a thousand bytes.
@@ -75,6 +81,9 @@ class DataDirectory(StoredIdentity):
         when_forked(self, type(self).close)
         remove_leftovers(directory / STATE)
         self.epoch = self._read()
+        # Empty if no mesh has admitted the peer yet; None if an earlier release has written it.
+        self._earlier_address = self._state.get("address") if self.mesh else ""
+        self._state.setdefault("address", self._earlier_address)
         self.was_here = bool(self.epoch) and not self.is_of_another
         self.signed = _read_sign(lock)
         self.is_restored = (directory / RESTORED).exists()
@@ -101,6 +110,8 @@ class DataDirectory(StoredIdentity):
             ) from None
         path = Path(directory)
         try:
+            if (path / REFUSED).exists():
+                raise ConfigError("data_dir", _describe_copy(path, name))
             path.mkdir(parents=True, exist_ok=True)
             had_lock = (path / LOCK).exists()
             lock = _open_lock(path / LOCK)
@@ -166,6 +177,25 @@ class DataDirectory(StoredIdentity):
             self._write()
         except OSError as error:
             raise _unusable(self._directory, error) from error
+
+    def note_admitted(self, address: str) -> None:
+        """Store the address at which the peer is a member; `catch_up` repeats a failed write."""
+        if self._state.get("address") != address:
+            self._state["address"] = address
+            with suppress(OSError):
+                self._write()
+
+    def refuse_if_copy(self, address: str, rival: str) -> bool:
+        """Handle a peer that found its name taken at its start; return whether it is a copy."""
+        if self._earlier_address in ("", address):
+            return False
+        _log.error("%s", _describe_copy(self._directory, self.name), extra=self.extra)
+        text = f"The peer at {address} found the name {self.name} taken by the one at {rival}.\n"
+        try:
+            write_whole(self._directory / REFUSED, text, mode=0o644)
+        except OSError as error:
+            _log.error("%s", _unusable(self._directory, error), extra=self.extra)
+        return True
 
     def catch_up(self) -> None:
         """Repeat a write that has failed; raises `OSError`."""
@@ -373,6 +403,14 @@ def kept_sign(directory: Path) -> float | None:
 def write_sign(directory: Path, wall: float) -> None:
     """Write the time that `kept_sign` returns; no peer may be using the directory."""
     write_whole(directory / LOCK, _format_sign(wall), mode=0o600)
+
+
+def _describe_copy(path: Path, name: str) -> str:
+    return (
+        f"data directory {path} was refused as a copy, since peer {name!r} ran elsewhere: give this"
+        f" host an empty directory and its own name, or delete {path / REFUSED} if it replaces that"
+        " peer for good"
+    )
 
 
 def _unusable(path: Path, error: OSError) -> ConfigError:

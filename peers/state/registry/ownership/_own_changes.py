@@ -12,6 +12,8 @@ class Lapsed:
     service: str
     id: str
     ttl: float
+    was_edited: bool = False
+    """Whether it got an edit after its last heartbeat; its sender may take that for one."""
 
 
 @frozen

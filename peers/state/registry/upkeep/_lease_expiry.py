@@ -11,6 +11,7 @@ from gossamer.peers.state.records import (
     InstanceKey,
     Record,
     Replication,
+    written_at,
 )
 from gossamer.peers.state.registry.entries import (
     Entry,
@@ -89,7 +90,9 @@ class LeaseExpiry:
                 self._own.unpublished += 1
         above = self._rivals.above(subject)
         if mine is not None and mine.ttl_ms is not None and above is None:
-            self._notify(Lapsed(*subject, ttl=mine.ttl_ms / 1000), now)
+            edited_ms = min(written_at(mine.stamp), mine.updated_ms)
+            was_edited = 0 < self._own.leases.renewed_ms(subject) < edited_ms
+            self._notify(Lapsed(*subject, ttl=mine.ttl_ms / 1000, was_edited=was_edited), now)
         self._own.withdraw(subject, now)
 
     # A record may come to be shown just before its lease ends, while the heartbeats went to the

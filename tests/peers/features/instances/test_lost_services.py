@@ -238,3 +238,17 @@ async def test_the_record_of_a_dead_predecessor_is_no_cause(autojump_clock):
         c._withdraw("db", "1")  # as a deregistration does at a peer that lacks the old record
         await until(lambda: not a.knows("db"), 5)
         assert lost(a) == {}
+
+
+@pytest.mark.parametrize("editor", [None, 0, 1])
+async def test_a_lease_that_got_only_edits_logs_that_cause(autojump_clock, caplog, editor):
+    caplog.set_level("INFO", "gossamer")
+    async with open_town() as town:
+        peers = await town.start_many(2)
+        peers[0].register("web", id="1", port=80, ttl=5)
+        for second in range(20):
+            await trio.sleep(1)
+            for instance in () if editor is None else peers[editor].lookup("web"):
+                peers[editor].register_or_replace(instance.change(metadata={"load": str(second)}))
+    [line] = [message for message in caplog.messages if "has expired" in message]
+    assert ("an edit renews no lease" in line) == (editor is not None)

@@ -21,8 +21,8 @@ from .regions import age, problems as region_problems, round_trip
 
 # The fields that a terminal shows without `--all`. A pipe gets all fields.
 _FIRST = (
-    "address", "addresses", "cluster", "mesh", "region", "zone", "profile", "release", "uptime",
-    "members", "root", "seeds", "regions",
+    "address", "http_address", "addresses", "cluster", "mesh", "region", "zone", "profile",
+    "version", "uptime", "members", "root", "seeds", "regions",
 )  # fmt: skip
 # Fields that are present only if something is wrong.
 _TROUBLES = (
@@ -34,6 +34,7 @@ _SHOWN_APART = (
     *_TROUBLES,
     "counters",
     "name",
+    "release",  # the same as `version`
     "lost_services",
     "unreachable_services",
     "deregistered_services",
@@ -70,8 +71,6 @@ def show_info(
     if as_json:
         print_json(document)
         return
-    # People get a number also for a peer that is not upgraded yet, as in `gossamer members`.
-    document["release"] = document.get("version")
     findings = _diagnose(client, document)
     _print_summary(document, findings)
     drains = [_drain(drain) for drain in document.get("drains", ())]
@@ -123,6 +122,9 @@ def _print_summary(document: Json, findings: _Findings) -> None:
 def _details(document: Json, *, every: bool) -> list[tuple[str, str]]:
     """Return the lines for the ordinary fields; a terminal omits the empty ones."""
     names = _FIRST if terminal() and not every else tuple(document)
+    addresses = dict(document.get("addresses", {}))
+    if "http" in addresses:
+        document = {**document, "http_address": addresses.pop("http"), "addresses": addresses}
     return [
         (label, text)
         for name in names
@@ -160,6 +162,8 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
             return [(name, clock({name: value}))]
         case "order_uncertain_until", str():
             return [("order uncertain", f"until {moment(value)}, since the clocks were set back")]
+        case "health", int():
+            return [(name, f"{value} ({'slowed down' if value else 'best'})")]
         case "uptime", float() | int():
             return [(name, brief(value) if terminal() else str(value))]
         case "reasons", list():

@@ -66,7 +66,7 @@ class MemberInfo:
     epoch: int
     zone: str | None
     instances: int
-    """How many instances are registered at it; if it has left, how many of them remain."""
+    """How many instances are registered at it; if it is dead or has left, how many lookups show."""
     conflict: Address | None = None
     """The address of another process that claims its name, or did within the last minute."""
     path: str | None = None

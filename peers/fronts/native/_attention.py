@@ -335,8 +335,8 @@ def _is_partition(
     )
 
 
-def _unverified(dead: Iterable[MemberInfo]) -> str:
-    count = sum(each.instances for each in dead)
+def _unverified(silent: Iterable[MemberInfo]) -> str:
+    count = sum(member.instances for member in silent if member.status == "dead")
     return f" {_count(count, 'instance', 'is', 'are')} still listed, unverified." if count else ""
 
 

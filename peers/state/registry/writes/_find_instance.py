@@ -6,7 +6,12 @@ from itertools import islice
 from gossamer.peers.model import Changed, IdTaken, Instance, format_address, missing, one_name
 from gossamer.peers.model.keepers import server_of
 from gossamer.peers.state.records import InstanceKey
-from gossamer.peers.state.registry.entries import OwnerStatus, RemoteOpKind, registration_stamp
+from gossamer.peers.state.registry.entries import (
+    OwnerStatus,
+    RemoteOpKind,
+    plain,
+    registration_stamp,
+)
 from gossamer.peers.state.registry.ownership import Rivals
 from gossamer.peers.state.registry.view import RegistryView
 
@@ -85,13 +90,13 @@ class InstanceFinder:
         return list(self._view.instances_of(owner))
 
     def count(self, name: str) -> int:
-        """Return the number of an owner's instances; if it has left, only of those still shown."""
+        """Return the number of an owner's instances; if it is absent, only of those still shown."""
         owner = self._view.owner(name)
         if owner is None:
             return 0
-        if owner.status is not OwnerStatus.GONE:
+        if owner.status is OwnerStatus.HERE:
             return len(owner.stamps) + owner.packed
-        shown = map(self._view.find, self._view.instances_of(name))
+        shown = map(self._view.services.shown, map(plain, self._view.instances_of(name)))
         return sum(each is not None and each.owner == name for each in shown)
 
     def goes_on(self, subject: InstanceKey) -> bool:

@@ -194,7 +194,7 @@ function Checks({ member, page: { instances, found } }) {
 }
 
 /** The instances that ended with a member.  Lookups do not have them any more, but the history has. */
-function Ended({ member: { name, status, instances: known }, shown }) {
+function Ended({ member: { name, status }, shown }) {
   const { services } = useMesh();
   const [found, setFound] = useState(null);
   useEffect(() => {
@@ -223,7 +223,7 @@ function Ended({ member: { name, status, instances: known }, shown }) {
       },
     },
   ];
-  const none = known ? `${counted(known, "instance")} disappeared with it, but the history of this peer does not go back that far.` : "This peer knows no instance that was removed with it.";
+  const none = "The history of this peer has no instance that was removed with it.";
   return html`<${Card} title="What ran there">
     ${found.rows.length
       ? html`<${Table} caption="What ran there" columns=${columns} rows=${found.rows} keyOf=${(row) => row.service} size=${20} prefix="ended-" />`

@@ -13,6 +13,7 @@ history, when the mesh has settled.
 import json
 import os
 import random
+import re
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from itertools import count
@@ -20,7 +21,7 @@ from pathlib import Path
 
 import trio
 from virtual.http_wire import serve_lab
-from virtual.whole_peers import PORT, alive, open_town, until, wall
+from virtual.whole_peers import PORT, alive, ids, open_town, until, wall
 
 from gossamer.peers import Peer, PeerConfig, open_peer
 from gossamer.peers.runtime.peer import follow_settings, http_front
@@ -68,6 +69,8 @@ class Host:
     """The zone in its settings file."""
     files: dict[str, dict] = field(default_factory=dict)
     """The fields of each service that a file defines."""
+    emptied: set[str] = field(default_factory=set)
+    """The files that have zero bytes now, and must keep their services."""
     registered: dict[str, dict] = field(default_factory=dict)
     """The fields of each service that was registered over HTTP."""
     peer: Peer | None = None
@@ -165,7 +168,8 @@ class Site:
         for name, fields in host.files.items():
             table = {"name": name, **self.registration(host, fields)}
             path = directory / f"{name}.toml"
-            path.write_text("\n".join(["[[service]]", *_toml_pairs(table)]))
+            text = "\n".join(["[[service]]", *_toml_pairs(table)])
+            path.write_text("" if name in host.emptied else text)
             os.utime(path, (0, next(_modified)))
 
     def registration(self, host, fields):
@@ -206,6 +210,7 @@ class Site:
             if (line := await chosen(self)) is not None:
                 self.trace.append(line)
                 await trio.sleep(_STEP)
+                await overview_agrees_with_lookups(self)
                 return
 
 
@@ -307,6 +312,32 @@ async def delete_service_file(site):
     return f"host {host.number}: delete the file {name}"
 
 
+@step(2)
+async def empty_service_file(site):
+    """Truncate a file for a while, perhaps over a restart; its service and override must stay."""
+    host = site.rng.choice(site.hosts)
+    if not host.files:
+        return None
+    name, restarts = site.rng.choice(list(host.files)), site.rng.random() < 0.5
+    host.peer.set_status(name, f"at-{host.number}", "OUT_OF_SERVICE", reason="kept")
+    host.emptied.add(name)
+    site.write_files(host)
+    await trio.sleep(_STEP)
+    if restarts:
+        await site.stop(host, gracefully=site.rng.random() < 0.5)
+        await site.start(host)
+        await site.converge()
+        await trio.sleep(_STEP)
+    assert all(peer.knows(name) for peer in site.peers), f"{name} ended with its empty file"
+    assert any(f"{name}.toml is empty" in part.reason for part in host.peer.info().failing)
+    host.emptied.clear()
+    site.write_files(host)
+    await trio.sleep(_STEP)
+    assert host.peer.lookup(name, all=True)[0].status == "OUT_OF_SERVICE"
+    host.peer.clear_status(name, f"at-{host.number}")
+    return f"host {host.number}: the file {name} is empty{' over a restart' * restarts}"
+
+
 @step(4, in_partition=True)
 async def remove_check(site):
     host = site.rng.choice(site.hosts)
@@ -379,6 +410,43 @@ async def deregister_permanent_instance(site):
     host.peer.deregister("external", instance_id)
     del site.permanent[instance_id]
     return f"host {host.number}: deregister the permanent instance {instance_id}"
+
+
+@step(3)
+async def end_two_instances(site):
+    """One fails and one is deregistered, in any order; a replacement may start between the two."""
+    name, (first, second) = f"pair{site.rng.randrange(2)}", site.rng.sample(site.hosts, 2)
+    failure = site.rng.choice(["exit", "lease"])
+    pause, is_replaced = site.rng.choice([0, 0.1, 5, 30, 90]), site.rng.random() < 0.2
+    path = f"/v1/services/{name}/instances"
+
+    async def fail():
+        if failure == "exit":
+            await request(first.peer, "DELETE", f"{path}/bad?failed=true")
+        else:
+            await request(first.peer, "PUT", f"{path}/bad", {"port": 80, "ttl": 1})
+            await until(lambda: "bad" not in ids(first.peer, name), 30)
+
+    async def deregister():
+        await request(second.peer, "DELETE", f"{path}/good")
+
+    await site.register(first, name, {"id": "bad", "port": 80})
+    await site.register(second, name, {"id": "good", "port": 81})
+    await trio.sleep(1)
+    ends = site.rng.sample([fail, deregister], 2)
+    await ends[0]()
+    await trio.sleep(pause)
+    if is_replaced:
+        await trio.sleep(1)
+        await site.register(second, name, {"id": "new", "port": 82})
+        await trio.sleep(1)
+        await request(second.peer, "DELETE", f"{path}/new")
+        await trio.sleep(1)
+    await ends[1]()
+    is_lost = ends[1] is fail or (pause < 60 and not is_replaced)
+    site.lost = site.lost | {name} if is_lost else site.lost - {name}
+    order = " and ".join(end.__name__ for end in ends)
+    return f"{name}: {order} ({failure}), {pause} s apart{', with a replacement' * is_replaced}"
 
 
 @step(3, in_partition=True)
@@ -527,6 +595,29 @@ async def the_lost_services_are_those_that_ended_unasked(site):
     ]
     assert [set(report) for report in reports] == [site.lost] * len(reports), (reports, site.lost)
     assert reports == reports[:1] * len(reports), "the peers name different causes"
+
+
+async def overview_agrees_with_lookups(site):
+    """Each count of the dashboard and of `info` is one that lookups at that peer confirm."""
+    peer = site.rng.choice(site.hosts).peer
+    before = peer.index(None)
+    overview = json.loads((await request(peer, "GET", "/v1/overview")).body)
+    if peer.index(None) != before:
+        return
+    found = {service.name: peer.lookup(service.name, all=True) for service in peer.services()}
+    instances = [instance for listed in found.values() for instance in listed]
+    info = overview["info"]
+    assert (info["services"], info["instances"]) == (len(found), len(instances))
+    assert not found.keys() & {loss["service"] for loss in info.get("lost_services", ())}
+    assert {
+        row["name"]: (row["instances"], row["up"]) for row in overview["services"]["changed"]
+    } == {name: (len(listed), len(peer.lookup(name))) for name, listed in found.items()}
+    for member in overview["members"]["changed"]:
+        if member["status"] in ("dead", "left"):
+            assert member["instances"] == sum(i.owner == member["name"] for i in instances), member
+    causes = " ".join(problem["cause"] for problem in overview["problems"])
+    claimed = sum(map(int, re.findall(r"(\d+) instances? \w+ still listed", causes)))
+    assert claimed <= sum(not instance.verified for instance in instances), causes
 
 
 @invariant

@@ -145,16 +145,27 @@ def _jump(hours):
     trio.lowlevel.current_clock().jump(hours * _HOUR)
 
 
-def _change(site, peer, name, *, is_deletion):
-    number, (kind, _, instance_id) = next(site.numbers), name.partition("/")
-    if is_deletion:
-        site.deleted[name] = number
-        peer.deregister("db", instance_id) if kind == "db" else peer.kv.delete(name)
-    elif kind == "db":
+def _write(peer, name, number):
+    kind, _, instance_id = name.partition("/")
+    if kind == "db":
         fields = {"id": instance_id, "address": "10.3.0.1", "port": number, "permanent": True}
         peer.register_or_replace(Registration(service="db", **fields))
     else:
         peer.kv.put(name, str(number))
+
+
+def _delete(peer, name):
+    kind, _, instance_id = name.partition("/")
+    peer.deregister("db", instance_id) if kind == "db" else peer.kv.delete(name)
+
+
+def _change(site, peer, name, *, is_deletion):
+    number = next(site.numbers)
+    if is_deletion:
+        site.deleted[name] = number
+        _delete(peer, name)
+    else:
+        _write(peer, name, number)
     site.owed[name] = Change(number, is_deletion, trio.current_time())
     return f"{'delete' if is_deletion else 'write'} {name} ({number})"
 
@@ -262,6 +273,29 @@ async def merge_snapshots(site):
     return f"merge {', '.join(snapshot.file.name for snapshot in snapshots)}"
 
 
+@step(2)
+async def merge_snapshot_of_another_mesh(site):
+    """A staging mesh with the same cluster name has later values and deletions of live names."""
+    peer = site.rng.choice(site.peers)
+    if not is_well(site) or not (before := served(peer)):
+        return None
+    number = next(site.numbers)
+    staging = await site.town.start(
+        100 + number % 100, join=(), data_dir=site.directory / f"s{number}"
+    )
+    await trio.sleep(1)
+    name, is_deletion = site.rng.choice(sorted(before)), site.rng.random() < 0.5
+    _write(staging, name, number)
+    if is_deletion:
+        _delete(staging, name)
+    file = await save(staging, site.directory / f"staging{number}.snap")
+    staging.abort()
+    await staging.left()
+    assert merge(peer, file) is None, f"the snapshot of another mesh has overwritten {name}"
+    assert served(peer) == before
+    return f"{peer.name} refuses another mesh's {'deletion' if is_deletion else 'value'} of {name}"
+
+
 @step(3)
 async def merge_what_info_names(site):
     for peer in site.peers:
@@ -300,3 +334,5 @@ class DisasterSite(RestoreSite):
     async def take_step(self):
         await self.run(delete_some, save_snapshot)
         await self.run(lose_all_disks, restore_directory, merge_snapshots)
+        if (line := await merge_snapshot_of_another_mesh(self)) is not None:
+            self.trace.append(line)

@@ -177,9 +177,7 @@ def reachability(timeout: float, peer: PeerAt, as_json: bool) -> None:
         else:
             continue
         rows.append({**each, "reply": reply, "why": why})
-    counts = f"{len(reached)} of {number(len(reached) + len(missing), 'member')} replied"
-    if not_asked:
-        counts += f"; {len(not_asked)} more {'was' if len(not_asked) == 1 else 'were'} not asked"
+    counts = _count_replies(len(reached), len(missing), len(not_asked))
     if as_json:
         print_json(
             {"reached": reached, "missing": missing, "not_asked": not_asked, "faults": faults}
@@ -191,3 +189,10 @@ def reachability(timeout: float, peer: PeerAt, as_json: bool) -> None:
         raise NegativeAnswer(f"Only {counts}{hint if len(missing) > len(reached) == 1 else ''}.")
     if not as_json:
         say(f"{counts}.")
+
+
+def _count_replies(reached: int, missing: int, not_asked: int) -> str:
+    counts = f"{reached} of {number(reached + missing, 'member')} replied"
+    if not_asked:
+        counts += f"; {not_asked} more {'was' if not_asked == 1 else 'were'} not asked"
+    return counts

@@ -227,13 +227,22 @@ def _show_rich(columns: Sequence[Column], lines: list[list[str]]) -> None:
             )
         )
     out.print(table)
+    _show_notes(columns, [index for index in useful if index not in shown], lines)
+
+
+def _show_notes(columns: Sequence[Column], left_out: list[int], lines: list[list[str]]) -> None:
+    """Print the cells of columns that the table has no room for, below it."""
+    from rich.table import Table
+    from rich.text import Text
+
+    out = console()
     notes = Table.grid(padding=(0, 2))
     notes.add_column(overflow="fold", min_width=NARROWEST)
     notes.add_column(style="cyan", no_wrap=True)
     notes.add_column(overflow="fold")
     for line in lines:
-        for index in useful:
-            if index not in shown and line[index] != columns[index].ordinary:
+        for index in left_out:
+            if line[index] != columns[index].ordinary:
                 notes.add_row(Text(line[0]), columns[index].heading.lower(), Text(line[index]))
     if notes.row_count:
         out.print()

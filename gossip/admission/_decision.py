@@ -240,11 +240,8 @@ def _open_alone(facts: Facts) -> Admission:
         return Admission.WAIT_FOR_LOOKUP
     is_restarted, is_seed = facts.standing in _RESTARTED, facts.seed in _GIVEN
     is_old_mesh = is_restarted and facts.theirs is TheirMesh.SAME
-    # The other peer has restarted with this one as a new seed. It refuses visits, and drops its
-    # old mesh only after this peer has answered.
-    is_moving = facts.remembered and facts.joining and not (is_old_mesh or is_seed)
-    if facts.theirs is TheirMesh.NO_MESH or facts.fresh or is_moving:
-        # The other peer is alone as well, and must not enter a mesh that this one may drop.
+    if _is_other_alone(facts, is_expected=is_old_mesh or is_seed):
+        # It must not enter a mesh that this peer may drop.
         return Admission.WAIT if facts.standing is Standing.MOVED else Admission.ADMIT
     if is_old_mesh and facts.standing is Standing.RETURNING:
         return Admission.WAIT_FOR_SEEDS if facts.seeds_first else Admission.ADMIT
@@ -253,13 +250,25 @@ def _open_alone(facts: Facts) -> Admission:
     if is_seed:
         # The seed may be waiting for this peer in the same way.
         return Admission.SEED_IN_OTHER_MESH if is_restarted and not is_old_mesh else Admission.ADMIT
+    return _look_for_seed(facts)
+
+
+def _is_other_alone(facts: Facts, *, is_expected: bool) -> bool:
+    # The other peer has restarted with this one as a new seed. It refuses visits, and drops its
+    # old mesh only after this peer has answered.
+    is_moving = facts.remembered and facts.joining and not is_expected
+    return facts.theirs is TheirMesh.NO_MESH or facts.fresh or is_moving
+
+
+def _look_for_seed(facts: Facts) -> Admission:
+    """Enter the mesh of a peer that is no seed only after a visit has found a seed in it."""
     if facts.other_seeds is not OtherSeeds.RESOLVED:
         return Admission.WAIT_FOR_LOOKUP
     if facts.visit is Visit.UNVISITED:
         return Admission.VISIT_FOR_SEED
     if facts.visit is Visit.UNFIT:
         return Admission.REFUSE
-    return Admission.WAIT if is_restarted else Admission.ADMIT
+    return Admission.WAIT if facts.standing in _RESTARTED else Admission.ADMIT
 
 
 def _restarted_with_seeds(facts: Facts) -> bool:
@@ -307,16 +316,17 @@ def _exchange_state(facts: Facts) -> Admission:
         return Admission.ADOPT_IDS if facts.standing is Standing.PROVISIONAL else Admission.ADMIT
     if facts.aside:
         return Admission.KEEP_APART
+    return Admission.ADMIT if _is_welcome(facts) else Admission.KEEP_APART
+
+
+def _is_welcome(facts: Facts) -> bool:
+    """Whether a peer of another mesh may merge it with this one."""
     if facts.step is Step.ASK:
         # The other side has already decided, and a founder has no mesh to keep separate.
-        is_welcome = facts.intended or facts.standing is Standing.FOUNDER
-    else:
-        is_known = facts.listed is Listed.OTHER_LIFE or facts.seed is SeedRole.SEED
-        began_again = (facts.fresh and is_known) or (
-            facts.successor and facts.seed is SeedRole.SEED
-        )
-        is_welcome = facts.seed is SeedRole.INVITING or facts.companion or began_again
-    return Admission.ADMIT if is_welcome else Admission.KEEP_APART
+        return facts.intended or facts.standing is Standing.FOUNDER
+    is_known = facts.listed is Listed.OTHER_LIFE or facts.seed is SeedRole.SEED
+    began_again = (facts.fresh and is_known) or (facts.successor and facts.seed is SeedRole.SEED)
+    return facts.seed is SeedRole.INVITING or facts.companion or began_again
 
 
 def declare_intent(

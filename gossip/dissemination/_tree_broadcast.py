@@ -282,14 +282,17 @@ class Broadcaster(Component):
         if len(self._fresh) < _FRESH_LIMIT or key in self._fresh:
             self._fresh[key] = (lane, rumor)
         if self.flush_at == inf:
-            gather = self._config.gather
-            self.flush_at = max(now, self.flushed_at + self._pause)
-            if self.flush_at > now:
-                # Updates keep arriving, so double the pause; a quiet moment resets it.
-                self._pause = min(2 * self._pause, _LONGEST_PAUSE * gather)
-                self._timers.at(self.flush_at, self.flush)
-            else:
-                self._pause = gather
+            self._schedule_flush(now)
+
+    def _schedule_flush(self, now: float) -> None:
+        gather = self._config.gather
+        self.flush_at = max(now, self.flushed_at + self._pause)
+        if self.flush_at > now:
+            # Updates keep arriving, so double the pause; a quiet moment resets it.
+            self._pause = min(2 * self._pause, _LONGEST_PAUSE * gather)
+            self._timers.at(self.flush_at, self.flush)
+        else:
+            self._pause = gather
 
     def flush(self, now: float) -> None:
         """Send all new updates: each along its tree, or a burst together."""

@@ -162,22 +162,28 @@ class LocalMember(Component):
             # incarnation. Nothing outranks a leave, and newcomers reject an incarnation above the
             # limit. A new epoch solves both.
             self.raise_epoch(me.epoch, now)
-        elif update.incarnation > me.incarnation or (
-            update.incarnation == me.incarnation
-            and (update.status is not Status.ALIVE or self._is_altered(update))
-        ):
-            # The usual refutation: a higher incarnation outranks the accusation.
-            me.incarnation = update.incarnation + 1
-            if update.status is not Status.ALIVE:
-                # Lifeguard: a peer that others suspect is probably slow, so it has to be patient.
-                self._counters.add("refutations")
-                self._health.note(1)
-                self._signals.accused(update, now)
-                # This update is faster than the part; so the others know that they lack changes.
-                part = self._store.get(me.name)
-                me.say(written=0 if part is None else part.version)
-            self._events.append(Refuted(me.incarnation))
-            self.announce(now)
+        elif self._needs_refutation(update):
+            self._refute(update, now)
+
+    def _needs_refutation(self, update: MemberUpdate) -> bool:
+        if update.incarnation != self._me.incarnation:
+            return update.incarnation > self._me.incarnation
+        return update.status is not Status.ALIVE or self._is_altered(update)
+
+    def _refute(self, update: MemberUpdate, now: float) -> None:
+        me = self._me
+        # The usual refutation: a higher incarnation outranks the accusation.
+        me.incarnation = update.incarnation + 1
+        if update.status is not Status.ALIVE:
+            # Lifeguard: a peer that others suspect is probably slow, so it has to be patient.
+            self._counters.add("refutations")
+            self._health.note(1)
+            self._signals.accused(update, now)
+            # This update is faster than the part; so the others know that they lack changes.
+            part = self._store.get(me.name)
+            me.say(written=0 if part is None else part.version)
+        self._events.append(Refuted(me.incarnation))
+        self.announce(now)
 
     def _is_altered(self, update: MemberUpdate) -> bool:
         """Whether an update about this process has content that this peer never sent.

@@ -109,17 +109,8 @@ class Membership(Component):
             return Outcome.DECLINED
         if row is None:
             return self._refusal(update, now) or self._add(update, payload, source, channel, now)
-        if update.epoch != row.epoch:
-            refusal = self._refusal(update, now)
-            if refusal is not None:
-                return refusal
-        elif update.incarnation > min(row.incarnation + INCARNATION_JUMP, INCARNATION_LIMIT - 1):
-            self._counters.add("refused_incarnation")
-            return Outcome.UNCHANGED
-        elif update.nonce != row.nonce and update.status is Status.ALIVE:
-            # Two processes have the same name and epoch: keep the one that is listed.
-            self._counters.add("refused_nonce")
-            return Outcome.UNCHANGED
+        if (refusal := self._refusal_for_row(row, update, now)) is not None:
+            return refusal
         proven = update.definite and row.status is not Status.ALIVE
         if channel == "exchange" and update.status is Status.DEAD and not proven:
             # The death may be old news, and refuted since: let the member refute it here too.
@@ -132,6 +123,19 @@ class Membership(Component):
             return Outcome.UNCHANGED
         self._apply(row, update, payload, source, now)
         return Outcome.CHANGED
+
+    def _refusal_for_row(self, row: Member, update: MemberUpdate, now: float) -> Outcome | None:
+        """As `_refusal`, for a member that is already listed."""
+        if update.epoch != row.epoch:
+            return self._refusal(update, now)
+        if update.incarnation > min(row.incarnation + INCARNATION_JUMP, INCARNATION_LIMIT - 1):
+            self._counters.add("refused_incarnation")
+            return Outcome.UNCHANGED
+        if update.nonce != row.nonce and update.status is Status.ALIVE:
+            # Two processes have the same name and epoch: keep the one that is listed.
+            self._counters.add("refused_nonce")
+            return Outcome.UNCHANGED
+        return None
 
     def _is_revival(self, row: Member, update: MemberUpdate) -> bool:
         """Whether a peer that has stood aside learns that a member is alive after all.

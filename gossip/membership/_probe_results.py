@@ -203,6 +203,10 @@ class ProbeResults(Component):
             self._mark_verified(row)
             self._update_isolation(probe, True, now)
             return
+        self._judge_silence(probe, row, now)
+
+    def _judge_silence(self, probe: ActiveProbe, row: Member, now: float) -> None:
+        """Decide whether to accuse a member of which nothing was heard during its probe."""
         if row.hearsay:
             # This member may never have existed, so its silence says nothing about the mesh or
             # about us.

@@ -107,6 +107,11 @@ class MemberTable:
             self.digest ^= row.fingerprint ^ mark
             row.fingerprint = mark
             return row
+        self._replace(row, update, now)
+        return row
+
+    def _replace(self, row: Member, update: MemberUpdate, now: float) -> None:
+        """Store an update that may move the member in the ordered views."""
         self._withdraw(row)
         row.definite = update.definite
         row.has_parted = update.is_parting
@@ -117,7 +122,6 @@ class MemberTable:
             self._choose_address(row, update.address)
         row.epoch, row.incarnation, row.status = update.epoch, update.incarnation, update.status
         self._enter(row)
-        return row
 
     def fill(self, members: Iterable[bytes], now: float) -> None:
         """Store updates about many living members, none of which is in the table yet."""

@@ -53,21 +53,7 @@ def _constructor(kind: type[Any], *, is_fixed: bool = False) -> Callable[..., No
     """
     every = fields(kind)
     scope: dict[str, Any] = {"__name__": kind.__module__, "_FACTORY": _FACTORY}
-    defaults: dict[str, object] = {}
-    lines = []
-    for number, each in enumerate(every):
-        assert each.init, "use dataclass for a field that the constructor does not take"
-        name = value = each.name
-        if each.default_factory is not MISSING:
-            defaults[name], scope[f"_new_{name}"] = _FACTORY, each.default_factory
-            value = f"_new_{name}() if {name} is _FACTORY else {name}"
-        elif each.default is not MISSING:
-            defaults[name] = each.default
-        if is_fixed:  # the slot's descriptor is faster than `object.__setattr__`
-            scope[f"_set{number}"] = getattr(kind, name).__set__
-        lines.append(f"_set{number}(self, {value})" if is_fixed else f"self.{name} = {value}")
-    if hasattr(kind, "__post_init__"):
-        lines.append("self.__post_init__()")
+    lines, defaults = _assignments(kind, scope, is_fixed=is_fixed)
     placed = [each.name for each in every if not each.kw_only]
     named = [each.name for each in every if each.kw_only]
     optional = list(dropwhile(lambda name: name not in defaults, placed))
@@ -81,6 +67,28 @@ def _constructor(kind: type[Any], *, is_fixed: bool = False) -> Callable[..., No
     made.__kwdefaults__ = {name: defaults[name] for name in named if name in defaults} or None
     made.__annotations__ = {each.name: each.type for each in every} | {"return": None}
     return made
+
+
+def _assignments(
+    kind: type[Any], scope: dict[str, Any], *, is_fixed: bool
+) -> tuple[list[str], dict[str, object]]:
+    """Return the statements and defaults of a constructor; add the names they use to `scope`."""
+    lines = []
+    defaults: dict[str, object] = {}
+    for number, declared in enumerate(fields(kind)):
+        assert declared.init, "use dataclass for a field that the constructor does not take"
+        name = value = declared.name
+        if declared.default_factory is not MISSING:
+            defaults[name], scope[f"_new_{name}"] = _FACTORY, declared.default_factory
+            value = f"_new_{name}() if {name} is _FACTORY else {name}"
+        elif declared.default is not MISSING:
+            defaults[name] = declared.default
+        if is_fixed:  # the slot's descriptor is faster than `object.__setattr__`
+            scope[f"_set{number}"] = getattr(kind, name).__set__
+        lines.append(f"_set{number}(self, {value})" if is_fixed else f"self.{name} = {value}")
+    if hasattr(kind, "__post_init__"):
+        lines.append("self.__post_init__()")
+    return lines, defaults
 
 
 def _reader(names: Iterable[str]) -> Callable[[object], tuple[object, ...]]:

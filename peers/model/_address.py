@@ -44,6 +44,10 @@ def parse_address(text: object, field: str, port: int | None = None) -> Address:
         raise BadInput(field, f"{field} {text!r} has several addresses: give each one separately")
     if port is not None and is_without_port(text):
         text = f"{text}:{port}"
+    return _split_address(text, field)
+
+
+def _split_address(text: str, field: str) -> Address:
     if text.startswith("[") and text.endswith("]"):
         raise BadInput(field, f"{field} {text!r} has no port: add one, as in {text}:7940")
     host, colon, digits = text.rpartition(":")

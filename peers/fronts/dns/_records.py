@@ -43,12 +43,16 @@ def choose(
         instances = instances if asked.zone in place.mesh and not there else there
     offered = _at_asked_port(instances, asked)
     if asked.zone is None and near is not None and least:
-        mine = {each.id for each in _in_zone(instances, near)}
-        close = [each for each in offered if each[0].id in mine]
-        usable = [each for each, _ in close if rank_of(each) == HEALTHY and each.ip]
-        if len(usable) >= least:
-            return close
+        return _near_enough(offered, _in_zone(instances, near), least)
     return offered
+
+
+def _near_enough(offered: Offered, in_zone: Iterable[Instance], least: int) -> Offered:
+    """Return only the offers of a zone, if it has `least` usable instances; else all."""
+    ids = {instance.id for instance in in_zone}
+    close = [offer for offer in offered if offer[0].id in ids]
+    usable = [instance for instance, _ in close if rank_of(instance) == HEALTHY and instance.ip]
+    return close if len(usable) >= least else offered
 
 
 def matching(tag: str, asked: AskedService, instances: Iterable[Instance]) -> Iterator[Instance]:

@@ -346,20 +346,27 @@ def _say_many(
         if number:
             yield {"text": f", {count:,} {_conjugate(verb, count)}"}
             continue
-        noun = others[0].kind + ("" if count == 1 else "s")
-        yield {"text": f"{': ' if members else ''}{count:,} {noun}"}
-        if services := {each.service: None for each in others if each.service}:
-            yield {"text": " of "}
-            yield from _name_all(services, "service")
-        owners = {each.member for each in others}
-        if not members and len(owners) == 1 and (owner := owners.pop()):
-            yield {"text": " at "}
-            yield {"text": owner, "member": owner}
+        yield from _name_counted(others, count, after_members=bool(members))
         yield {"text": f" {_conjugate(verb, count)}"}
     if back := sum(each.count for each in others if (each.change, each.why) == _LISTED_AGAIN):
         yield {"text": f" ({back:,} {_conjugate('{was}', back)} missing for a moment)"}
     if not members and counts.keys() == {_VERBS["peer-died"]}:
         yield {"text": " with their peer"}
+
+
+def _name_counted(
+    events: list[HistoryEvent], count: int, *, after_members: bool
+) -> Iterator[PartJson]:
+    """Yield the subject of a sentence, such as "3 instances of orders at a"."""
+    noun = events[0].kind + ("" if count == 1 else "s")
+    yield {"text": f"{': ' if after_members else ''}{count:,} {noun}"}
+    if services := {event.service: None for event in events if event.service}:
+        yield {"text": " of "}
+        yield from _name_all(services, "service")
+    owners = {event.member for event in events}
+    if not after_members and len(owners) == 1 and (owner := owners.pop()):
+        yield {"text": " at "}
+        yield {"text": owner, "member": owner}
 
 
 def _name_members(names: list[str], zone_of: Callable[[str], str | None]) -> Iterator[PartJson]:

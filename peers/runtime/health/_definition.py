@@ -162,18 +162,7 @@ def read_check(given: object) -> CheckPlan:
         for name, each in given.items()
         if each is not None
     }
-    kinds = [name for name in _KINDS if name in fields]
-    for name in fields:
-        if name not in CheckDefinition.__annotations__:
-            raise _unknown(name)
-    if len(kinds) != 1:
-        found = " and ".join(kinds) or "none of them"
-        raise BadInput(
-            kinds[1] if kinds else "check",
-            f"a check needs exactly one of the fields {', '.join(_KINDS)}, and this one has"
-            f" {found}",
-        )
-    kind = kinds[0]
+    kind = _kind_of(fields)
     known = _KINDS[kind]
     for name in fields:
         if name not in {kind, *known.options}:
@@ -189,6 +178,22 @@ def read_check(given: object) -> CheckPlan:
             GrpcCheck()  # it raises if the reason is a package that this peer lacks
         check = BrokenCheck(str(error))
     return _plan(kind, known, _extend(check, fields), fields)
+
+
+def _kind_of(fields: Mapping[str, object]) -> str:
+    """Return the one kind that a definition names; raises `BadInput`, also for unknown fields."""
+    kinds = [name for name in _KINDS if name in fields]
+    for name in fields:
+        if name not in CheckDefinition.__annotations__:
+            raise _unknown(name)
+    if len(kinds) != 1:
+        found = " and ".join(kinds) or "none of them"
+        raise BadInput(
+            kinds[1] if kinds else "check",
+            f"a check needs exactly one of the fields {', '.join(_KINDS)}, and this one has"
+            f" {found}",
+        )
+    return kinds[0]
 
 
 def _extend(check: Check, fields: _Options) -> Check:

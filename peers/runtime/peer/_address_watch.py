@@ -159,8 +159,12 @@ class AddressWatch:
             return False
         if fixed or (self._own.is_free and self._is_good):
             return self._move(await self._own.pair(address, self._others))
+        return await self._replace_address(address[0])
+
+    async def _replace_address(self, present: str) -> bool:
+        """Move to another address of this host, unless there is no better one."""
         if self._unreached:
-            self._tried.add(address[0])
+            self._tried.add(present)
         found = await self._find()
         # A peer whose host has lost its network keeps its address, which often returns.
         worse = found is None or (is_loopback(found.address[0]) and not self._is_loopback)

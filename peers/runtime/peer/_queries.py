@@ -95,13 +95,7 @@ class QueryRunner:
         names = set(found) if owners is None else found.keys() & owners
         strangers = {}
         if patterns is not None:
-            given = [patterns] if isinstance(patterns, str) else patterns
-            if not isinstance(given, Collection):
-                raise BadInput("members", "members must be a list of names or patterns")
-            exact = {check_text("members", each, _PATTERN_LENGTH) for each in given}
-            wild = {each for each in exact if not set(each).isdisjoint("*?[")}
-            if len(wild) > _PATTERNS:  # each is tried on all members
-                raise BadInput("members", f"members may have {_PATTERNS} patterns: use fewer")
+            exact, wild = _read_patterns(patterns)
             names = {n for n in names if n in exact or any(fnmatchcase(n, each) for each in wild)}
             unknown = (name for name in exact - wild - {gossip.name} if name not in gossip.members)
             strangers = dict.fromkeys(unknown, "no member")
@@ -222,3 +216,15 @@ def _faults(row: Member | None, path: str | None) -> str:
     status = None if row.status is Status.ALIVE else row.status.label
     load = "overloaded" if MemberFlags.OVERLOADED in row.about.marks else None
     return ", ".join(filter(None, (status, path, load)))
+
+
+def _read_patterns(patterns: str | Sequence[str]) -> tuple[set[str], set[str]]:
+    """Return all the given names, and those of them that have wildcards."""
+    given = [patterns] if isinstance(patterns, str) else patterns
+    if not isinstance(given, Collection):
+        raise BadInput("members", "members must be a list of names or patterns")
+    exact = {check_text("members", name, _PATTERN_LENGTH) for name in given}
+    wild = {name for name in exact if not set(name).isdisjoint("*?[")}
+    if len(wild) > _PATTERNS:  # each is tried on all members
+        raise BadInput("members", f"members may have {_PATTERNS} patterns: use fewer")
+    return exact, wild

@@ -282,8 +282,12 @@ class Leases:
             if lease.due <= now + lease.period / 2:
                 lease.due = now + lease.period
                 due.setdefault(split_name(lease.instance.service)[0], []).append(lease)
+        self._send_heartbeats(due.values())
+
+    def _send_heartbeats(self, by_namespace: Iterable[list[Lease]]) -> None:
+        link = self._link
         asked: list[tuple[list[Lease], ApiRequest[Any]]] = []
-        for alike in due.values():
+        for alike in by_namespace:
             batches = (alike[at : at + _BATCH] for at in range(0, len(alike), _BATCH))
             asked += [(each, _heartbeats(each)) for each in batches]
             asked += [([each], report) for each in alike if (report := each.report()) is not None]

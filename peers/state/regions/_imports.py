@@ -133,12 +133,7 @@ class ImportedRegion:
         return self._inner.clock.time(min(when, now) if when > -inf else now)
 
     def _usable(self, exporters: Sequence[Exporter], now: float) -> list[Exporter]:
-        self._reached = {
-            each.member.name
-            for each in exporters
-            if each.is_fresh or (each.member.name in self._reached and each.is_reached(now))
-        }
-        found = [x for x in exporters if x.header.complete and x.member.name in self._reached]
+        found = self._complete_and_reached(exporters, now)
         if not found:
             self._stranger_since = inf
             return []
@@ -155,10 +150,40 @@ class ImportedRegion:
         self._mesh, self._stranger_since = first, inf
         return found
 
+    def _complete_and_reached(self, exporters: Sequence[Exporter], now: float) -> list[Exporter]:
+        self._reached = {
+            bridge.member.name
+            for bridge in exporters
+            if bridge.is_fresh or (bridge.member.name in self._reached and bridge.is_reached(now))
+        }
+        reached = (bridge for bridge in exporters if bridge.member.name in self._reached)
+        return [bridge for bridge in reached if bridge.header.complete]
+
     def _follow_exporters(self, usable: Sequence[Exporter], now: float) -> None:
         current = [bridge for bridge in usable if not self._links.is_stale(bridge.member.name, now)]
         newest = current or self._newest(usable, now)
         best = [bridge for bridge in newest if not bridge.header.reasons] or newest
+        self._use_sources(best, now)
+        if self._up_since == -inf:
+            self._up_since = now
+        self._copied_at = -inf
+        header = min((each.header for each in best), key=lambda x: (x.left_out_count, x.peer))
+        names = [bridge.member.name for bridge in usable]
+        stale = () if current else (stale_reason(self._name),)
+        self._next = RegionState(
+            complete=True,
+            rtt=self._round_trip(usable),
+            bridges=tuple(sorted(bridge.header.peer for bridge in usable)),
+            left_out=header.left_out,
+            left_out_count=header.left_out_count,
+            reasons=header.reasons + stale,
+            behind=self._behind(newest, header, now, is_stale=not current),
+            indirect=self._links.is_indirect(names, self._up_since, now),
+            faults=path_faults(self._outer, names),
+        )
+
+    def _use_sources(self, best: Sequence[Exporter], now: float) -> None:
+        """Copy from these bridges, and from former ones until their grace period ends."""
         sources = {
             x.member.name: Source(self._outer.parts[x.member.name].records, True) for x in best
         }
@@ -178,23 +203,6 @@ class ImportedRegion:
             for name, each in sources.items()
         }
         self._use(sources)
-        if self._up_since == -inf:
-            self._up_since = now
-        self._copied_at = -inf
-        header = min((each.header for each in best), key=lambda x: (x.left_out_count, x.peer))
-        names = [bridge.member.name for bridge in usable]
-        stale = () if current else (stale_reason(self._name),)
-        self._next = RegionState(
-            complete=True,
-            rtt=self._round_trip(usable),
-            bridges=tuple(sorted(bridge.header.peer for bridge in usable)),
-            left_out=header.left_out,
-            left_out_count=header.left_out_count,
-            reasons=header.reasons + stale,
-            behind=self._behind(newest, header, now, is_stale=not current),
-            indirect=self._links.is_indirect(names, self._up_since, now),
-            faults=path_faults(self._outer, names),
-        )
 
     def _newest(self, stale: Sequence[Exporter], now: float) -> list[Exporter]:
         """Return the bridges whose replicas were confirmed last."""

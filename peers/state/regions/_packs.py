@@ -258,19 +258,13 @@ class Packer:
         return len(self._packs) + records <= room.records and self._size + size <= room.size
 
     def _place(self, service: str, row: Row, home: _OpenPack | None) -> bool:
-        size, roomy = _size(row), self._roomy.get(service, {})
+        size = _size(row)
         if not self._has_room(0, size):
             return False
         # A row stays in its pack while that can travel as a rumor, or if no record is free.
         may_move = home is not None and home.rows and self._has_room(1, 0)
         if home is None or home.size + size > (_PACK_BYTES + 80 if may_move else VALUE_LIMIT):
-            home = None
-            for each in [*islice(roomy.values(), _TRIED)]:
-                if each.size + size <= _PACK_BYTES:
-                    home = each
-                    break
-                if each.size > _PACK_BYTES / 2:
-                    del roomy[each.key]
+            home = self._pack_with_room(service, size)
         if home is None and size < VALUE_LIMIT and not (self._has_room(1, 0) or self._join()):
             home = self._joined.get(service)
             if home is None or home.size + size > JOINED_BYTES:
@@ -285,6 +279,15 @@ class Packer:
             home = self._open(key, service)
         self._add(home, row)
         return True
+
+    def _pack_with_room(self, service: str, size: int) -> _OpenPack | None:
+        roomy = self._roomy.get(service, {})
+        for pack in [*islice(roomy.values(), _TRIED)]:
+            if pack.size + size <= _PACK_BYTES:
+                return pack
+            if pack.size > _PACK_BYTES / 2:
+                del roomy[pack.key]
+        return None
 
     def _join(self) -> int:
         """Free a record by making one pack of two; return a cost in rows, or 0 if none fit."""

@@ -257,10 +257,7 @@ class Bridge:
         """Do the next slice of work, if it is due."""
         if now < self.deadline:
             return
-        if now > self._rested + _STOPPED > _STOPPED:
-            self._resumed_at = now
-        if now > self._resumed_at + _SYNCED_AFTER:
-            self._incarnation = self._inner.incarnation
+        self._notice_pause(now)
         self.deadline, self._rested = now + _REVIEW_EVERY, now + _NEXT_SLICE
         self._links.tick(now)
         effects = effects_of(reason.code for reason in self._registry.reasons)
@@ -279,13 +276,22 @@ class Bridge:
         if not is_done:
             self._wake()
         if not self.has_started:
-            read = {bridge.member.name for bridge in exporters if bridge.is_current}
-            has_all = all(
-                name in read or not member.status.living
-                for name, member in self._outer.members.items()
-            )
-            self.has_started = refusal is not None or (is_done and self._is_complete and has_all)
+            is_complete = is_done and self._is_complete and self._has_read_all(exporters)
+            self.has_started = refusal is not None or is_complete
         self._flush()
+
+    def _notice_pause(self, now: float) -> None:
+        if now > self._rested + _STOPPED > _STOPPED:
+            self._resumed_at = now
+        if now > self._resumed_at + _SYNCED_AFTER:
+            self._incarnation = self._inner.incarnation
+
+    def _has_read_all(self, exporters: Sequence[Exporter]) -> bool:
+        """Whether the export of each live bridge is current here."""
+        read = {bridge.member.name for bridge in exporters if bridge.is_current}
+        return all(
+            name in read or not member.status.living for name, member in self._outer.members.items()
+        )
 
     def _exporters(self) -> list[Exporter]:
         exporters = []
@@ -398,22 +404,7 @@ class Bridge:
     ) -> None:  # fmt: skip
         problems = [] if refusal is None else [refusal]
         region, name = self._settings.region, self._inner.name
-        for header, member, is_current in exporters:
-            if not (is_current and member.status.living):
-                continue
-            problems += (
-                Reason(CONFLICT, f"in region {header.region}, {reason.text}")
-                for reason in header.reasons
-                if reason.code == CONFLICT and header.peer not in siblings
-            )
-            is_ally = header.region == region and self._is_ally(header)
-            if is_ally and header.settings != self._settings.checksum:
-                one, two = sorted((name, header.peer))
-                text = (
-                    f"the bridges {one} and {two} differ in --export, --export-keys or --routed,"
-                    " and other regions see what either exports; give both the same"
-                )
-                problems.append(Reason("bridge-settings", text))
+        problems += self._problems_of_exporters(exporters, siblings)
         if refusal is None and self._exports.packer.left_out[1]:
             problems.append(_PARTIAL)
         if refusal is None and self._outer.rival is not None:
@@ -432,6 +423,27 @@ class Bridge:
         state = BridgeState(region, self._name.since, refusal is None, self.problems, *life)
         if state.since or refusal is not None or not siblings:
             self._publish(self._inner, {BRIDGE: state.encode()}, now)
+
+    def _problems_of_exporters(
+        self, exporters: Sequence[Exporter], siblings: Mapping[str, BridgeState]
+    ) -> Iterator[Reason]:
+        region, name = self._settings.region, self._inner.name
+        for header, member, is_current in exporters:
+            if not (is_current and member.status.living):
+                continue
+            yield from (
+                Reason(CONFLICT, f"in region {header.region}, {reason.text}")
+                for reason in header.reasons
+                if reason.code == CONFLICT and header.peer not in siblings
+            )
+            is_ally = header.region == region and self._is_ally(header)
+            if is_ally and header.settings != self._settings.checksum:
+                one, two = sorted((name, header.peer))
+                text = (
+                    f"the bridges {one} and {two} differ in --export, --export-keys or --routed,"
+                    " and other regions see what either exports; give both the same"
+                )
+                yield Reason("bridge-settings", text)
 
     def _import(
         self, exporters: Sequence[Exporter], siblings: Mapping[str, BridgeState],

@@ -11,7 +11,7 @@ which lookups lose the instance:
 """
 
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from operator import attrgetter
 from typing import NamedTuple
@@ -76,6 +76,10 @@ def _packed_values(instance: PackedInstance) -> tuple[object, ...]:
 def _is_of_program(shown: Shown) -> bool:
     """Whether the program that embeds its owner has registered it."""
     return unpacked(shown).source == "process"
+
+
+# Instances of one service and owner that all appeared, or all ended: each before and after.
+_Group = list[tuple[Shown | None, Shown | None]]
 
 
 class InstanceChange(NamedTuple):
@@ -193,7 +197,7 @@ class ChangeNotifier:
     ) -> list[InstanceChange]:
         services = self._view.services
         self._forget_ended(now)
-        groups: dict[tuple[str, str, bool], list[tuple[Shown | None, Shown | None]]] = {}
+        groups: dict[tuple[str, str, bool], _Group] = {}
         found = []
         for subject, before in replaced.items():
             after = services.shown(subject)
@@ -206,22 +210,23 @@ class ChangeNotifier:
                     groups.setdefault(group, []).append((before, after))
             elif change := self._change(before, after, now):
                 found.append(change)
+        return [*found, *self._explain_groups(groups.values(), now)]
+
+    def _explain_groups(self, groups: Collection[_Group], now: float) -> Iterator[InstanceChange]:
+        """Explain the instances that appeared or ended; a large group gets one change."""
         # The first members of a lost zone may be declared dead before the others are suspected.
         # Then their instances end, and self-preservation brings them back.
-        has_unverified = any(
-            after and not after.verified for group_of in groups.values() for _, after in group_of
-        )
+        has_unverified = any(after and not after.verified for group in groups for _, after in group)
         ended = self._ended if has_unverified else ()
         gone = {(shown.service, shown.id, shown.owner) for _, shown in ended}
-        for group_of in groups.values():
-            apart = group_of if len(group_of) <= TOLD_APART else group_of[:1]
-            number = 1 if apart is group_of else len(group_of)
+        for group in groups:
+            apart = group if len(group) <= TOLD_APART else group[:1]
+            number = 1 if apart is group else len(group)
             for before, after in apart:
                 if after and not after.verified and (after.service, after.id, after.owner) in gone:
-                    found.append(InstanceChange(None, after, "unverified", number=number))
+                    yield InstanceChange(None, after, "unverified", number=number)
                 else:
-                    found.append(self._explain(before, after, number, now))
-        return found
+                    yield self._explain(before, after, number, now)
 
     def _explain(
         self, before: Shown | None, after: Shown | None, number: int, now: float
@@ -251,14 +256,7 @@ class ChangeNotifier:
             fields = tuple(name for name in fields if name != "ip")
         why, by = "replaced", None
         if "override" in fields:
-            override, ended = unpacked(after).override, unpacked(before).override
-            if override is not None:
-                why, by = "overridden", override.by
-            elif ended is not None and ended.expires_at is not None:
-                is_over = self._mesh.clock.time(now) / 1000 >= ended.expires_at
-                why = "expired" if is_over else "cleared"
-            else:
-                why = "cleared"
+            why, by = self._cause_of_override(unpacked(before), unpacked(after), now)
         elif "owner" in fields:
             why, by = "moved", after.owner
         elif fields == ("ip",):
@@ -270,6 +268,16 @@ class ChangeNotifier:
         elif _OF_REPORTS.issuperset(fields):
             why = "reported"
         return InstanceChange(before, after, why, by, fields)
+
+    def _cause_of_override(
+        self, before: Instance, after: Instance, now: float
+    ) -> tuple[str, str | None]:
+        """Return why the override has changed, and who set it."""
+        if after.override is not None:
+            return "overridden", after.override.by
+        expires_at = None if before.override is None else before.override.expires_at
+        is_over = expires_at is not None and self._mesh.clock.time(now) / 1000 >= expires_at
+        return "expired" if is_over else "cleared", None
 
     def _end(self, before: Shown) -> tuple[str, str | None]:
         """Return why an instance has ended, and the peer that caused it."""

@@ -79,21 +79,7 @@ class NamespaceNames:
         raise HttpError(400, self.only_default or sentence, name)
 
     def _read_own(self, request: Request) -> str:
-        named: list[object] = []
-        services = []
-        for name in self.query:
-            named += _once(name, _in_query(request.query, name))
-        if self.header:
-            values = (value for name, value in request.headers if name == self.header)
-            named += _once(self.header.decode(), map(_text, values))
-        if self.path in request.parameters:
-            named.append(request.parameters[self.path])
-        if self.body is not None and request.body:
-            named += self.body(request)
-        for name in self.service:
-            found = request.parameters.get(name)
-            given = _in_query(request.query, name) if found is None else (found,)
-            services += [each for each in given if "/" in each]
+        named, services = self._mentions(request)
         if not named and not services:
             return ""  # nearly always
         if services and self.is_clients_own is not None and self.is_clients_own(request):
@@ -111,6 +97,25 @@ class NamespaceNames:
         if namespace and self.only_default:
             raise HttpError(400, self.only_default, "namespace")
         return namespace
+
+    def _mentions(self, request: Request) -> tuple[list[object], list[str]]:
+        """Return the namespaces that a request names, and its services that have one."""
+        named: list[object] = []
+        services = []
+        for name in self.query:
+            named += _once(name, _in_query(request.query, name))
+        if self.header:
+            values = (value for name, value in request.headers if name == self.header)
+            named += _once(self.header.decode(), map(_text, values))
+        if self.path in request.parameters:
+            named.append(request.parameters[self.path])
+        if self.body is not None and request.body:
+            named += self.body(request)
+        for name in self.service:
+            found = request.parameters.get(name)
+            given = _in_query(request.query, name) if found is None else (found,)
+            services += [each for each in given if "/" in each]
+        return named, services
 
     def guard(self, handler: Handler) -> Handler:
         """Wrap a handler, to set the namespace of a change as soon as its body is there.

@@ -246,7 +246,14 @@ def check_origin(
         )
     if not changes:
         return
-    is_own = not origin or any(_is_own(origin, each, client) for each in (host, outside))
+    _check_page(origin, site, (host, outside), client)
+    # With other methods, a browser first asks the server whether the page may send the request.
+    if method == "POST" and not takes_any_type:
+        _check_content_type(content_type, takes_multipart=takes_multipart)
+
+
+def _check_page(origin: bytes, site: bytes, hosts: Sequence[bytes], client: RemoteEnd) -> None:
+    is_own = not origin or any(_is_own(origin, host, client) for host in hosts)
     if not is_own or site.lower() in _FOREIGN_SITES:
         raise HttpError(
             403,
@@ -254,10 +261,10 @@ def check_origin(
             " send the request without a browser.",
             "origin",
         )
-    if takes_any_type:
-        return
-    # With other methods, a browser first asks the server whether the page may send the request.
-    kind = content_type.split(b";")[0].strip().lower() if method == "POST" else b""
+
+
+def _check_content_type(content_type: bytes, *, takes_multipart: bool) -> None:
+    kind = content_type.split(b";")[0].strip().lower()
     if kind == b"text/plain" or (kind == b"multipart/form-data" and not takes_multipart):
         raise HttpError(
             415,

@@ -78,14 +78,7 @@ def read_check(fields: Fields, names: Mapping[Any, Any], *, may_leave: bool = Tr
     check_texts(given, "http", "udp", "h2ping", "alias", "aliasnode", "dockercontainerid")
     if "aliasnode" in given:
         given.setdefault("alias", "")
-    kinds = [each for each in _KINDS if each in given]
-    if not kinds:
-        raise BadInput("checks", "Invalid check: TTL must be > 0 for TTL checks")
-    kind = kinds[0]
-    if kind == "ttl" and (len(kinds) > 1 or "interval" in given):
-        raise BadInput("checks", "Invalid check: a check with a TTL has no Interval, and no target")
-    if kind != "alias" and "alias" in given:
-        raise BadInput("checks", "Invalid check: Interval cannot be set for Alias checks")
+    kind = _kind_of(given)
     check = {kind: given[kind], "consul": True}
     check |= {name: given[field] for field, name in _KINDS[kind].items() if field in given}
     if "deregistercriticalserviceafter" in given:
@@ -110,6 +103,19 @@ def read_check(fields: Fields, names: Mapping[Any, Any], *, may_leave: bool = Tr
         if "disableredirects" not in given:
             check["redirects"] = "any" if may_leave else "host"
     return check
+
+
+def _kind_of(given: Fields) -> str:
+    """Return the kind of a check; raises `BadInput` with the words of Consul."""
+    kinds = [kind for kind in _KINDS if kind in given]
+    if not kinds:
+        raise BadInput("checks", "Invalid check: TTL must be > 0 for TTL checks")
+    kind = kinds[0]
+    if kind == "ttl" and (len(kinds) > 1 or "interval" in given):
+        raise BadInput("checks", "Invalid check: a check with a TTL has no Interval, and no target")
+    if kind != "alias" and "alias" in given:
+        raise BadInput("checks", "Invalid check: Interval cannot be set for Alias checks")
+    return kind
 
 
 def _alias(id: str, names: Mapping[Any, Any], *, is_here: bool) -> Fields:

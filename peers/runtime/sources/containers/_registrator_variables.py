@@ -99,21 +99,7 @@ def offers_of(
         name = said.get("name") or _default_name(container)
         if len(ports) > 1 and "name" not in own:
             name += f"-{port.exposed}"
-        made = f"{host}:{name_of(container)}:{port.exposed}"
-        tags = [each.strip().replace("\\,", ",") for each in _COMMA.split(said.get("tags", ""))]
-        tags = [each for each in tags if each]
-        if port.protocol != "tcp":
-            made += f":{port.protocol}"
-            tags.append(port.protocol)
-        wanted = Registration(
-            service=name,
-            id=said.get("id") or made,
-            address=port.address or options.address,
-            port=port.outside,
-            tags=tuple(tags),
-            metadata={key: value for key, value in said.items() if not _is_field(key)},
-            status=_first_status(said),
-        )
+        wanted = _registration(name, f"{host}:{name_of(container)}", port, said, options)
         try:
             checks = tuple(_checks(said))
         except BadInput as error:
@@ -123,6 +109,33 @@ def offers_of(
                 yield SourceInstance(replace(wanted, checks=checks))
             else:
                 yield SourceInstance(wanted, status, output)
+
+
+def _registration(
+    service: str,
+    id_prefix: str,
+    port: _ContainerPort,
+    variables: Mapping[str, str],
+    options: EngineOptions,
+) -> Registration:
+    default_id, tags = f"{id_prefix}:{port.exposed}", _split_tags(variables.get("tags", ""))
+    if port.protocol != "tcp":
+        default_id += f":{port.protocol}"
+        tags.append(port.protocol)
+    return Registration(
+        service=service,
+        id=variables.get("id") or default_id,
+        address=port.address or options.address,
+        port=port.outside,
+        tags=tuple(tags),
+        metadata={key: value for key, value in variables.items() if not _is_field(key)},
+        status=_first_status(variables),
+    )
+
+
+def _split_tags(text: str) -> list[str]:
+    tags = (tag.strip().replace("\\,", ",") for tag in _COMMA.split(text))
+    return [tag for tag in tags if tag]
 
 
 def container_in_id(id: str, host: str) -> str | None:

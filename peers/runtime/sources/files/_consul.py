@@ -108,10 +108,25 @@ def _namespace(document: object, outer: list[object]) -> str:
 
 
 def _service(given: Fields, names: Mapping[Any, Any]) -> tuple[Fields, Fields]:
-    table: Fields = {}
-    more: Fields = {}
     checks = [*as_list(given.pop("check", None)), *as_list(given.pop("checks", None))]
     checks = [each for each in checks if set_fields(read_fields(each, "a check"))]
+    table, more = _convert_fields(given)
+    if table.get("port") in (None, 0):
+        table["port"] = "none"
+    # Consul's default id is the name, which may exist on every host.
+    if table.get("id") == table.get("name"):
+        table.pop("id", None)
+    if checks:
+        table["checks"] = list(_checks(checks, names))
+        first = (read_fields(each, "a check").get("status") for each in checks)
+        if all(each in ("passing", "warning") for each in first):
+            more["status"] = "UP"  # until the checks have a result
+    return {field: value for field, value in table.items() if value not in (None, "")}, more
+
+
+def _convert_fields(given: Fields) -> tuple[Fields, Fields]:
+    table: Fields = {}
+    more: Fields = {}
     for field, value in given.items():
         if field in _SAME:
             table[field] = value
@@ -130,17 +145,7 @@ def _service(given: Fields, names: Mapping[Any, Any]) -> tuple[Fields, Fields]:
                 table["region_address"] = wan
         elif field not in _IGNORED:
             raise BadInput(field, f"a Consul service has no field {shorten(field)!r}")
-    if table.get("port") in (None, 0):
-        table["port"] = "none"
-    # Consul's default id is the name, which may exist on every host.
-    if table.get("id") == table.get("name"):
-        table.pop("id", None)
-    if checks:
-        table["checks"] = list(_checks(checks, names))
-        first = (read_fields(each, "a check").get("status") for each in checks)
-        if all(each in ("passing", "warning") for each in first):
-            more["status"] = "UP"  # until the checks have a result
-    return {field: value for field, value in table.items() if value not in (None, "")}, more
+    return table, more
 
 
 def _checks(given: list[object], names: Mapping[Any, Any]) -> Iterator[Fields]:

@@ -183,16 +183,8 @@ class InstanceActions:
             return record  # another service takes the id
         if self._own.zones.keeps_zone(wanted, theirs, shown.owner):
             record = with_zone_of(record, theirs, shown.owner)
-        if wanted.is_change and wanted.foreign is None:
-            record = replace(record, tail=whole_tail(record.tail, foreign=theirs.foreign))
         if wanted.is_change:
-            record = _keep_permanence(record, wanted, theirs)
-            record = replace(record, tail=whole_tail(record.tail, guest=theirs.guest))
-        has_process = not (record.leased or theirs.leased or record.permanent or theirs.permanent)
-        if wanted.is_change and has_process and not self._has_registered(subject, theirs.place):
-            process = theirs.lives_with or shown.owner
-            tail = write_tail(record.tail, lives_with="" if process == self._me else process)
-            record = replace(record, tail=tail)
+            record = self._complete_edit(subject, record, wanted, theirs, shown.owner)
         record = replace(record, registered_ms=theirs.registered_ms)
         if record.address == theirs.address and not record.given_ip:
             if not theirs.given_ip:
@@ -210,6 +202,21 @@ class InstanceActions:
                 " one so large: upgrade that peer, or shorten the metadata or tags",
                 field="metadata",
             )
+        return record
+
+    def _complete_edit(
+        self, subject: InstanceKey, record: Record, wanted: Registration, theirs: Record, owner: str
+    ) -> Record:
+        """Return an edited record with what an edit cannot state, such as its lifetime."""
+        if wanted.foreign is None:
+            record = replace(record, tail=whole_tail(record.tail, foreign=theirs.foreign))
+        record = _keep_permanence(record, wanted, theirs)
+        record = replace(record, tail=whole_tail(record.tail, guest=theirs.guest))
+        has_process = not (record.leased or theirs.leased or record.permanent or theirs.permanent)
+        if has_process and not self._has_registered(subject, theirs.place):
+            process = theirs.lives_with or owner
+            tail = write_tail(record.tail, lives_with="" if process == self._me else process)
+            record = replace(record, tail=tail)
         return record
 
     def _has_registered(self, subject: InstanceKey, place: Place) -> bool:

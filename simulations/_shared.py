@@ -5,7 +5,13 @@ from dataclasses import MISSING, dataclass, fields
 from functools import wraps
 from os import PathLike
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+if TYPE_CHECKING:
+    from .report import SimulationReport
+
+# Larger meshes get the fast model by default: this many faithful peers need several GiB.
+FAITHFUL_LIMIT = 2000
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +25,14 @@ class Progress:
 
 
 Watcher = Callable[[Progress], None]
+
+
+class Interrupted(KeyboardInterrupt):
+    """Ctrl-C has ended a simulation; `report` has what was measured until then."""
+
+    def __init__(self, report: "SimulationReport") -> None:
+        super().__init__(report)
+        self.report = report
 
 
 _Call = TypeVar("_Call", bound=Callable[..., Any])

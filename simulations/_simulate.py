@@ -5,15 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Literal, assert_never
 
 from ._event_log import EventLog
-from ._shared import Watcher
+from ._shared import FAITHFUL_LIMIT, Watcher
 from .report import Model
 from .scenario import Scenario, ScenarioError
 
 if TYPE_CHECKING:
     from .report import SimulationReport
-
-# A minute of this many faithful peers takes one core some minutes, and a few GiB.
-FAITHFUL_LIMIT = 2000
 
 Choice = Literal["auto", "faithful", "fast"]
 
@@ -43,7 +40,8 @@ def simulate(
     `progress` is called from time to time, in the same thread.
     `events`, an empty `EventLog`, receives the raw events; only the faithful model has them.
     Raises `ScenarioError` if the chosen model cannot run the scenario, and `MissingExtra` if a
-    package that it needs is not installed.
+    package that it needs is not installed. After Ctrl-C, the `KeyboardInterrupt` is an
+    `Interrupted` with a report, if the scenario had begun.
     """
     if events:
         raise ValueError("this EventLog already holds a run; pass a new one")

@@ -21,15 +21,21 @@ if TYPE_CHECKING:
 PATIENCE = 1.0
 DRAWN_EVERY = 0.1
 BAR_WIDTH = 24
+# A log gets a line this often, in seconds.
+LOGGED_EVERY = 15.0
 
 
 class ProgressBar:
-    """A bar that appears after a second, and disappears at the end."""
+    """A bar that appears after a second, and disappears at the end.
 
-    def __init__(self, name: str, *, hidden: bool = False) -> None:
+    If it is `logged`, a file or pipe gets a line from time to time instead.
+    """
+
+    def __init__(self, name: str, *, hidden: bool = False, logged: bool = False) -> None:
         self._name = name
         # Anything but a terminal would only collect broken lines.
         self._wanted = not hidden and sys.stderr.isatty()
+        self._is_logged = logged and not self._wanted
         self._began = time.monotonic()
         self._drawn_at = self._began
         self._bar: Bar | None = None
@@ -50,6 +56,10 @@ class ProgressBar:
     def show(self, progress: Progress) -> None:
         """Show the progress, unless it was shown a moment ago."""
         now = time.monotonic()
+        if self._is_logged and now - self._drawn_at >= LOGGED_EVERY:
+            self._drawn_at = now
+            left = remaining(now - self._began, progress.share).strip()
+            click.echo(", ".join(filter(None, (f"{self._name}: {progress.note}", left))), err=True)
         if not self._wanted or now - self._began < PATIENCE or now - self._drawn_at < DRAWN_EVERY:
             return
         self._drawn_at = now
@@ -98,10 +108,6 @@ def remaining(elapsed: float, share: float) -> str:
     if seconds < 60:
         return f"{max(1, round(seconds)):>2} s left"
     return f"{round(seconds) // 60} min {round(seconds) % 60} s left"
-
-
-# A log gets a line this often, in seconds.
-LOGGED_EVERY = 15.0
 
 
 class ProgressLine:

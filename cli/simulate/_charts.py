@@ -110,7 +110,7 @@ def over_time(report: SimulationReport, width: int, *, coloured: bool) -> list[T
     """Return the timeline, the bands and the sparklines, for a terminal of this width."""
     columns = min(width, WIDEST) - LABEL - SIDE
     series = report.series
-    if not series.seconds or columns < 16:
+    if not series.datagrams or columns < 16:
         return []
     end = max(report.duration, series.seconds[-1])
     lines = [

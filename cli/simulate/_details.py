@@ -141,7 +141,7 @@ def _counts(found: LookupTotals) -> dict[str, str]:
 
 
 def _is_drawn(report: SimulationReport) -> bool:
-    return terminal() and has_blocks() and bool(report.series.seconds)
+    return terminal() and has_blocks() and bool(report.series.datagrams)
 
 
 def _happenings(report: SimulationReport) -> None:

@@ -12,12 +12,7 @@ _Load = Callable[[dict[str, str]], Scenario]
 
 def convergence_hint(report: SimulationReport, load: _Load) -> str:
     """Return the advice; a longer run does not help if a fault lasts until its end."""
-    # The fast model does not set `ongoing`.
-    faults = [
-        event
-        for event in report.timeline
-        if event.until is None and (event.ongoing or event.what.startswith("cut "))
-    ]
+    faults = [event for event in report.timeline if event.ongoing]
     if not faults:
         return f"give it more time with --set duration={report.duration * 2:g}"
     endings = dict.fromkeys(_ending(report, fault, load) for fault in faults)

@@ -179,6 +179,9 @@ def _run(plan: SweepPlan, directory: Path, backend: Backend, *, quiet: bool) -> 
     from gossamer.simulations import MissingExtra
     from gossamer.simulations.sweep import run_sweep, write_plots
 
+    from ._cost_warning import warn_of_long_sweep
+
+    warn_of_long_sweep(plan.runs)
     with ProgressLine() as line:
         try:
             table = run_sweep(plan, directory, backend, line.show)

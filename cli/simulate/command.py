@@ -261,6 +261,8 @@ def run(
         # Even if the reader of stdout, such as `head`, has closed it.
         if out is not None:
             _write(report, events, out)
+    if report.interrupted:
+        raise KeyboardInterrupt
     if unmet := unmet_finding(report):
         raise NegativeAnswer(f"The run {unmet}.")
     if not report.converged:
@@ -288,19 +290,32 @@ def _report(
     quiet: bool,
 ) -> tuple[SimulationReport, EventLog | None]:
     from gossamer.cli.common.progress import ProgressBar
-    from gossamer.simulations import EventLog, MissingExtra, advise, choose_model, simulate
+    from gossamer.simulations import (
+        EventLog,
+        Interrupted,
+        MissingExtra,
+        advise,
+        choose_model,
+        simulate,
+    )
     from gossamer.simulations.scenario import ScenarioError, load_scenario
+
+    from ._cost_warning import warn_of_long_run
 
     try:
         scenario = replace(load_scenario(name, changes, mesh), costs=costs)
-        events = None
+        chosen, events = choose_model(scenario, model)[0], None
         if out is not None:
             # Fail now, and not after minutes of simulation.
             _prepare(out)
-            if choose_model(scenario, model)[0] == "faithful":
+            if chosen == "faithful":
                 events = EventLog()
-        with ProgressBar(scenario.name, hidden=quiet) as bar:
-            report = simulate(scenario, model=model, progress=bar.show, events=events)
+        is_long = warn_of_long_run(scenario, chosen)
+        try:
+            with ProgressBar(scenario.name, hidden=quiet and not is_long, logged=is_long) as bar:
+                report = simulate(scenario, model=model, progress=bar.show, events=events)
+        except Interrupted as interrupt:
+            return interrupt.report, events
         try:
             with ProgressBar(scenario.name, hidden=quiet) as bar:
                 report = advise(scenario, report, wanted=wants_advice, progress=bar.show)

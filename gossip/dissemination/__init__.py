@@ -2,4 +2,11 @@
 
 from ._direct import suits_direct_delivery as suits_direct_delivery
 from ._rumors import MEMBERSHIP as MEMBERSHIP, REGISTRY as REGISTRY, UNKNOWN as UNKNOWN
-from ._tree_broadcast import Broadcaster as Broadcaster, UnknownUpdates as UnknownUpdates
+from ._tree_broadcast import (
+    BURST as BURST,
+    LONGEST_PAUSE as LONGEST_PAUSE,
+    STORM as STORM,
+    Broadcaster as Broadcaster,
+    UnknownUpdates as UnknownUpdates,
+    burst_fanout as burst_fanout,
+)

@@ -40,7 +40,7 @@ from gossamer.gossip.messages import (
     update_cost,
 )
 from gossamer.gossip.state import Address, Member, MemberFlags, read_tail
-from gossamer.gossip.util import PACKET_LEAST, BoundedMap, Metric, measured
+from gossamer.gossip.util import PACKET_LEAST, BoundedMap, GossipConfig, Metric, measured
 
 from ._direct import DirectDelivery
 from ._gateways import Gateways
@@ -117,7 +117,7 @@ _FRESH_LIMIT = 256
 _FRESH_UNKNOWN = 16
 # From this many updates on, send them together. Each tree would use datagrams of its own, and all
 # trees together would reach nearly every member: after a partition, with ten times the datagrams.
-_BURST = 8
+BURST = 8
 # The same while updates keep arriving.
 _POURING = 2
 # If each peer sends a burst to four members, it reaches 98 % of the mesh without rounds; with two
@@ -128,9 +128,9 @@ _LARGE_FANOUT = 2
 # This many waiting rumors are a storm. Each rumor then gets only as many sends as its first flush
 # has: with memberlist's limit, most datagrams would carry what all members know already.
 # Anti-entropy reaches the members that were missed.
-_STORM = 128
+STORM = 128
 # The longest pause between flushes, as a multiple of `gather`.
-_LONGEST_PAUSE = 8
+LONGEST_PAUSE = 8
 # Datagrams to one member per flush.
 _FLUSH_DATAGRAMS = 8
 # In bytes. Smaller updates fit into the smallest datagram of a peer with the longest name.
@@ -140,6 +140,11 @@ _SURELY_FITS = 900
 _LEAST_PADDING = 256
 # The most bytes that a datagram needs for an update beside the update itself (`update_cost`).
 _OVERHEAD = 3
+
+
+def burst_fanout(config: GossipConfig, members: int) -> int:
+    """Return how many random members get a burst directly."""
+    return config.tree_arity + 1 if members <= _SMALL_MESH else _LARGE_FANOUT
 
 
 class Broadcaster(Component):
@@ -201,11 +206,11 @@ class Broadcaster(Component):
     @property
     def has_storm(self) -> bool:
         """Whether the waiting updates about members are a storm."""
-        return len(self._membership.queue) >= _STORM
+        return len(self._membership.queue) >= STORM
 
     def is_flooded(self, now: float) -> bool:
         """Whether updates arrive so fast that the pause between flushes is at its maximum."""
-        longest = _LONGEST_PAUSE * self._config.gather
+        longest = LONGEST_PAUSE * self._config.gather
         return self._pause >= longest and now - self.flushed_at <= 2 * longest
 
     def queue(self, kind: RumorClass) -> RumorQueue:
@@ -289,7 +294,7 @@ class Broadcaster(Component):
         self.flush_at = max(now, self.flushed_at + self._pause)
         if self.flush_at > now:
             # Updates keep arriving, so double the pause; a quiet moment resets it.
-            self._pause = min(2 * self._pause, _LONGEST_PAUSE * gather)
+            self._pause = min(2 * self._pause, LONGEST_PAUSE * gather)
             self._timers.at(self.flush_at, self.flush)
         else:
             self._pause = gather
@@ -313,8 +318,8 @@ class Broadcaster(Component):
     def _flush(self, fresh: list[tuple[Lane, Rumor]], *, in_zone: bool) -> None:
         if not fresh:
             return
-        pouring = self._pause >= _LONGEST_PAUSE * self._config.gather
-        if len(fresh) >= (_POURING if pouring else _BURST) or self.has_storm:
+        pouring = self._pause >= LONGEST_PAUSE * self._config.gather
+        if len(fresh) >= (_POURING if pouring else BURST) or self.has_storm:
             self._flush_together(fresh, self._zones.near if in_zone else self._table.ring)
         else:
             self._flush_apart(fresh, self._targets_in_zone if in_zone else self._targets)
@@ -428,7 +433,7 @@ class Broadcaster(Component):
 
     def _at_random(self, ring: list[str]) -> list[str]:
         """Return the few random members that get a burst directly."""
-        wanted = self._config.tree_arity + 1 if len(ring) <= _SMALL_MESH else _LARGE_FANOUT
+        wanted = burst_fanout(self._config, len(ring))
         chosen = self._rng.sample(ring, min(wanted + 1, len(ring)))
         return [name for name in chosen if name != self._me.name][:wanted]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import gc
 from collections.abc import Callable, Hashable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from hashlib import blake2b
 from itertools import count
@@ -16,7 +16,7 @@ from gossamer import __version__
 from gossamer.gossip import GossipConfig
 from gossamer.simulations import Mesh
 from gossamer.simulations._event_log import EventLog
-from gossamer.simulations._shared import Progress, Watcher
+from gossamer.simulations._shared import Interrupted, Progress, Watcher
 from gossamer.simulations.report import (
     Recovery,
     SimulationReport,
@@ -133,14 +133,27 @@ def run_faithful(
     if progress is not None:
         progress(Progress(0.0, f"mesh of {scenario.peers} peers is ready"))
         _ProgressReporter(world.mesh, zero, scenario.duration, progress)
-    with _few_collections():
-        world.mesh.clock.run_until(zero + scenario.duration)
-    report = _report(
-        scenario, reason, world, workload, probes, measures, meter, sampler, timeline, chapters
-    )
-    if recorder is not None:
-        recorder.finish(timeline, workload.calls)
-    return report(perf_counter() - began, process_time() - cpu)
+
+    def finish(observed: Scenario) -> SimulationReport:
+        report = _report(
+            observed, reason, world, workload, probes, measures, meter, sampler, timeline, chapters
+        )
+        if recorder is not None:
+            recorder.finish(timeline, workload.calls)
+        return report(perf_counter() - began, process_time() - cpu)
+
+    try:
+        with _few_collections():
+            world.mesh.clock.run_until(zero + scenario.duration)
+    except KeyboardInterrupt:
+        passed = round(world.now - zero, 3)
+        # It can arrive in the middle of a measurement; then there is no report.
+        with suppress(ArithmeticError, LookupError, ValueError):
+            report = finish(replace(scenario, duration=passed, expectations=()))
+            stopped = f"stopped at second {passed:.1f} of {scenario.duration:g}"
+            raise Interrupted(replace(report, interrupted=stopped)) from None
+        raise
+    return finish(scenario)
 
 
 def _zones(scenario: Scenario) -> dict[str, str]:

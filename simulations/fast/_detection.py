@@ -61,7 +61,7 @@ def detect(
     rule = membership_rule(config, n, urgent=urgent)
     suspected = spread(rng, rule, journey, int(accusers[0]), reached=living, n=n).times
     confirmed = np.concatenate((accused[1:], _witnessed(rng, config, len(observers), n, accused)))
-    shortest, longest, k = _suspicion(config, n)
+    shortest, longest, k = suspicion_timeouts(config, n)
     lasts = _ends_after(shortest, longest, k, np.sort(confirmed), accused[0])
     dead = np.where(living, accused[0] + suspected + lasts, inf)
     origin = int(np.argmin(dead))
@@ -116,7 +116,7 @@ def _witnessed(
     return times
 
 
-def _suspicion(config: GossipConfig, n: int) -> tuple[float, float, int]:
+def suspicion_timeouts(config: GossipConfig, n: int) -> tuple[float, float, int]:
     """Return the shortest and longest timeout, and the number of confirmations for the shortest."""
     shortest = config.suspicion_multiplier * max(1.0, log10(n)) * config.probe_interval
     k = config.suspicion_multiplier - 2

@@ -24,6 +24,14 @@ def run_fast(scenario: Scenario, reason: str, progress: Watcher | None = None) -
     return run(scenario, reason, progress)
 
 
+def check_fast(scenario: Scenario) -> None:
+    """Raise the error that `run_fast` would raise, without a run."""
+    require_numpy()
+    from ._supported_faults import read_config, read_situation
+
+    read_situation(scenario, read_config(scenario))
+
+
 def require_numpy() -> None:
     """Raise `MissingExtra` if NumPy is not installed."""
     try:

@@ -1,5 +1,6 @@
 """Computes one scenario with arrays, and returns its report."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from hashlib import blake2b
 from math import ceil, inf, isfinite
@@ -11,7 +12,7 @@ import numpy as np
 
 from gossamer import __version__
 from gossamer.gossip import GossipConfig
-from gossamer.simulations._shared import Progress, Watcher
+from gossamer.simulations._shared import Interrupted, Progress, Watcher
 from gossamer.simulations.faithful import fast_model_warning, theory as theory_of, theory_warning
 from gossamer.simulations.report import (
     ChangeOutcomes,
@@ -20,17 +21,18 @@ from gossamer.simulations.report import (
     Detection,
     Durations,
     FalseAccusations,
-    HealingTimes,
-    Series,
     SimulationReport,
     Spread,
     Theory,
     Traffic,
     Work,
+    listed,
 )
-from gossamer.simulations.scenario import CrashAction, CutAction, Scenario
+from gossamer.simulations.scenario import CrashAction, Scenario
 
 from ._detection import CrashTimes, detect
+from ._partition import Healing
+from ._partition_report import extrapolated, healing_times, pending_series, recovery
 from ._rumor_spread import LatencyModel, RumorRule, Seconds, registry_rule, spread
 from ._supported_faults import Situation, read_config, read_situation
 from ._traffic_estimate import measure_sizes, traffic
@@ -42,6 +44,8 @@ _CHANGES = (3, 200)
 # The same for crashes.
 _CRASHES_WORK = 20_000_000
 _CRASHES = (3, 200)
+
+_NOT_MODELLED = ("calls", "lookups", "false deaths", "local health", "the traffic of faults")
 
 # With more changes per second, a peer's last flush can be for any of several changes.
 _CROWDED = 100.0
@@ -78,16 +82,17 @@ class ChangeTimes:
         """A fingerprint of every time at every peer."""
         return self._digest.digest()
 
-    def add(self, times: Seconds, limit: float, *, partitioned: bool = False) -> None:
-        """Add the times at which the other peers had a change; later ones than `limit` are open."""
+    def add(self, times: Seconds, limit: float, to_all: float) -> None:
+        """Add the times at which the reachable peers had a change, and that until all had it.
+
+        Later ones than `limit` are open.
+        """
         self._digest.update(times.tobytes())
-        if partitioned:
-            self._to_all.append((inf, limit))
+        if to_all:
+            self._to_all.append((to_all, limit))
         if not len(times):
             return  # there was no other peer
         self._to_reachable.append((float(times.max()), limit))
-        if not partitioned:
-            self._to_all.append(self._to_reachable[-1])
         self._made += 1
         self._targets += len(times)
         seen = np.sort(times[times <= limit])
@@ -160,21 +165,37 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
     journey = LatencyModel(scenario.network, situation.zones, situation.names)
     rng = np.random.default_rng(scenario.seed)
     fingerprint = blake2b(digest_size=16)
-    found, crashes = _crashes(rng, scenario, config, situation, journey, progress)
-    fingerprint.update(repr(found).encode())
+    tell = progress or (lambda _: None)
+    if (cut := situation.cut) and cut.until < inf:
+        running = np.flatnonzero(situation.running(cut.until))
+        healing = Healing(rng, scenario, config, journey.among(running), len(running))
+        cut.recovered_at = cut.until + healing.seconds(
+            cut.accusations, scenario.duration - cut.until
+        )
+        fingerprint.update(repr(cut.recovered_at).encode())
     workload = scenario.workload
     rate = workload.registrations + workload.changes + workload.deregistrations
-    made = int(rng.poisson(rate * scenario.duration))
-    drawn = min(made, _share(_CHANGES_WORK, scenario.peers, _CHANGES))
     rule = registry_rule(config, scenario.peers, rate)
-    changes, totals = ChangeTimes(), _Totals()
-    for number, at in enumerate(np.sort(rng.random(drawn) * scenario.duration).tolist()):
-        _change(rng, rule, situation, journey, at, scenario.duration, changes, totals)
-        if progress is not None:
-            progress(Progress((number + 1) / drawn, f"{number + 1} of {drawn} changes"))
+    found: list[tuple[float, CrashTimes]] = []
+    crashes = int(np.isfinite(situation.crashed_at).sum())
+    changes, totals, interrupted = ChangeTimes(), _Totals(), ""
+    change_times = np.empty(0)
+    try:
+        for crash in _crashes(rng, scenario, config, situation, journey):
+            found.append(crash)
+            tell(Progress(0.0, f"{len(found)} crashes computed"))
+        change_times = rng.random(rng.poisson(rate * scenario.duration)) * scenario.duration
+        sample = np.sort(change_times[: _share(_CHANGES_WORK, scenario.peers, _CHANGES)])
+        for number, at in enumerate(sample.tolist(), start=1):
+            _change(rng, rule, situation, journey, at, scenario.duration, changes, totals)
+            tell(Progress(number / len(sample), f"{number} of {len(sample)} changes"))
+    except KeyboardInterrupt:
+        interrupted = f"stopped after {len(found):,} crashes and {totals.waves:,} changes"
+    made, drawn = len(change_times), totals.waves
+    fingerprint.update(repr(found).encode())
     fingerprint.update(changes.digest)
     convergence = changes.result()
-    detection = _detection(found, scenario.duration, situation.partitioned_at)
+    detection = _detection(found, scenario.duration, situation)
     eager, in_rounds = totals.means()
     sent = traffic(
         rule,
@@ -187,7 +208,7 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
     )
     wall = perf_counter() - began
     events = scenario.peers * (totals.waves + 2 * len(found))
-    return SimulationReport(
+    report = SimulationReport(
         scenario=scenario.name,
         summary=scenario.summary,
         model="fast",
@@ -209,15 +230,14 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
             suspicions_by_cut=0,
             deaths_by_cut=0,
         ),
-        healing=HealingTimes(
-            heals=0, equal_roots=Spread(), unhealed=isfinite(situation.partitioned_at)
-        ),
+        healing=healing_times(cut, scenario.duration, change_times),
+        recovery=recovery(cut, scenario.duration),
         lookups=None,
         traffic=sent,
         theory=theory(scenario, config, convergence, detection, sent),
         timeline=situation.happenings,
-        series=Series(),
-        converged=not isfinite(situation.partitioned_at)
+        series=pending_series(cut, scenario.duration, change_times),
+        converged=(cut is None or cut.recovered_at <= scenario.duration)
         and convergence.complete == convergence.changes
         and detection.detected == detection.crashes,
         digest=fingerprint.hexdigest(),
@@ -230,10 +250,16 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
         ),
         version=__version__,
         left_out=scenario.left_out,
-        cost_table="none",
+        cost_table=scenario.costs.name if scenario.costs and cut else "none",
         model_warning=fast_model_warning(scenario, config),
         theory_warning=theory_warning(scenario, config),
+        extrapolated=extrapolated(scenario, cut, has_crashes=crashes > 0),
+        not_modelled=list(_NOT_MODELLED),
+        interrupted=interrupted,
     )
+    if interrupted:
+        raise Interrupted(report)
+    return report
 
 
 def _share(work: int, peers: int, bounds: tuple[int, int]) -> int:
@@ -246,14 +272,10 @@ def _crashes(
     config: GossipConfig,
     situation: Situation,
     journey: LatencyModel,
-    progress: Watcher | None,
-) -> tuple[list[tuple[float, CrashTimes]], int]:
-    """Compute some crashes; return their times and detection, and the number of all crashes."""
-    found: list[tuple[float, CrashTimes]] = []
-    total = 0
+) -> Iterator[tuple[float, CrashTimes]]:
+    """Compute some crashes, and yield their times and detection."""
     for at in sorted({when for when in situation.crashed_at.tolist() if isfinite(when)}):
         victims = np.flatnonzero(situation.crashed_at == at)
-        total += len(victims)
         drawn = min(len(victims), _share(_CRASHES_WORK, 2 * scenario.peers, _CRASHES))
         last = at
         for victim in rng.choice(victims, drawn, replace=False).tolist():
@@ -261,13 +283,10 @@ def _crashes(
             living = situation.reached(at, victim)[ring]
             place = int(np.searchsorted(ring, victim))
             seen = detect(rng, config, journey.among(ring), place, living, crowd=len(victims))
-            found.append((at, seen))
+            yield at, seen
             if isfinite(seen.everybody):
                 last = max(last, at + seen.everybody)
-            if progress is not None:
-                progress(Progress(0.0, f"{len(found)} crashes computed"))
         situation.dropped_at[victims] = last
-    return found, total
 
 
 def _change(
@@ -284,7 +303,7 @@ def _change(
     if not len(running):
         return
     owner = int(rng.choice(running))
-    ring = situation.ring(at, owner)
+    ring = situation.ring(at, owner, for_change=True)
     reached = situation.reached(at, owner)[ring]
     origin = int(np.searchsorted(ring, owner))
     flushed = None
@@ -302,19 +321,17 @@ def _change(
     )
     totals.last = wave.times
     reached[origin] = False
-    changes.add(wave.times[reached], end - at, partitioned=at >= situation.partitioned_at)
+    times = wave.times[reached]
+    changes.add(times, end - at, situation.until_all(at, float(times.max(initial=0.0))))
     totals.eager += wave.eager
     totals.in_rounds += wave.in_rounds
     totals.waves += 1
 
 
 def _detection(
-    found: list[tuple[float, CrashTimes]], end: float, partitioned_at: float
+    found: list[tuple[float, CrashTimes]], end: float, situation: Situation
 ) -> Detection:
-    to_all = [
-        (seen.everybody if at + seen.everybody < partitioned_at else inf, end - at)
-        for at, seen in found
-    ]
+    to_all = [(situation.until_all(at, seen.everybody), end - at) for at, seen in found]
     first = [seen.first for at, seen in found if at + seen.first <= end]
     everybody = [seen.everybody for at, seen in found if at + seen.everybody <= end]
     return Detection(
@@ -359,15 +376,9 @@ def remark(
         f"{COMPARED}; where datagrams are lost, up to {LOSSY_COMPARED} were compared, and the last "
         f"peer lies within {LAST_WITHIN:.0%} (simulations/fast/comparison.md)"
     )
-    left_out = (
-        "lookups, false accusations, local health, streams' bytes and crashes' traffic are not "
-        "modelled"
-    )
-    parts = [reason, compared, left_out]
+    parts = [reason, compared, f"{listed(_NOT_MODELLED, whole=True)} are not modelled"]
     if len(scenario.zones) > 1:
         parts.append("gossip ignores zones here, so real changes are faster and cross less often")
-    if any(isinstance(event.action, CutAction) for event in scenario.events):
-        parts.append("the sides of a partition declare each other dead at the same moment")
     if any(
         isinstance(event.action, CrashAction) and not event.action.host for event in scenario.events
     ):

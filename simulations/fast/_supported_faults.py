@@ -1,13 +1,14 @@
-"""The situation that this model covers: crashes, and partitions that last until the end."""
+"""The situation that this model covers: crashes, and one partition."""
 
 from dataclasses import dataclass
-from math import inf, log10
+from math import inf
 from random import Random
 
 import numpy as np
 from numpy.typing import NDArray
 
 from gossamer.gossip import GossipConfig, SettingError
+from gossamer.simulations._shared import FAITHFUL_LIMIT
 from gossamer.simulations.report import Happening
 from gossamer.simulations.scenario import (
     CrashAction,
@@ -21,13 +22,41 @@ from gossamer.simulations.scenario import (
     resolve,
 )
 
+from ._partition import Accusations, accuse
+
 Mask = NDArray[np.bool_]
 Numbers = NDArray[np.int64]
 
-_INSTEAD = "use --model faithful"
-# The sides of a partition declare each other dead after this many probe intervals and one
-# suspicion.
-_UNTIL_SUSPECTED = 3
+# A partition of this many faithful peers takes about a minute.
+_AFFORDABLE_PEERS = 200
+
+
+class _NotCoveredError(Exception):
+    """Its message completes "the fast model does not cover"."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Cut:
+    """A partition; times are infinite for never."""
+
+    at: float
+    until: float
+    side: NDArray[np.int64]
+    """The side of each peer."""
+    by_zones: bool
+    """Whether no zone is split."""
+    accusations: Accusations
+    recovered_at: float = inf
+    """When all peers agree again; set once that is computed."""
+
+    def lasts_at(self, at: float) -> bool:
+        """Return whether the sides are separated."""
+        return self.at <= at < self.until
+
+    def delay(self, at: float, seconds: float) -> float:
+        """Return how long an update takes to all peers, if it takes `seconds` on its own side."""
+        is_held_up = at + seconds >= self.at and at < self.until
+        return max(seconds, self.recovered_at - at) if is_held_up else seconds
 
 
 @dataclass(slots=True)
@@ -42,11 +71,8 @@ class Situation:
     crashed_at: NDArray[np.float64]
     dropped_at: NDArray[np.float64]
     """When the others removed the peer from their rings."""
-    partitioned_at: float
-    side: NDArray[np.int64]
-    parted_at: float
-    """When the sides of a partition have removed each other from their rings."""
     happenings: list[Happening]
+    cut: Cut | None = None
 
     @property
     def peers(self) -> int:
@@ -57,24 +83,41 @@ class Situation:
         """Return which peers run."""
         return self.crashed_at > at
 
-    def ring(self, at: float, seen_from: int) -> Numbers:
-        """Return the places of the peers that a peer lists as alive."""
+    def ring(self, at: float, seen_from: int, *, for_change: bool = False) -> Numbers:
+        """Return the places of the peers to which a peer gossips."""
         listed = self.dropped_at > at
-        if at >= self.parted_at:
-            listed &= self.side == self.side[seen_from]
+        if (cut := self.cut) and cut.lasts_at(at):
+            # The gossip about a change stays in each zone.
+            stays_at_home = for_change and cut.by_zones
+            if stays_at_home or at >= cut.at + cut.accusations.last_death:
+                listed &= cut.side == cut.side[seen_from]
         return np.flatnonzero(listed)
 
     def reached(self, at: float, origin: int) -> Mask:
         """Return which peers run and are not cut off from `origin`."""
         there = self.running(at)
-        if at >= self.partitioned_at:
-            there &= self.side == self.side[origin]
+        if (cut := self.cut) and cut.lasts_at(at):
+            there &= cut.side == cut.side[origin]
         return there
+
+    def until_all(self, at: float, seconds: float) -> float:
+        """Return how long an update takes to all peers, and `seconds` to the reachable ones."""
+        return self.cut.delay(at, seconds) if self.cut else seconds
 
 
 def read_situation(scenario: Scenario, config: GossipConfig) -> Situation:
     """Return the mesh of a scenario; raises `ScenarioError` if the model does not cover it."""
-    _refuse(scenario, config)
+    try:
+        _refuse(scenario, config)
+        return _situation(scenario, config)
+    except _NotCoveredError as error:
+        instead = "use --model faithful"
+        if scenario.peers > FAITHFUL_LIMIT:
+            instead += f" with fewer peers, such as --peers {_AFFORDABLE_PEERS}"
+        raise ScenarioError(f"the fast model does not cover {error}: {instead}") from None
+
+
+def _situation(scenario: Scenario, config: GossipConfig) -> Situation:
     n = scenario.peers
     names = [zone.name for zone in scenario.zones]
     order = _sorted_numbers(n)
@@ -86,9 +129,6 @@ def read_situation(scenario: Scenario, config: GossipConfig) -> Situation:
         zones=zones,
         crashed_at=np.full(n, inf),
         dropped_at=np.full(n, inf),
-        partitioned_at=inf,
-        side=np.zeros(n, dtype=np.int64),
-        parted_at=inf,
         happenings=[],
     )
     place_of = np.empty(n, dtype=np.int64)
@@ -105,9 +145,11 @@ def read_situation(scenario: Scenario, config: GossipConfig) -> Situation:
                 _crash(situation, _places(chosen, place_of), at, config)
             case CutAction(groups=groups):
                 sides = resolve(groups, present, zone_of, rng, regions=members)
-                _partition(situation, [_places(side, place_of) for side in sides], at, len(present))
-                shortest = config.suspicion_multiplier * max(1.0, log10(n))
-                situation.parted_at = at + (_UNTIL_SUSPECTED + shortest) * config.probe_interval
+                places = [_places(side, place_of) for side in sides]
+                until = at + (inf if event.lasts is None else event.lasts)
+                _partition(
+                    situation, config, places, at, until if until < scenario.duration else inf
+                )
             case _:
                 raise AssertionError("refused before")
     return situation
@@ -115,44 +157,40 @@ def read_situation(scenario: Scenario, config: GossipConfig) -> Situation:
 
 def _refuse(scenario: Scenario, config: GossipConfig) -> None:
     if scenario.regions:
-        raise ScenarioError(f"the fast model does not cover regions: {_INSTEAD}")
+        raise _NotCoveredError("regions")
     if scenario.start != "settled":
-        raise ScenarioError(f"the fast model does not cover how a mesh starts: {_INSTEAD}")
+        raise _NotCoveredError("how a mesh starts")
     if scenario.network.bandwidth_mbit is not None:
-        raise ScenarioError(f"the fast model does not cover network.bandwidth_mbit: {_INSTEAD}")
+        raise _NotCoveredError("network.bandwidth_mbit")
     for setting in ("eager", "rounds"):
         if not getattr(config, setting):
-            raise ScenarioError(f"the fast model does not cover {setting} = false: {_INSTEAD}")
+            raise _NotCoveredError(f"{setting} = false")
     for key, given in (
         ("[[expect]]", scenario.expectations),
         ("[[service]]", scenario.services),
         ("hosts", scenario.hosts),
     ):
         if given:
-            raise ScenarioError(f"the fast model does not cover {key}: {_INSTEAD}")
+            raise _NotCoveredError(key)
     partitions = 0
     for event in scenario.events:
         name = event_name(event.action)
-        where = f"the fast model does not cover the event {name!r} at {event.at:g} s"
+        where = f"the event {name!r} at {event.at:g} s"
         match event.action:
             case CrashAction(lose_disk=True):
-                raise ScenarioError(f"{where}, which loses disks: {_INSTEAD}")
+                raise _NotCoveredError(f"{where}, which loses disks")
             case CrashAction() if event.lasts is None:
                 pass
             case CrashAction():
-                raise ScenarioError(f"{where}, after which peers come back: {_INSTEAD}")
+                raise _NotCoveredError(f"{where}, after which peers come back")
             case CutAction(one_way=True):
-                raise ScenarioError(f"{where}, which is one-way: {_INSTEAD}")
+                raise _NotCoveredError(f"{where}, which is one-way")
             case CutAction():
                 partitions += event.times
-                if event.lasts is not None and event.at + event.lasts < scenario.duration:
-                    raise ScenarioError(
-                        f"{where}, which heals before the end: {_INSTEAD}, or let it last"
-                    )
                 if partitions > 1:
-                    raise ScenarioError(f"{where}, as there are two: {_INSTEAD}")
+                    raise _NotCoveredError(f"{where}, as there are two")
             case _:
-                raise ScenarioError(f"{where}: {_INSTEAD}")
+                raise _NotCoveredError(where)
 
 
 def read_config(scenario: Scenario) -> GossipConfig:
@@ -182,17 +220,28 @@ def _crash(situation: Situation, victims: Numbers, at: float, config: GossipConf
     situation.happenings.append(Happening(at=at, what=f"{len(victims)} peers crashed"))
 
 
-def _partition(situation: Situation, sides: list[Numbers], at: float, running: int) -> None:
-    if sum(len(side) for side in sides) < running:
-        raise ScenarioError(
-            f"the fast model does not cover the event 'cut' at {at:g} s, which leaves peers on "
-            f"no side: add the group 'rest', or {_INSTEAD}"
+def _partition(
+    situation: Situation, config: GossipConfig, sides: list[Numbers], at: float, until: float
+) -> None:
+    sizes = [len(side) for side in sides]
+    if sum(sizes) < situation.running(at).sum():
+        raise _NotCoveredError(
+            f"the event 'cut' at {at:g} s, which lacks 'rest' and leaves peers on no side"
         )
+    side_of = np.zeros(situation.peers, dtype=np.int64)
     for number, side in enumerate(sides, start=1):
-        situation.side[side] = number
-    situation.partitioned_at = at
-    counts = " from ".join(str(len(side)) for side in sides)
-    situation.happenings.append(Happening(at=at, what=f"cut {counts} peers"))
+        side_of[side] = number
+    by_zones = False
+    if (zones := situation.zones) is not None:
+        zones_of_sides = [zone for side in sides for zone in np.unique(zones[side]).tolist()]
+        by_zones = len(zones_of_sides) == len(set(zones_of_sides))
+    accusations = accuse(config, sizes, until - at, by_zones=by_zones)
+    situation.cut = Cut(
+        at=at, until=until, side=side_of, by_zones=by_zones, accusations=accusations
+    )
+    what = f"cut {' from '.join(map(str, sizes))} peers"
+    ends = None if until == inf else until
+    situation.happenings.append(Happening(at=at, what=what, until=ends, ongoing=ends is None))
 
 
 def _places(names: list[str], place_of: Numbers) -> Numbers:

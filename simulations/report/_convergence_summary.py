@@ -17,7 +17,8 @@ def speed_findings(report: SimulationReport) -> list[tuple[str, str]]:
     """Return a label and a line for each measured time; a further line has an empty label."""
     subjects = {
         "convergence": _changes(report),
-        "detection": _crashes(report),
+        "detection": [*_crashes(report), _partition_detection(report)],
+        "pending": [_pending(report)],
         "joins": [_starts(report)],
         "recovery": _recovery(report),
     }
@@ -60,6 +61,23 @@ def _crashes(report: SimulationReport) -> list[str]:
             f"{times.censored:,} of {times.count:,} not known to all before a restart or the end"
         )
     return lines
+
+
+def _partition_detection(report: SimulationReport) -> str:
+    first, last = report.healing.first_death, report.healing.last_death
+    if first is None or last is None:
+        return ""
+    if first.censored:
+        return f"no peer was declared dead in the {duration(first.seconds)} of the partition"
+    everybody = "not all while it lasted" if last.censored else f"all after {bounded(last)}"
+    return (
+        f"the first peer behind the partition was declared dead after {bounded(first)}; {everybody}"
+    )
+
+
+def _pending(report: SimulationReport) -> str:
+    count = report.healing.pending_changes
+    return "" if count is None else f"{many(count, 'change')} waited for the partition to heal"
 
 
 def _all_and_reachable(

@@ -66,10 +66,14 @@ def draw_overview(report: SimulationReport) -> Figure | None:
     series = report.series
     if not series.seconds:
         return None
-    panels = [
-        count_panel(report, series.roots, "Different digests among running peers", CURVE, GREEN),
-        wrong_panel(report, "Wrong lookups (peer, instance)", CURVE),
-    ]
+    if report.model == "fast":
+        panels = [count_panel(report, series.pending, "Pending changes", CURVE, GREEN)]
+    else:
+        digests = "Different digests among running peers"
+        panels = [
+            count_panel(report, series.roots, digests, CURVE, GREEN),
+            wrong_panel(report, "Wrong lookups (peer, instance)", CURVE),
+        ]
     said = outcome(report)
     return _over_time(report, f"{report.scenario}: {said[:1].lower()}{said[1:]}", panels)
 
@@ -85,7 +89,7 @@ def draw_members(report: SimulationReport) -> Figure | None:
 def draw_traffic(report: SimulationReport) -> Figure | None:
     """Draw datagrams, their bytes, and bytes of streams, per peer and second."""
     series = report.series
-    if not series.seconds:
+    if not series.datagrams:
         return None
     panels = [
         rate_panel(report, series.datagrams, "Datagrams per peer and second", CURVE),

@@ -175,6 +175,11 @@ class HealingTimes:
     """Like `equal_roots`, but including waits that the next partition or the end cut short."""
     unhealed: bool = False
     """Whether a partition lasted until the end."""
+    first_death: Duration | None = None
+    last_death: Duration | None = None
+    """From the cut until a peer, and until all peers, listed the other side as dead."""
+    pending_changes: int | None = None
+    """The changes that were made during the cut. Only the fast model has these three."""
 
     def all_times(self) -> Durations:
         """Return `times`, or the closest that an older report has."""
@@ -639,6 +644,12 @@ class SimulationReport:
     assumptions: list[str] = field(default_factory=list)
     """The client that the callers stand for, and the facts that the scenario does not give."""
     rare_callers: list[RareCallers] = field(default_factory=list)
+    extrapolated: list[str] = field(default_factory=list)
+    """The figures of the fast model that were not compared with the real code in such a mesh."""
+    not_modelled: list[str] = field(default_factory=list)
+    """What the fast model has no figures for, even if a field is 0."""
+    interrupted: str = ""
+    """How far the run had come when Ctrl-C ended it."""
 
     def __repr__(self) -> str:
         from ._verdict import verdict  # it imports this module

@@ -48,6 +48,11 @@ def _offending_rows(report: SimulationReport) -> list[Reach]:
 
 
 def _judge(report: SimulationReport) -> tuple[str, str]:
+    if report.interrupted:
+        return (
+            "WARNING",
+            f"{report.interrupted}; the figures cover only that, and no limit was checked",
+        )
     mesh = "the mesh converged" if report.converged else "the mesh did not converge"
     if unmet := unmet_finding(report):
         return "FAILED", f"{unmet}; {mesh}"

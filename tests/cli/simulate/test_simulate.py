@@ -256,6 +256,37 @@ def test_an_interrupt_ends_with_130(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("model", ["faithful", pytest.param("fast", marks=pytest.mark.extras)])
+def test_an_interrupt_prints_what_was_measured(model, monkeypatch: pytest.MonkeyPatch) -> None:
+    def interrupt_halfway(_bar, progress) -> None:
+        if progress.share >= 0.5:
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr("gossamer.simulations.faithful._run._PROGRESS_INTERVAL", 0)
+    monkeypatch.setattr("gossamer.cli.common.progress.ProgressBar.show", interrupt_halfway)
+    ended = gossamer("simulate", "partition", "--peers", "4", "--model", model)
+    assert ended.code == 130
+    assert "WARNING: stopped " in ended.out
+    assert "convergence " in ended.out
+
+
+@pytest.mark.extras
+@pytest.mark.parametrize(
+    ("scenario", "cheaper"), [("partition", "--model fast"), ("flapping-link", "Fewer peers")]
+)
+def test_a_long_run_says_so_first(scenario, cheaper, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The fast model is suggested only for what it covers."""
+
+    def interrupted(*_: object, **__: object) -> None:
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("gossamer.simulations.simulate", interrupted)
+    warning = gossamer("simulate", scenario, "--peers", "1000").err
+    assert "of CPU time, and 2.1 GiB" in warning
+    assert cheaper in warning
+
+
+@pytest.mark.long
 def test_an_interrupt_of_further_runs_keeps_the_report(monkeypatch: pytest.MonkeyPatch) -> None:
     """The scenario itself has run, so you get its report and its exit code."""
 

@@ -358,7 +358,6 @@ def test_a_partition_leaves_each_side_to_itself() -> None:
         (at(2.0, HealAction()), "'heal'"),
         (at(2.0, CrashAction(who=("1",)), 5.0), "'crash'"),
         (at(2.0, CutAction(groups=(("p0",), ("rest",)), one_way=True)), "'cut'.*one-way"),
-        (at(2.0, CutAction(groups=(("p0",), ("rest",))), 5.0), "'cut'.*heals"),
         (at(2.0, CutAction(groups=(("p0",), ("p1",)))), "'cut'.*no side"),
         (at(1.0, CutAction(groups=(("p0",), ("rest",)))) * 2, "'cut'.*two"),
     ],

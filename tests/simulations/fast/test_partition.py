@@ -1,0 +1,56 @@
+"""Partitions in the fast model; comparison.md has the large meshes."""
+
+import pytest
+
+pytest.importorskip("numpy")
+
+from gossamer.simulations import ScenarioError, load_scenario, simulate
+from gossamer.simulations.fast.compare_partition import partition_scenario, partition_times
+
+pytestmark = [pytest.mark.extras, pytest.mark.long]
+
+
+def run(peers, **changes):
+    return simulate(load_scenario("partition", {"peers": peers, **changes}), model="fast")
+
+
+def test_it_agrees_with_the_real_code():
+    real, modelled = (
+        partition_times(simulate(partition_scenario(32, 1), model=model))
+        for model in ("faithful", "fast")
+    )
+    assert modelled[:2] == pytest.approx(real[:2], rel=0.25)
+    assert modelled[2] == pytest.approx(real[2], abs=0.2)
+
+
+def test_a_large_mesh_heals_and_says_what_is_extrapolated():
+    report = run(10_000)
+
+    assert report.converged
+    assert 0.3 < report.recovery.times.max.seconds < 10
+    assert not report.healing.first_death.censored
+    assert max(report.series.pending) == report.healing.pending_changes > 0
+    assert report.series.pending[-1] == 0
+    assert report.convergence.to_all.max.seconds > 10 > report.convergence.to_reachable.max.seconds
+    assert any("recovery" in figure for figure in report.extrapolated)
+    assert "calls" in report.not_modelled
+
+
+@pytest.mark.parametrize("changes", [{"cut_for": 1000}, {"duration": 30.1}, {"loss": 1}])
+def test_a_recovery_that_the_run_does_not_see_is_unknown(changes):
+    report = run(200, **changes)
+
+    assert not report.converged
+    assert report.recovery.ongoing or report.recovery.times.max.censored
+    assert report.healing.equal_roots.count == 0
+
+
+@pytest.mark.parametrize("peers", [2, 3, 9])
+@pytest.mark.parametrize("cut_for", [0.1, 4, 20])
+def test_tiny_meshes_and_short_cuts_heal_too(peers, cut_for):
+    assert run(peers, cut_for=cut_for).converged
+
+
+def test_a_large_mesh_is_not_sent_to_the_faithful_model_at_its_size():
+    with pytest.raises(ScenarioError, match="--model faithful with fewer peers"):
+        simulate(load_scenario("flapping-link", {"peers": 10_000}))

@@ -52,6 +52,7 @@ nav:
           - Monitoring: guides/run/metrics.md
           - Rehearse faults: guides/run/simulate.md
           - Replay and raw events: guides/run/replay.md
+          - Sweeps for research: guides/run/sweeps.md
       - Embed:
           - Embed a peer in Python: guides/embed/python.md
           - Web servers: guides/embed/servers.md

@@ -35,8 +35,8 @@ _PEER_BYTES: Final = 450e3
 _ITEM_BYTES: Final = 300
 _MEMBER_FAULT_BYTES: Final = 1500
 # The fast model, for each peer.
-_FAST_SECONDS: Final = 1e-4
-_FAST_BYTES: Final = 1000
+_FAST_SECONDS: Final = 1.5e-4
+_FAST_BYTES: Final = 600
 
 _LONG_SECONDS: Final = 60.0
 _LARGE_BYTES: Final = 2**30

@@ -89,7 +89,7 @@ def test_programs_and_settings_in_the_pages_can_be_read(page: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("page", ["first-rehearsal.md", "scenarios.md"])
+@pytest.mark.parametrize("page", ["first-rehearsal.md", "scenarios.md", "simulate.md"])
 def test_scenarios_in_the_pages_print_the_output_that_follows(
     page: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -108,7 +108,7 @@ def test_scenarios_in_the_pages_print_the_output_that_follows(
         assert not ran.err
         printed[len(shown) - 1 :] = ["…"]
     # Bars, small figures and the failures that advice leaves move with each change of the protocol.
-    noise = re.compile(r"[·▁-█]|(?<!for )\b\d[\d.,]*( m?s\b)?|(?<= in dublin: ).*")
+    noise = re.compile(r"[·▁-█]|(?<!for )\b\d[\d.,]*( m?s\b)?|(?<= in dublin: ).*|(?<= on p0: ).*")
     assert [noise.sub("", line) for line in printed] == [noise.sub("", line) for line in shown]
     assert ran.code == (1 if ran.err else 0)
 

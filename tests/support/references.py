@@ -48,6 +48,7 @@ _GUIDES: Final = {
     "run/keys.md": ["keygen", "keys"],
     "run/broadcasts.md": ["broadcast", "query"],
     "run/operations.md#back-up": ["snapshot"],
+    "run/sweeps.md": ["simulate sweep"],
     "run/simulate.md": ["simulate from-mesh", "simulate find-outages", "bench cost"],
     "integrate/traffic.md": ["traffic"],
     "integrate/gateways.md": ["render"],

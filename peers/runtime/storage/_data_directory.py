@@ -83,7 +83,6 @@ class DataDirectory(StoredIdentity):
         self.epoch = self._read()
         # Empty if no mesh has admitted the peer yet; None if an earlier release has written it.
         self._earlier_address = self._state.get("address") if self.mesh else ""
-        self._state.setdefault("address", self._earlier_address)
         self.was_here = bool(self.epoch) and not self.is_of_another
         self.signed = _read_sign(lock)
         self.is_restored = (directory / RESTORED).exists()
@@ -210,6 +209,8 @@ class DataDirectory(StoredIdentity):
         if type(state.get("version")) is not int:
             state["version"] = _VERSION
         state["mesh"] = [format_mesh_id(each) for each in self.mesh] or None
+        if self.mesh:  # a refused peer may know its mesh too
+            state.setdefault("address", self._earlier_address)
         state["join"] = self.seeds
         state["parted"] = _show_parted(self.parted)
         state["cluster"] = self._cluster or state.get("cluster")

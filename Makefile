@@ -28,6 +28,7 @@ make pictures  take the dashboard screenshots (ALL=FOLDER: every view)
 
 More tests:
   release-check  all that CI leaves out: slow cases, third-party clients, versions (as root)
+  behavior     the tests of earlier releases' public behavior, against this code
   long         only the tests of test-all on a virtual clock
   real         only the tests of test-all with real processes or sockets
   lowest       some tests with the lowest supported dependency versions
@@ -109,7 +110,11 @@ TIMED = $(if $(DURATIONS),--durations-file=$(DURATIONS)/$@.csv)
 
 # It continues after a failure, so that one run shows all of them.
 release-check:
-	@env -u CI $(MAKE) --no-print-directory --keep-going outside-ci interop-all lowest newest docs
+	@env -u CI $(MAKE) --no-print-directory --keep-going behavior outside-ci interop-all lowest newest docs
+
+.PHONY: behavior
+behavior: $(VENV)/.installed-test-all
+	$(BIN)/python -m tests.promises.behavior $(WAITING)
 
 .PHONY: outside-ci
 outside-ci: $(VENV)/.installed-test-all

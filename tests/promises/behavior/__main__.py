@@ -1,0 +1,69 @@
+"""Runs the tests of earlier releases' public behavior against this code.
+
+Names and fields can all stay while a program breaks. So each release's own tests, manual and
+examples are unpacked from the git history, with today's source in place of the release's.
+`releases.toml` selects the tests, and lists those that must fail; `earlier_tests.py` applies it.
+"""
+
+import argparse
+import io
+import os
+import shutil
+import subprocess
+import sys
+import tarfile
+import tomllib
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[2]
+SOURCE = ("src", "gossip", "peers", "cli", "simulations")
+
+
+def prepare(release, tree):
+    """Make a checkout of a release, with today's source."""
+    shutil.rmtree(tree, ignore_errors=True)
+    command = ["git", "-C", ROOT, "archive", release, ".", *(f":!{name}" for name in SOURCE)]
+    archive = subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout
+    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
+        files.extraction_filter = getattr(tarfile, "data_filter", None)
+        files.extractall(tree)
+    for name in SOURCE:
+        shutil.copytree(ROOT / name, tree / name, symlinks=True)
+
+
+def run(release, paths, options):
+    """Return whether the tests of a release pass; `paths` are in its tree."""
+    tree = ROOT / "build" / "behavior" / release
+    prepare(release, tree)
+    environment = {
+        **os.environ,
+        "CI": "true",  # the same examples in each run, and no campaigns
+        "PYTHONPATH": os.pathsep.join([str(tree / "src"), str(HERE)]),
+    }
+    command = [sys.executable, "-m", "pytest", "-p", "earlier_tests", f"--release={release}"]
+    command += ["--continue-on-collection-errors", *options]
+    for path in paths:
+        command += sorted(tree.glob(path)) if "*" in path else [path]
+    sys.stderr.write(f"The tests of {release}, in {tree}:\n")
+    return subprocess.run(command, cwd=tree, env=environment, check=False).returncode == 0
+
+
+def main():
+    releases = tomllib.loads((HERE / "releases.toml").read_text())
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.promises.behavior",
+        description=__doc__,
+        epilog="Other options go to pytest.",
+        allow_abbrev=False,
+    )
+    parser.add_argument("--release", choices=releases, help="only this release")
+    parser.add_argument("--only", nargs="+", metavar="PATH", help="only these tests of its tree")
+    given, options = parser.parse_known_args()
+    chosen = [given.release] if given.release else releases
+    results = [run(name, given.only or releases[name]["tests"], options) for name in chosen]
+    return 0 if all(results) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

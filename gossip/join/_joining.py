@@ -293,14 +293,14 @@ class JoinRefusal(Component):
 
     def _refused(self, address: Address, why: EpochRefused | Denied, now: float) -> None:
         match why:
+            case EpochRefused() if self._is_fellow_member(address, now):
+                pass  # that peer has restarted with its clock behind
             case EpochRefused(time) if time is not None:
                 if self._clock.wall(now) < time + _CLOSE_MS:
                     # The clock was ahead when this peer started, or when it
                     # wrote its epoch to disk.
                     self._local_member.lower_epoch(now)
                     return
-                if self._is_fellow_member(address):
-                    return  # that peer has restarted with its clock behind
                 self._refused_by = address
                 before, self._ahead = self._ahead, (self._me.epoch - time) / 1000
                 if before is None:
@@ -312,10 +312,12 @@ class JoinRefusal(Component):
             case _:
                 pass
 
-    def _is_fellow_member(self, address: Address | None) -> bool:
-        """Whether this peer has joined a mesh that shares its clock and knows an address."""
-        has_mesh_time = self._joining.exchanged and abs(self._clock.offset) * 1000 < _CLOSE_MS
-        return has_mesh_time and any(row.address == address for row in self._table)
+    def _is_fellow_member(self, address: Address | None, now: float) -> bool:
+        """Whether this peer has joined a mesh that accepts its epoch and has a member at a host."""
+        is_admitted = self._joining.exchanged and self._me.epoch < self._clock.time(now) + _CLOSE_MS
+        if address is None or not is_admitted:
+            return False
+        return any(row.address[0] == address[0] for row in self._table)  # a caller has any port
 
     def _joined(self, _now: float) -> None:
         self._ahead = None
@@ -341,7 +343,7 @@ class JoinRefusal(Component):
 
     def _ended(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         """Take the name back after a member has admitted this peer."""
-        if self._ahead is not None and self._is_fellow_member(self._refused_by):
+        if self._ahead is not None and self._is_fellow_member(self._refused_by, now):
             self._ahead = None  # the peer that refused has joined this one's mesh
             self._events.append(ConditionChanged())
         if not self._me.aside:

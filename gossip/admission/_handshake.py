@@ -66,7 +66,9 @@ class Handshake(Component):
             return
         clock = self._clock
         was_alone, before = clock.is_alone, clock.time(now)
-        clock.expect(self._table.living)
+        # Before it has the member list, one wrong clock and its own would seem to be a majority.
+        knows_members = not newcomer and self._table.living > 1
+        clock.expect(self._table.living if knows_members else None)
         # A peer that has lost all members joins anew, but must not take the time of a paused one.
         if newcomer and not clock.has_jumped(name, greeting.clock, now):
             clock.adopt(name, greeting.clock, greeting.time, now)

@@ -178,9 +178,9 @@ class MeshClock:
         clock = self._clocks.get(name)
         return None if clock is None else (clock - self._mesh) / 1000
 
-    def expect(self, members: int) -> None:
-        """Set the number of live members, this peer included; call it before `record`."""
-        self._members = min(members, _AWAITED_LIMIT)
+    def expect(self, members: int | None) -> None:
+        """Set the number of live members with this peer, None if unknown, before `record`."""
+        self._members = min(members or _AWAITED_LIMIT, _AWAITED_LIMIT)
 
     def note_accusation(self, now: float) -> None:
         """Note that others found this peer silent: its machine may have been paused."""

@@ -8,7 +8,8 @@ CONDA := micromamba create --yes --quiet --override-channels --channel conda-for
 TOOLS := javac mvn node npm prometheus dig dnsmasq unbound haproxy podman runc busybox chromium \
 	redis-server
 PACKAGES := default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsmasq-base unbound \
-	haproxy podman runc netavark iptables catatonit busybox-static chromium redis-server
+	haproxy podman runc netavark iptables catatonit busybox-static chromium redis-server \
+	lua5.1 lua-socket lua-cjson
 
 .PHONY: usual all tools helm javascript
 
@@ -17,7 +18,7 @@ usual: helm $(addprefix $(BUILD)/,.java .clients kubernetes docker consul-client
 
 all: usual $(BUILD)/coredns $(BUILD)/web-servers
 all: $(addprefix $(BUILD)/,nacos-python-2.0.11 nacos-go nacos-rust .dubbo)
-all: $(addprefix $(BUILD)/,consul-routes consul-template)
+all: $(addprefix $(BUILD)/,consul-routes consul-template nomad .micronaut)
 
 tools:
 	@missing=; for tool in $(TOOLS); do \
@@ -48,6 +49,11 @@ $(BUILD)/nacos-python-%: | tools
 $(BUILD)/.dubbo: $(shell find dubbo -type f) | $(BUILD)/.java
 	@echo "Building a service with Dubbo ..."
 	@mvn --batch-mode --quiet -Dstyle.color=never --file dubbo package
+	@touch $@
+
+$(BUILD)/.micronaut: $(shell find micronaut -type f) | $(BUILD)/.dubbo
+	@echo "Building a service with Micronaut ..."
+	@mvn --batch-mode --quiet -Dstyle.color=never --file micronaut compile
 	@touch $@
 
 $(BUILD)/nacos-go: $(wildcard nacos-go/*) | $(BUILD)/consul
@@ -103,6 +109,11 @@ $(BUILD)/consul: | tools
 	@if command -v micromamba >/dev/null 2>&1; then echo "Installing Consul, Traefik and Go ..."; \
 		$(CONDA) --prefix "$(abspath $@)" consul traefik go-nocgo >/dev/null || { rm -rf $@; exit 1; }; \
 	else echo "There is no micromamba, so nothing is tried with Consul."; fi
+
+$(BUILD)/nomad:
+	@if command -v micromamba >/dev/null 2>&1; then echo "Installing Nomad ..."; \
+		$(CONDA) --prefix "$(abspath $@)" nomad >/dev/null || { rm -rf $@; exit 1; }; \
+	else echo "There is no micromamba, so nothing is tried with Nomad."; fi
 
 $(BUILD)/consul-client: $(wildcard go/*) | $(BUILD)/consul
 	@if test -d $(BUILD)/consul; then echo "Building a client of Consul in Go ..."; \

@@ -27,6 +27,8 @@ class HttpService:
         self.asked: list[str] = []
         """The methods of the requests, in order."""
         self.status = 200
+        self.body: bytes | None = None
+        """What it sends in place of the copy."""
         self.delay = 0.0
         """The seconds until it answers."""
         self.breaks = False
@@ -93,7 +95,7 @@ class _Handler(BaseHTTPRequestHandler):
             "body": body.decode(),
         }
         said |= {name: self.headers[name] for name in _ECHOED if name in self.headers}
-        answer = json.dumps(said).encode()
+        answer = self.service.body or json.dumps(said).encode()
         path, _, query = self.path.partition("?")
         self.send_response(307 if path == "/go" else self.service.status)
         if path == "/go":

@@ -16,27 +16,12 @@ from real.processes import RunningPeer
 from vendors.eureka_programs import ROOT, Program
 
 
-class Prometheus(Program):
-    """A server with the settings of `deploy/`, but with intervals of one second."""
+class PrometheusServer(Program):
+    """A server that scrapes and evaluates its rules every second."""
 
-    def __init__(self, directory: Path, peers: list[RunningPeer], host: Host | None = None) -> None:
-        """With `host`, it runs there, in a network lab."""
+    def __init__(self, directory: Path, config: dict[str, Any], host: Host | None = None) -> None:
         self._host = host
-        first = f"http://{peers[0].http}"
-        given = ROOT / "deploy" / "prometheus"
-        config = yaml.safe_load((given / "prometheus.yml").read_text())
         config["global"] = {"scrape_interval": "1s", "evaluation_interval": "1s"}
-        mesh, services = config["scrape_configs"]
-        mesh["static_configs"] = [{"targets": [each.http for each in peers]}]
-        [discovery] = services["http_sd_configs"]
-        discovery["url"] = discovery["url"].replace("http://127.0.0.1:8761", first)
-        discovery["refresh_interval"] = "1s"
-        eureka = {"server": f"{first}/eureka", "refresh_interval": "1s"}
-        config["scrape_configs"].append({"job_name": "eureka", "eureka_sd_configs": [eureka]})
-        rules = yaml.safe_load((given / "gossamer.rules.yml").read_text())
-        for rule in rules["groups"][0]["rules"]:
-            rule["for"] = "0s"
-        (directory / "gossamer.rules.yml").write_text(yaml.safe_dump(rules))
         (directory / "prometheus.yml").write_text(yaml.safe_dump(config))
         self._url = f"http://127.0.0.1:{free_port()}"
         super().__init__(
@@ -91,3 +76,25 @@ class Prometheus(Program):
             for each in self.ask("alerts").get("alerts", ())
             if each["state"] == "firing"
         }
+
+
+class Prometheus(PrometheusServer):
+    """A server with the settings of `deploy/`, and alerts that fire at once."""
+
+    def __init__(self, directory: Path, peers: list[RunningPeer], host: Host | None = None) -> None:
+        """With `host`, it runs there, in a network lab."""
+        first = f"http://{peers[0].http}"
+        given = ROOT / "deploy" / "prometheus"
+        config = yaml.safe_load((given / "prometheus.yml").read_text())
+        mesh, services = config["scrape_configs"]
+        mesh["static_configs"] = [{"targets": [each.http for each in peers]}]
+        [discovery] = services["http_sd_configs"]
+        discovery["url"] = discovery["url"].replace("http://127.0.0.1:8761", first)
+        discovery["refresh_interval"] = "1s"
+        eureka = {"server": f"{first}/eureka", "refresh_interval": "1s"}
+        config["scrape_configs"].append({"job_name": "eureka", "eureka_sd_configs": [eureka]})
+        rules = yaml.safe_load((given / "gossamer.rules.yml").read_text())
+        for rule in rules["groups"][0]["rules"]:
+            rule["for"] = "0s"
+        (directory / "gossamer.rules.yml").write_text(yaml.safe_dump(rules))
+        super().__init__(directory, config, host)

@@ -4,7 +4,7 @@ A peer survives its own bugs: it sets the record aside, restarts the component, 
 500. A test that only compares results would pass, or hang in a loop that catches the error.
 
 Campaigns run each seed in `strictly`. As a plugin of pytest, this module does the same for each
-test that has a parameter `seed`, takes its seeds from `trial_seeds`, or uses Hypothesis.
+test that has a parameter `seed`, loops over seeds, makes a `Random`, or uses Hypothesis.
 """
 
 import logging
@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from unittest.mock import patch
 
 import pytest
-from virtual.seeds import SOAK, trial_seeds
+from virtual.seeds import SOAK
 
 from gossamer.gossip import Quarantine
 
@@ -24,6 +24,8 @@ MAX_CPU_TIME = 60.0
 # For a test, which may run many seeds, and for the campaigns that simulate weeks.
 MAX_TEST_CPU_TIME = 180.0
 MAX_SOAK_CPU_TIME = 4 * 3600.0
+
+_SOURCES_OF_CASES = frozenset({"Random", "SEED", "SEEDS", "trial_seeds"})
 
 
 class NotContained(AssertionError):
@@ -110,9 +112,15 @@ def strictly(cpu_time: float = MAX_CPU_TIME) -> Iterator[None]:
 
 def _is_generated(item: pytest.Item) -> bool:
     function = getattr(item, "function", None)
-    names = function.__code__.co_names if hasattr(function, "__code__") else ()
-    has_seeds = "seed" in getattr(item, "fixturenames", ()) or trial_seeds.__name__ in names
-    return has_seeds or getattr(function, "is_hypothesis_test", False)
+    if getattr(function, "is_hypothesis_test", False):
+        return True
+    if hasattr(item, "callspec") and "seed" in item.callspec.params:
+        return True
+    code = getattr(function, "__code__", None)
+    if code is None:
+        return False
+    loops_over_seeds = "seed" in code.co_varnames and "range" in code.co_names
+    return loops_over_seeds or not _SOURCES_OF_CASES.isdisjoint(code.co_names)
 
 
 @pytest.hookimpl(wrapper=True)

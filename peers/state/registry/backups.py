@@ -136,14 +136,14 @@ def _recency(record: Record) -> tuple[int, int, int]:
     return record.stamp, record.override_stamp, max(record.held_since, record.updated_ms)
 
 
-def _combine(one: Record, other: Record) -> Record:
-    """Return the later registration, with the later override and report; `one` wins ties."""
-    record, earlier = (other, one) if other.stamp > one.stamp else (one, other)
-    overridden, superseded = sorted((one, other), key=_decision_rank, reverse=True)
-    stamp = overridden.override_stamp
-    if superseded.override_stamp > stamp:
-        stamp = _decision_rank(overridden)[0]  # lookups compare only these stamps
-    record = with_override(record, Decision(stamp, overridden.override))
+def _combine(live: Record, stored: Record) -> Record:
+    """Return the later registration, with the later override and report; `live` wins ties."""
+    record, earlier = (stored, live) if stored.stamp > live.stamp else (live, stored)
+    decided = max(live, stored, key=_decision_rank)
+    stamp = decided.override_stamp
+    if stamp < live.override_stamp:
+        stamp = _decision_rank(stored)[0]  # lookups compare only these stamps
+    record = with_override(record, Decision(stamp, decided.override))
     # The results of checks are not taken over: the present owner runs them.
     has_report = earlier.place == record.place and not earlier.checks
     if has_report and earlier.report_stamp > record.report_stamp:

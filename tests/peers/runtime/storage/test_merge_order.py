@@ -105,3 +105,22 @@ async def test_any_order_gives_the_latest_state(autojump_clock, monkeypatch, tmp
             for file in order:
                 assert not {*merge(rng.choice(peers), file).values()} & {*VISIBLE_CHANGES}
             assert content(peers[0]) == latest
+
+
+@pytest.mark.parametrize("order", [("old", "new"), ("new", "old")])
+async def test_an_override_ends_with_its_instance(autojump_clock, tmp_path, order):
+    """The two meshes know nothing of each other, so no deregistration voids the override."""
+    async with open_town() as town:
+        for number, name in enumerate(("old", "new"), 1):
+            peer = await town.start(number, join=(), data_dir=tmp_path / f"{name}.data")
+            peer.register("db", id="a", port=number, permanent=True)
+            if name == "old":
+                peer.set_status("db", "a", "OUT_OF_SERVICE")
+            await save(peer, tmp_path / name)
+        assert merge(peer, tmp_path / "old") == {"db/a": "superseded"}
+        peers = {name: await town.start(n, join=["10.0.0.11"]) for n, name in enumerate(order, 11)}
+        await until(lambda: not any(peer.info().reasons for peer in peers.values()), 30)
+        for name, peer in peers.items():
+            merge(peer, tmp_path / name, force=True)
+            await trio.sleep(15)
+        assert [[db.port for db in peer.lookup("db")] for peer in peers.values()] == [[2], [2]]

@@ -6,10 +6,9 @@ from typing import TYPE_CHECKING, Any, TypeVar, Unpack, cast
 from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 
-from .django_project import end_search, find_peers
+from .django_project import ProjectPeer, end_search
 from .handles import Attached
 from .options import read_options
-from .server_peer import ServerPeer
 from .serving import ServedApplication
 
 if TYPE_CHECKING:
@@ -17,7 +16,7 @@ if TYPE_CHECKING:
 
 A = TypeVar("A", bound=Callable[..., Any])
 
-_handle = ServerPeer(find_peers)
+_handle = ProjectPeer(None)
 peer = cast("ThreadedPeer", _handle)
 """The peer of `register`; modules may import it and make clients with it before that call.
 

@@ -17,7 +17,7 @@ from typing import Any
 
 from gossamer.peers.model import Unavailable
 
-from .server_peer import ProcessPeers
+from .server_peer import ProcessPeers, ServerPeer
 
 _is_searching = ContextVar("is_searching", default=False)
 _lock = threading.RLock()
@@ -31,12 +31,21 @@ class _Found(BaseException):
 
 
 def end_search(peers: ProcessPeers) -> None:
-    """Hand the peers to `find_peers`, if that is the caller's importer; it then does not return."""
+    """If the handle is importing the caller's module, end that import, and give it the peers."""
     if _is_searching.get():
         raise _Found(peers)
 
 
-def find_peers() -> ProcessPeers:
+class ProjectPeer(ServerPeer):
+    """The handle of the project's `register`, whether or not this process has called that."""
+
+    def _find_peers(self) -> ProcessPeers:
+        with _lock:
+            self._peers = self._peers or _search()
+            return self._peers
+
+
+def _search() -> ProcessPeers:
     """Return the peers of the project's `register`; raises `Unavailable` that says why not."""
     if "django.apps" not in sys.modules or _is_searching.get():
         raise _no_peer("it is used before register in wsgi.py or asgi.py: use it later")
@@ -46,7 +55,7 @@ def find_peers() -> ProcessPeers:
     if not apps.ready:
         raise _no_peer("Django has not finished its setup: use the handle in a view or a task")
     modules = list(dict.fromkeys(_entry_modules(settings)))
-    with _lock, _searching(settings):
+    with _searching(settings):
         for module in modules:
             try:
                 import_module(module)

@@ -130,16 +130,15 @@ class ProcessPeers:
 class ServerPeer:
     """The peer of whichever process uses it; it has all attributes of that peer."""
 
-    def __init__(self, peers: ProcessPeers | Callable[[], ProcessPeers]) -> None:
-        """A function finds the helper at the first use, unless that has set `_peers` by then."""
-        self._peers = peers if isinstance(peers, ProcessPeers) else None
-        self._find_peers = (lambda: peers) if isinstance(peers, ProcessPeers) else peers
+    def __init__(self, peers: ProcessPeers | None) -> None:
+        self._peers = peers
 
     def _current(self) -> Any:
-        if self._peers is None:
-            peers = self._find_peers()
-            self._peers = self._peers or peers  # another thread may have been faster
-        return self._peers.current()
+        return (self._peers or self._find_peers()).current()
+
+    def _find_peers(self) -> ProcessPeers:
+        """Set and return `_peers`, in a handle that exists before its helper."""
+        raise NotImplementedError
 
     def __getattr__(self, name: str) -> Any:
         # Tools such as `inspect` and pytest ask for special names, which must start no peer.

@@ -2,6 +2,7 @@
 
 import time
 from contextlib import contextmanager
+from urllib.request import urlopen
 
 import httpx
 import pytest
@@ -39,10 +40,12 @@ live = lifespan(config, "orders", port=port)
 app = Litestar([index], lifespan=[live])
 """
 _FLASK = """
+import os
 from flask import Flask
 from gossamer.contrib.flask import register
 app = Flask(__name__)
-register(app, config, "orders", port=port, linger=20)
+register(app, config, "orders", port=port, linger=60)
+app.get("/")(lambda: str(os.getpid()))
 """
 _RUN = """
 if __name__ == "__main__":
@@ -121,9 +124,16 @@ def test_the_router_of_uwsgi_gets_a_warning_and_its_port_closes_at_once(tmp_path
     """During `linger`, the port would accept calls that nobody serves."""
     command = f"{_UWSGI} --http 127.0.0.1:PORT --processes 2"
     with serving(tmp_path, _FLASK, command) as (peer, server, log):
-        peer.wait_for("orders", timeout=60)
-        eventually(lambda: "use --http-socket" in log(), 60)
+        (instance,) = peer.wait_for("orders", timeout=60)
+        workers = set()
+
+        def have_both_started():
+            with urlopen(instance.url(path="/"), timeout=60) as response:
+                workers.add(response.read())
+            return len(workers) == 2
+
+        eventually(have_both_started, 60)
         server.terminate()
-        server.wait(15)
+        server.wait(40)
         assert log().count("use --http-socket") == 1
         eventually(lambda: not peer.lookup("orders"), 10)

@@ -25,7 +25,7 @@ from .handles import GivenPeer, await_registry, is_attached, undelegated
 from .keeper_link import KeeperLink, make_hello
 from .keeper_protocol import NoKeeper
 from .listeners import Listener, who_listens
-from .masters import Role, uwsgi
+from .masters import Role
 from .options import HelperOptions
 from .owner_calls import ARRIVAL, ServerDelegate, wait_until
 from .reconciler import Reconciler
@@ -83,7 +83,8 @@ class Listing:
     def register(self) -> None:
         """Begin to register the server; blocks, and raises only errors that no retry can fix."""
         self._is_registering = True
-        self._warn_of_router()
+        for problem in self._role.problems:
+            logger.warning("%s %s", self.spec.service, problem, extra={"peer": self.peer.name})
         try:
             self._open_link()
         except NoKeeper as cause:
@@ -101,15 +102,6 @@ class Listing:
         self._add_delegate()
         if self._options.mark_failing:
             threading.Thread(target=self._count, name="gossamer counts", daemon=True).start()
-
-    def _warn_of_router(self) -> None:
-        if not self._role.can_linger and uwsgi().worker_id() == 1:
-            logger.warning(
-                "%s cannot be drained before it stops, because uWSGI ends the router of --http at"
-                " once: use --http-socket",
-                self.spec.service,
-                extra={"peer": self.peer.name},
-            )
 
     def _add_delegate(self) -> None:
         if hasattr(self._handle, "_delegation"):

@@ -34,6 +34,13 @@ _LOADERS = {
 }
 # The packages of programs that import a web application to run its background tasks.
 _TASK_QUEUES = {"celery", "dramatiq", "huey", "rq"}
+# The options that start uWSGI's HTTP router: a process of its own, which the master kills first.
+_UWSGI_ROUTERS = {"http", "https", "https2"}
+_NO_DRAIN = (
+    "cannot be drained before it stops, because uWSGI ends the router of --http at once:"
+    " use --http-socket"
+)
+_NO_THREADS = "may never become UP, because uWSGI runs no background threads: add --enable-threads"
 # The longest wait of a starting worker: in seconds, and as a share of the rest of its timeout.
 _MAX_WAIT = 20.0
 _WAIT_SHARE = 2 / 3
@@ -111,6 +118,8 @@ class Role(NamedTuple):
     """Whether a known server has loaded the application in order to serve it."""
     can_linger: bool = True
     """False if the server stops responding as soon as it gets a signal to stop."""
+    problems: tuple[str, ...] = ()
+    """What the server's options break, with the remedy; only its first worker has them."""
 
     def time_to_wait(self) -> float:
         """Return how long this worker can wait now, before its master gives up on it."""
@@ -172,13 +181,16 @@ def _uwsgi_role(server: Any, frames: list[FrameType]) -> Role:
     process = Process.find(pid) if pid not in {0, os.getpid()} else None
     # uWSGI's call of the application is the outermost frame, except for the launcher of pyuwsgi.
     loading = [*takewhile(lambda frame: not _launches_uwsgi(frame), frames)]
+    has_router = not _UWSGI_ROUTERS.isdisjoint(getattr(server, "opt", ()))
+    problems = {_NO_THREADS: not getattr(server, "has_threads", True), _NO_DRAIN: has_router}
+    is_first = server.worker_id() == 1
     return Role(
         process and Master(process, generation=getattr(server, "started_on", None)),
         is_loaded=_has_returned(loading[-1]),
         threads=getattr(server, "cores", inf),
         is_server=True,
-        # Its HTTP router is a process of its own, which the master kills first.
-        can_linger={"http", "https", "https2"}.isdisjoint(getattr(server, "opt", ())),
+        can_linger=not has_router,
+        problems=tuple(text for text, applies in problems.items() if applies and is_first),
     )
 
 

@@ -2,6 +2,7 @@
 
 import os
 import signal
+import socket
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -71,6 +72,21 @@ def test_a_probe_can_require_more_than_data_from_disk(tmp_path):
         peers.start("one", *flags)
         eventually(lambda: request(probes, "/health/ready")[0] == 200, 30)
         assert request(probes, "/health/ready?joined=true")[0] == 503
+
+
+@pytest.mark.extras
+def test_grpc_interfaces_take_the_wildcards_of_both_ip_versions(tmp_path):
+    """The library's socket for `0.0.0.0` is also that of `[::]`."""
+    pytest.importorskip("grpc")
+    ports = {"--xds": free_port(), "--nacos": free_port(also_above=1000)}
+    flags = [
+        f"{flag}={host}:{port}" for flag, port in ports.items() for host in ("0.0.0.0", "[::]")
+    ]
+    with peers_in(tmp_path) as peers:
+        peer = peers.start("one", *flags)
+        assert not peer.info().get("failing")
+        for port in (*ports.values(), ports["--nacos"] + 1000):
+            socket.create_connection(("127.0.0.1", port), timeout=10).close()
 
 
 def children(pid):

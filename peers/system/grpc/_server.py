@@ -4,12 +4,13 @@ import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
+from errno import EADDRINUSE
 from traceback import clear_frames
 from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.peers.model import ConfigError
+from gossamer.peers.model import ConfigError, is_wildcard
 from gossamer.peers.system.http import CHANGES, AccessControl, FairScheduler, HttpError
 from gossamer.peers.system.process import installation, open_listeners
 
@@ -64,6 +65,12 @@ class GrpcHost:
         self._turns = FairScheduler(CHANGES)
         self._name = name
         self._extra = extra
+        # The ports at which the library listens on a wildcard, which covers both IP versions.
+        self._dual_stack_ports = set[int]()
+
+    def covers(self, at: "Address") -> bool:
+        """Whether this is a wildcard address that it already serves along with the other one."""
+        return is_wildcard(at[0]) and at[1] in self._dual_stack_ports
 
     async def load(self) -> "type[GrpcioServer]":
         """Import the library; raises `ConfigError` if it is missing."""
@@ -93,7 +100,13 @@ class GrpcHost:
         Raises `OSError` when the address cannot be used, and the errors of `load`.
         """
         make = await self.load()
-        listeners = await open_listeners(*at)  # the library would hide the reason of a failure
+        try:
+            listeners = await open_listeners(*at)  # the library would hide the reason of a failure
+        except OSError as error:
+            if error.errno != EADDRINUSE or not self.covers(at):
+                raise
+            task_status.started(at)
+            await trio.sleep_forever()
         addresses = [each.socket.getsockname()[:2] for each in listeners]
         with ExitStack() as stack:
             for each in listeners:
@@ -101,6 +114,9 @@ class GrpcHost:
             proxy = None
             if self.access is None or self.access.encryption() is None:
                 stack.close()  # the library takes these ports
+                if is_wildcard(at[0]):
+                    self._dual_stack_ports.add(addresses[0][1])
+                    stack.callback(self._dual_stack_ports.discard, addresses[0][1])
             else:
                 prefix = stack.enter_context(socket_prefix())
                 proxy = TlsProxy(prefix, self.access, self.limits, self.counts)

@@ -89,7 +89,9 @@ class NacosFront:
     ) -> None:
         """As `Front.serve`; raises `ConfigError` if gRPC has no library or no port."""
         await self.grpc.load()
-        host, port = await _find_ports(*at)
+        host, port = at
+        if not self.grpc.covers((host, port + _ABOVE)):
+            host, port = await _find_ports(host, port)
         async with trio.open_nursery() as nursery:
             await nursery.start(self.grpc.serve, (host, port + _ABOVE))
             bound = await nursery.start(self.http.serve, catalog, (host, port))

@@ -105,7 +105,8 @@ class MeshIds:
 
     def have_dropped(self, theirs: Sequence[int]) -> bool:
         """Whether a peer with these ids is in the mesh that this one remembered, and has left."""
-        return set(self.all).isdisjoint(theirs) and not set(self._dropped).isdisjoint(theirs)
+        was_ours = any(mesh_id in theirs for mesh_id in self._dropped)
+        return was_ours and set(self.all).isdisjoint(theirs)
 
     def strange(self, theirs: Sequence[int]) -> bool:
         """Whether a peer with these ids belongs to another mesh."""

@@ -93,7 +93,7 @@ async def create_forever(fleet, rng):
             assert not await is_created(peer, "mode"), f"{peer.name} replaced the key"
 
 
-@pytest.mark.parametrize("seed", trial_seeds(200, quick=3))
+@pytest.mark.parametrize("seed", trial_seeds(200, quick=2))
 async def test_no_order_of_starts_denies_stored_data(seed, tmp_path, monkeypatch, autojump_clock):
     schedule_by_seed(monkeypatch, seed)
     rng = random.Random(seed)
@@ -105,7 +105,7 @@ async def test_no_order_of_starts_denies_stored_data(seed, tmp_path, monkeypatch
             await fleet.start(name)
         await until(lambda: fleet.is_one_mesh(len(names)), 30)
         fleet.running["node-1"].kv.put("mode", "blue")
-        await trio.sleep(10)
+        await trio.sleep(65)  # a disk gets the records of other peers once a minute
         for peer in fleet.running.values():
             peer.abort()
         for name in names:

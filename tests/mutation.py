@@ -32,7 +32,7 @@ from coverage import CoverageData
 ROOT = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(ROOT / "tests" / "support"))
 
-from campaigns.mutations import Mutation, mutations  # noqa: E402
+from campaigns.source_mutations import Mutation, mutations  # noqa: E402
 
 _FOLDERS = ("peers/state/registry", "peers/state/kv", "gossip/replication", "gossip/membership")
 _VERDICTS = ROOT / "build" / "mutants.jsonl"

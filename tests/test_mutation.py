@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from campaigns.mutations import mutations
+from campaigns.source_mutations import mutations
 
 _SOURCE = """
 LIMIT = 1 + 2

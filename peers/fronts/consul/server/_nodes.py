@@ -9,7 +9,6 @@ from typing import Any, Protocol
 
 import trio
 
-from gossamer.gossip import Address
 from gossamer.peers.model import (
     IMPORT,
     BadInput,
@@ -21,7 +20,7 @@ from gossamer.peers.model import (
     one_name,
     split_name,
 )
-from gossamer.peers.model.api import Catalog
+from gossamer.peers.model.api import Address, Catalog
 
 from ._documents import Node, check_id, show_host, show_peer
 from ._indexes import index_at

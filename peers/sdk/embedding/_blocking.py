@@ -1,11 +1,11 @@
 """A peer for programs with threads: methods that wait block the calling thread."""
 
 import atexit
-import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import wait
 from contextlib import contextmanager
 from functools import partial
+from queue import SimpleQueue
 from typing import TYPE_CHECKING, Self, Unpack
 
 from gossamer.peers.model import (
@@ -45,22 +45,15 @@ class _ThreadedFollowing(WatchMethods[Found], BlockingProxy):
         return self
 
     def __next__(self) -> Found:
-        while not self.closed:
+        while not self._has_ended:
             found = self._target.take()
             if found is not None:
                 return found
-            self._await_change()
+            woken = SimpleQueue[None]()
+            with self._waking(partial(woken.put, None)) as must_wait:
+                if must_wait:
+                    woken.get()
         raise StopIteration
-
-    # `wait` would cost the peer's thread a task for each change.
-    def _await_change(self) -> None:
-        asleep = threading.Lock()
-        asleep.acquire()
-        try:
-            if self._target._notify(asleep.release):
-                asleep.acquire()
-        finally:
-            self._target._stop_notifying(asleep.release)
 
 
 class ThreadedWatch(_ThreadedFollowing[Lookup]):

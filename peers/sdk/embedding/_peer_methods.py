@@ -6,7 +6,8 @@ If HTTP has a route for it, describe the request in `peers/sdk/client/_requests.
 line to `peers/sdk/client/_clients.py`.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar, Unpack, overload
 
@@ -212,6 +213,21 @@ class WatchMethods(ThreadProxy[Following[Found]]):
     wait = ProxiedAsyncMethod(Following[Any].wait)
     skip = ProxiedMethod(Following[Any].skip)
     close = ProxiedMethod(Following[Any].close)
+
+    @property
+    def _has_ended(self) -> bool:
+        return self.closed or self._bridge.is_abandoned
+
+    # `wait` would cost the peer's thread a task for each change.
+    @contextmanager
+    def _waking(self, wake: Callable[[], object]) -> Iterator[bool]:
+        """Call `wake` at the next change or the end, perhaps twice; yield whether to wait."""
+        self._bridge.sleepers.add(wake)
+        try:
+            yield self._target._notify(wake) and not self._bridge.is_abandoned
+        finally:
+            self._target._stop_notifying(wake)
+            self._bridge.sleepers.discard(wake)
 
     def __enter__(self) -> Self:
         return self

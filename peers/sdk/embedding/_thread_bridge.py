@@ -37,8 +37,10 @@ class ThreadBridge:
         # The calls that wait for the thread, with their `at_end`; watches are apart.
         self._calls: dict[Future[Any], Any] = {}
         self._watches: dict[Future[Any], Any] = {}
+        self.sleepers: set[Callable[[], object]] = set()
+        """Each wakes a reader that waits for a watch without a call."""
         self._has_responded = True
-        self._is_stuck = self._is_abandoned = False
+        self._is_stuck = self.is_abandoned = False
 
     def call(
         self, function: Callable[[], Result], at_end: Result = RAISE, *, reads: bool = False
@@ -56,7 +58,7 @@ class ThreadBridge:
             if outcome.done():
                 return  # its caller got an error, because this thread was stuck
             try:
-                _set_result(outcome, function())
+                set_result(outcome, function())
             # The caller gets every error; here it would end trio's loop.
             except BaseException as error:  # noqa: BLE001
                 _fail(outcome, error)
@@ -97,7 +99,7 @@ class ThreadBridge:
         async def run() -> None:
             try:
                 with scope:
-                    _set_result(outcome, await function())
+                    set_result(outcome, await function())
             except trio.Cancelled:  # not by `scope`, so trio's loop is about to end
                 end(self._over())
                 raise
@@ -150,15 +152,17 @@ class ThreadBridge:
 
     def abandon(self) -> None:
         """End all calls and watches as if the thread had ended."""
-        self._is_abandoned = True
+        self.is_abandoned = True
         for outcome, at_end in (self._calls.copy() | self._watches.copy()).items():
             _end(outcome, at_end, self._over())
+        for wake in self.sleepers.copy():
+            wake()
 
     def _respond(self) -> None:
         self._has_responded = True
 
     def _refuse_if_stuck(self) -> None:
-        if self._is_stuck and not (self._has_responded or self._is_abandoned):
+        if self._is_stuck and not (self._has_responded or self.is_abandoned):
             raise self._stuck()
 
     def _stuck(self) -> Unavailable:
@@ -170,7 +174,7 @@ class ThreadBridge:
     def _enter(self, callback: Callable[[], object]) -> None:
         if not self.is_here:
             raise forked(self._name)
-        if self._is_abandoned:
+        if self.is_abandoned:
             raise self._over()
         try:
             self._token.run_sync_soon(callback)
@@ -187,11 +191,11 @@ def _end(outcome: Future[Result], at_end: Result, error: Unavailable) -> None:
     if at_end is RAISE:
         _fail(outcome, error)
     else:
-        _set_result(outcome, at_end)
+        set_result(outcome, at_end)
 
 
 # The caller may have cancelled the future in the same moment.
-def _set_result(outcome: Future[Result], result: Result) -> None:
+def set_result(outcome: Future[Result], result: Result) -> None:
     with suppress(InvalidStateError):
         outcome.set_result(result)
 

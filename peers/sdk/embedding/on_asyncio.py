@@ -26,7 +26,7 @@ from gossamer.peers.runtime.settings import PeerConfig
 from ._peer_methods import EventWatchMethods, Found, PeerMethods, RemoteKeyValues, WatchMethods
 from ._proxies import AsyncioProxy
 from ._thread import Held, PeerThread, peer_thread
-from ._thread_bridge import ThreadBridge
+from ._thread_bridge import ThreadBridge, set_result
 
 if TYPE_CHECKING:
     from gossamer.peers.model.broadcasts import Broadcast  # noqa: F401 - a base class names it
@@ -37,23 +37,18 @@ class _AsyncioFollowing(WatchMethods[Found], AsyncioProxy):
         return self
 
     async def __anext__(self) -> Found:
-        while not self.closed:
+        while not self._has_ended:
             found = self._target.take()
             if found is not None:
                 return found
             await self._await_change()
         raise StopAsyncIteration
 
-    # `wait` would cost the peer's thread a task for each change.
     async def _await_change(self) -> None:
         changed = Future[None]()
-        changed.set_running_or_notify_cancel()  # so that a cancelled reader cannot make `wake` fail
-        wake = partial(changed.set_result, None)
-        try:
-            if self._target._notify(wake):
+        with self._waking(partial(set_result, changed, None)) as must_wait:
+            if must_wait:
                 await self._wait(lambda: changed)
-        finally:
-            self._target._stop_notifying(wake)
 
 
 class AsyncioWatch(_AsyncioFollowing[Lookup]):

@@ -58,7 +58,8 @@ def test_close_gives_up_with_the_stack_and_ends_watches(block, caplog):
         watching = pool.submit(list, watch)
         block(peer)
         peer.close()
-        assert watching.result(LIMIT) == []
+        # Well before the planted bug ends, since the peer would then close the watch itself.
+        assert watching.result(LIMIT / 2) == []
     assert "gave up closing this peer" in caplog.text
     assert "in planted_bug" in caplog.text
     peer.close()

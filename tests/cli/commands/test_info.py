@@ -77,3 +77,12 @@ def test_releases_are_shown_through_an_older_peer(answers: dict[str, Any]) -> No
     members = gossamer("members", "--json").json()["members"]
     assert [each["release"] for each in members] == [None, "0.2.0"]
     assert gossamer("info", "--json").json()["release"] is None
+
+
+def test_the_end_of_the_uncertain_order_is_shown(answers: dict[str, Any]) -> None:
+    """After a step back, the operator has to check changes until then."""
+    answers["/v1/info"] = {**INFO, "order_uncertain_until": "2031-05-06T07:08:09.000Z"}
+    sentence, line, *_ = gossamer("info").out.splitlines()
+    assert "all is well" not in sentence
+    assert line.split()[:3] == ["order", "uncertain", "until"]
+    assert "2031-05-06" in line

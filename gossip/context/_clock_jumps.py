@@ -26,18 +26,19 @@ class ClockJumps:
     def __init__(self, max_members: int, tolerance: float) -> None:
         self._tolerance = tolerance
         self._jumps = BoundedMap[str, Jump](max_members)
-        # What each member's clock showed when it was last set.
-        self._settings = BoundedMap[str, int](max_members)
+        self._readings = BoundedMap[str, int](max_members)
         self.accused_ms = inf
         """When this peer learned that others found it silent; the next ack's clock resets it."""
 
     def is_new_setting(self, name: str, set_at: int | None) -> bool:
-        """Note when a member's clock was set; return False if an earlier ack has told the same."""
-        if set_at is None:
-            return True  # earlier versions do not tell
-        is_new = self._settings.get(name) != set_at
-        self._settings.keep(name, set_at)
-        return is_new
+        """Whether a member's clock was set since it was last read; earlier versions do not tell."""
+        return set_at is None or set_at > self._readings.get(name, -inf)
+
+    def note_reading(self, name: str, wall_ms: int) -> None:
+        """Note what a member's clock shows, unless an ack has yet to explain its jump."""
+        jump = self._jumps.get(name)
+        if jump is None or jump.was_set is not None:
+            self._readings.keep(name, wall_ms)
 
     def note(self, name: str, moved: float, was_set: bool | None, time_ms: float) -> None:
         """Add up the moves of a clock: a greeting that waited in a buffer shows only a part."""

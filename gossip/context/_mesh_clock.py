@@ -74,7 +74,7 @@ class MeshClock:
         self._moved = 0.0
         self._moved_at = -inf
         self.set_at: int | None = None
-        """What this host's clock showed when it was last set; it tells two settings apart."""
+        """What this host's clock showed when it was last set."""
         self._was_set = False
         self._settles_at = -inf
         # Number of clocks to receive again before the median can be trusted, since one was set.
@@ -246,6 +246,7 @@ class MeshClock:
         self._doubted = max(0, self._doubted - 1)
         if before is not None:
             self._explain_move(name, clock - before, was_set, when)
+        self.jumps.note_reading(name, wall_ms)
         if was_set is not None and self.time(when) >= self.jumps.accused_ms:
             self.jumps.accused_ms = inf
         if was_set is not None or not self._awaits_explanation(when):
@@ -262,6 +263,7 @@ class MeshClock:
 
     def _follow(self, name: str, wall_ms: int, time_ms: int, now: float) -> None:
         self._clocks.keep(name, wall_ms - now * 1000)
+        self.jumps.note_reading(name, wall_ms)
         self._guide, self._ahead = name, float(time_ms - wall_ms)
         self._was_set = False
 

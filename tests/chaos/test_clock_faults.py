@@ -94,11 +94,16 @@ def test_a_paused_machine_revives_no_expired_key_or_drain(count, set_after, is_c
     assert not shown([paused], BOTH)
 
 
-def test_a_pause_revives_nothing_although_all_clocks_were_just_set():
+@pytest.mark.parametrize("has_restarted", [False, True])
+def test_a_pause_revives_nothing_although_all_clocks_were_just_set(has_restarted):
     site = start(3)
     *others, paused = site.hosts
     move_clocks(site, 600)
     site.sleep(15)
+    if has_restarted:
+        stop(paused)
+        paused.start()
+        site.wait_until_ready([paused])
     put(paused, BOTH, ttl=30)
     site.sleep(1)
     pause(site, paused, 50)

@@ -14,6 +14,7 @@ of a TTL depend on how fast peers are. What the manual does not promise is excus
 - A request without a clear answer may count or not; a lost one may arrive until the round ends.
 - Writes at two peers within `SKEW` have no order. After most clocks were set back, neither have
   writes at peers that may not have heard of each other's, for as long as the step.
+  The same holds for a minute after a step forward that some peers notice late.
 - A peer that starts or resumes with a wrong clock needs `_SYNCHRONIZED_AFTER` seconds. Until then
   its writes may lose, and it may be wrong about TTLs.
 - A write may end with a killed process or a lost disk, unless it was safe (`_is_safe`).
@@ -311,7 +312,7 @@ class _Case:
         """Return when writes may lose to an earlier one that their peers have not heard of."""
         steps = self._steps_back(request.end)
         steps += [x for x in self._history.steps if x.seconds < 0 and request.end < x.start]
-        periods = []
+        periods = [(x.start, x.end + _STEP_SPREAD) for x in self._history.steps if x.is_partial]
         for step in steps:
             settled_at = step.end + _STEP_SPREAD
             if during.cut:

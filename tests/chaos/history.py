@@ -91,6 +91,8 @@ class ClockStep:
     seconds: float
     is_pause: bool = False
     """Whether they fell behind because their machines were paused."""
+    is_partial: bool = False
+    """Whether some clocks were set at another time, so that their peers notice the step late."""
 
 
 @dataclass

@@ -162,7 +162,9 @@ class ClockFaults(Faults):
         """Set clocks so that the mesh's time follows."""
         start = self._history.now()
         self._set_clocks(hosts, seconds)
-        self._history.steps.append(ClockStep(start, self._history.now(), seconds))
+        is_partial = len(hosts) < len(self._hosts)
+        step = ClockStep(start, self._history.now(), seconds, is_partial=is_partial)
+        self._history.steps.append(step)
 
     def _set_clocks(self, hosts: list[SimulatedHost], seconds: float) -> None:
         for host in hosts:

@@ -1,6 +1,6 @@
 """The share of good calls that fail without the mark `failing`, with 0.14.0, and now.
 
-    python -m benchmarks marks [--seeds 5] [--only TEXT]
+    python -m benchmarks marks [--seeds 3] [--only TEXT]
 
 The worlds run on a virtual clock, with the real rule, ranking and balancer; it needs the git
 history. A world has eight callers and eight good calls a second for each instance, and counts
@@ -78,7 +78,7 @@ def failed_percent(runs: list[World]) -> str:
 def main() -> None:
     """Print the table."""
     parser = argument_parser(__doc__)
-    parser.add_argument("--seeds", type=int, default=5)
+    parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument("--only", default="", help="the worlds whose name contains this text")
     options = parser.parse_args()
     logging.disable()  # each ejection is a warning

@@ -53,6 +53,8 @@ from ._layered_mapping import LayeredMapping
 
 # In seconds after this peer has joined: how long it waits for owners that start later.
 _FOR_LATE_ONES = 30.0
+# In seconds: how long the records of an owner may arrive after the news that it lives.
+_FOR_RECORDS = 1.0
 # The owners in a slice.
 _SLICE = 128
 
@@ -88,6 +90,8 @@ class RestoredMesh:
         # The owners of instances on the disk, for which newcomers wait, and until when they do.
         self._late = {owner for owner, part in self._parts.items() if _has_instances(part)}
         self._late_until = inf
+        # Those that have returned, and until when their records are expected.
+        self._arriving: dict[str, float] = {}
         # The owners that were replicas of a source, by the key of its state and its origin.
         self._replicas: dict[tuple[str, str], list[str]] = {}
         for owner, restored in self._parts.items():
@@ -119,7 +123,9 @@ class RestoredMesh:
     @property
     def deadline(self) -> float:
         """When to call `tick` next."""
-        return min(self._ends_at, self._next_slice, self._late_until) if self._members else inf
+        if not self._members:
+            return inf
+        return min(self._ends_at, self._next_slice, self._late_until, *self._arriving.values())
 
     def tick(self, now: float) -> None:
         """Drop a slice of the records that are too old, or whose owners the mesh has."""
@@ -127,7 +133,7 @@ class RestoredMesh:
             self._stop_awaiting(self._parts, now)
         if now >= self._ends_at:
             self._forget(list(islice(self._members, _SLICE)), now)
-        elif now >= self._next_slice:
+        elif now >= min([self._next_slice, *self._arriving.values()]):
             self._forget_known(now)
 
     def handle_all(self, events: Sequence[Event], now: float) -> None:
@@ -138,7 +144,7 @@ class RestoredMesh:
             self._forget_succeeded(events, now)
         # Most turns only change records, and what follows takes longer in a larger mesh.
         is_usual = self._has_compared and all(type(each) is PartChanged for each in events)
-        if self._members and self._gossip.joined and not is_usual:
+        if self._members and self._gossip.joined and (self._arriving or not is_usual):
             self._has_compared = True
             known = self._gossip.members
             self._unmet = {name: at for name, at in self._unmet.items() if name not in known}
@@ -160,12 +166,21 @@ class RestoredMesh:
 
     def _forget_known(self, now: float) -> None:
         known = self._gossip.members
-        owners = list(islice((name for name in self._members if name in known), _SLICE + 1))
+        self._arriving = {name: until for name, until in self._arriving.items() if name in known}
+        arrived = (name for name in self._members if name in known and self._has_arrived(name, now))
+        owners = list(islice(arrived, _SLICE + 1))
         self._next_slice = now if len(owners) > _SLICE else inf
         if self._delays_join and len(owners) <= _SLICE:
             self._delays_join = False
             self._gossip.add_event(ConditionChanged())
         self._forget(owners[:_SLICE], now)
+
+    def _has_arrived(self, owner: str, now: float) -> bool:
+        """Whether the mesh has the records of a known member, or they are not expected."""
+        is_live = self._gossip.members[owner].status.living
+        if owner in self._gossip.parts or owner not in self._late or not is_live:
+            return True
+        return now >= self._arriving.setdefault(owner, now + _FOR_RECORDS)
 
     # By the threshold of self-preservation.
     def _may_be_cut_off(self) -> bool:
@@ -184,6 +199,7 @@ class RestoredMesh:
         gone = [self._parts.pop(owner) for owner in owners]
         for owner in owners:
             del self._members[owner]
+            self._arriving.pop(owner, None)
         if gone and self._registry is not None:
             known = self._gossip.members
             # There is no other event for members that left before this peer joined.

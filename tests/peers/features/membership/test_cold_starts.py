@@ -93,7 +93,7 @@ async def create_forever(fleet, rng):
             assert not await is_created(peer, "mode"), f"{peer.name} replaced the key"
 
 
-@pytest.mark.parametrize("seed", trial_seeds(200, quick=2))
+@pytest.mark.parametrize("seed", sorted({1, 19, *trial_seeds(200, quick=0)}))
 async def test_no_order_of_starts_denies_stored_data(seed, tmp_path, monkeypatch, autojump_clock):
     schedule_by_seed(monkeypatch, seed)
     rng = random.Random(seed)

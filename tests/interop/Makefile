@@ -11,7 +11,7 @@ PACKAGES := default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsm
 	haproxy podman runc netavark iptables catatonit busybox-static chromium redis-server \
 	lua5.1 lua-socket lua-cjson
 
-.PHONY: usual all tools helm javascript
+.PHONY: usual all tools helm kubelet javascript
 
 usual: helm $(addprefix $(BUILD)/,.java .clients kubernetes docker consul-client envoy \
 	nacos-python-0.1.17 nacos-python-3.2.0)
@@ -88,6 +88,12 @@ $(BUILD)/kubernetes: | tools
 	@if command -v micromamba >/dev/null 2>&1; then echo "Installing the servers of Kubernetes ..."; \
 		$(CONDA) --prefix "$(abspath $@)" kubernetes-server kubernetes-client etcd >/dev/null || { rm -rf $@; exit 1; }; \
 	else echo "There is no micromamba, so nothing is tried with Kubernetes."; fi
+
+# For `python -m tests.cluster`.
+kubelet: $(BUILD)/kubelet
+$(BUILD)/kubelet:
+	@$(CONDA) --prefix "$(abspath $@)" kubernetes-server=1.34 kubernetes-node=1.34 \
+		kubernetes-client=1.34 etcd coredns >/dev/null || { rm -rf $@; exit 1; }
 
 # Unpacked, since an installation would start a daemon, or replace the host's.
 $(BUILD)/docker:

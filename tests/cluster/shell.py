@@ -1,0 +1,43 @@
+"""The paths of the checkout, and helpers that run programs and wait for conditions."""
+
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+LAST_RELEASE = "3008464a"
+
+
+class Failure(Exception):
+    """A program failed, or a condition did not come true in time."""
+
+
+def run(*command, stdin=None, timeout=900):
+    """Run a program, and return its output."""
+    words = [str(word) for word in command]
+    done = subprocess.run(
+        words, input=stdin, capture_output=True, text=True, timeout=timeout, check=False
+    )
+    if done.returncode:
+        raise Failure(f"{' '.join(words)}\n{done.stdout[-3000:]}{done.stderr[-3000:]}")
+    return done.stdout
+
+
+def wait_for(what, condition, timeout=600):
+    """Wait until `condition` returns a true value; a `Failure` in it counts as false."""
+    deadline, last_error = time.monotonic() + timeout, ""
+    while time.monotonic() < deadline:
+        try:
+            if condition():
+                return
+        except Failure as error:
+            last_error = str(error)
+        time.sleep(3)
+    raise Failure(f"not within {timeout} s: {what}\n{last_error}")
+
+
+def say(text):
+    """Report progress."""
+    sys.stdout.write(f"{time.strftime('%H:%M:%S')} {text}\n")
+    sys.stdout.flush()

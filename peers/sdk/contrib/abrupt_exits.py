@@ -17,17 +17,22 @@ from typing import NoReturn
 
 # In seconds: how long SIGTERM waits for a main thread that is busy outside Python.
 _MAX_SIGNAL_DELAY = 1.0
+# In seconds. A watchdog may call `os._exit` because threads hang, even in the peer's own.
+_MAX_EXIT_DELAY = 5.0
 
 
 def leave_before_exit(leave: Callable[[], None]) -> None:
-    """Call `leave` before this process ends in one of these ways; it must be safe after a fork."""
-    exit_now = os._exit
+    """Call `leave` before this process ends in one of these ways."""
+    exit_now, pid = os._exit, os.getpid()
 
     # Python has no hook for it.
     @wraps(exit_now)
     def leave_and_exit(status: int) -> NoReturn:
         try:
-            leave()
+            if os.getpid() == pid:
+                leaving = threading.Thread(target=leave, name="gossamer leaves", daemon=True)
+                leaving.start()
+                leaving.join(_MAX_EXIT_DELAY)
         finally:
             exit_now(status)
 

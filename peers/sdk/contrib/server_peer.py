@@ -141,10 +141,12 @@ class ServerPeer:
         raise NotImplementedError
 
     def __getattr__(self, name: str) -> Any:
-        # Tools such as `inspect` and pytest ask for special names, which must start no peer.
-        if name.startswith(("__", "_pytest")):
+        # Tools such as `inspect` and pytest probe for private names, which must start no peer.
+        if not name.startswith("_"):
+            return getattr(self._current(), name)
+        if name.startswith("__") or self._peers is None or self._peers.running() is None:
             raise AttributeError(name)
-        return getattr(self._current(), name)
+        return getattr(self._peers.running(), name)
 
     def _loop_form(self) -> "_LateLoopForm":
         return _LateLoopForm(self)

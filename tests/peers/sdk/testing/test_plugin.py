@@ -100,6 +100,7 @@ def test_an_imported_application_has_a_real_peer_only_in_a_suite_without_a_mesh(
     (tmp_path / "conftest.py").write_text("import orders")
     (tmp_path / "orders.py").write_text(SHIPPED)
     suite = """
+from gossamer.contrib.django import peer  # pytest inspects it
 from orders import app, has_real_peer
 
 def test_served(gossamer_mesh):

@@ -47,7 +47,7 @@ _FEATURES = (
         "config entries",
         [f"config/{kind}" for kind in _CONFIG_KINDS],
         lambda entry: f"{entry.get('Kind')} {entry.get('Name')}",
-        "They are not copied: replace them with 'gossamer traffic' and 'gossamer envoy'.",
+        "They are not copied: replace them with 'gossamer traffic' and 'gossamer sidecar'.",
     ),
 )
 

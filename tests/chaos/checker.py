@@ -26,7 +26,8 @@ of a TTL depend on how fast peers are. What the manual does not promise is excus
 - In a partition, an instance that ends on one side may show the earlier values of the other side.
   It keeps them only if the peer that had the later ones has restarted.
 - For a minute around a step of most clocks, a new write with a TTL may seem expired at some peers.
-  A pause of most machines may prolong a TTL by its length. An outage only counts towards a TTL.
+  A pause of most machines may prolong a TTL by its length, and so may a step back if all peers
+  stop in its minute. Otherwise an outage only counts towards a TTL.
 - A service's earlier address may show for one TTL, and in a partition (`_is_overdue`).
 - Just after a partition, an instance that ends may show an earlier registration at another peer,
   until it is gone there (`_may_be_uncovered`). A peer at which a lease has expired may show the
@@ -550,10 +551,16 @@ class _Case:
         written = [x.end for x in self._writes_of("write") if x.value == value]
         if not written or self._is_unsynchronized(answer.life, answer.start):
             return False
-        pauses = [x for x in self._history.steps if x.is_pause and x.start <= answer.end]
-        paused = sum(-x.seconds for x in pauses if max(written) < x.end + _STEP_SPREAD)
+        steps = [x for x in self._history.steps if x.start <= answer.end and self._may_prolong(x)]
+        added = sum(-x.seconds for x in steps if max(written) < x.end + _STEP_SPREAD)
         age = self._history.elapsed(max(written), answer.start)
-        return age - paused > self._subject.ttl + _EXPIRY_DELAY
+        return age - added > self._subject.ttl + _EXPIRY_DELAY
+
+    def _may_prolong(self, step: ClockStep) -> bool:
+        """Whether a step is a pause, or a step back in whose minute all peers stopped."""
+        stops = [x.ended for x in self._lives.values() if self._is_in_step(step, x.ended)]
+        has_outage = any(self._round_at(time).outage for time in stops if time <= self._round.end)
+        return step.is_pause or (step.seconds < 0 and has_outage)
 
     def _address_at(self, time: float) -> str | None:
         return [write.address for write in self._registrations if write.start <= time][-1]

@@ -212,6 +212,14 @@ def test_an_outage_excuses_a_key_only_if_its_ttl_has_passed(skipped, value, brok
     assert story.broken_if_it_ends_with(value) == broken
 
 
+@pytest.mark.parametrize(("stepped_at", "broken"), [(-50, [checker.KEY_EXPIRES]), (5, [])])
+def test_an_outage_just_after_a_step_back_may_prolong_a_ttl(stepped_at, broken):
+    story = Story("key", ttl=20)
+    story.round.outage, story.history.steps = True, [ClockStep(stepped_at, stepped_at, -600)]
+    story.restart(15, "a", lose_disk=False)
+    assert story.broken_if_it_ends_with("v1") == broken
+
+
 @pytest.mark.parametrize(("paused", "broken"), [(10, [checker.KEY_EXPIRES]), (20, [])])
 def test_a_pause_of_most_machines_prolongs_a_ttl_by_its_length(paused, broken):
     story = Story("key", ttl=30)

@@ -5,7 +5,6 @@ the handle, and `register` ends the import there: nothing is registered, and Pyt
 module, so a server that starts later in this process, such as `runserver`, imports it anew.
 """
 
-import os
 import sys
 import threading
 from collections.abc import Iterator
@@ -76,7 +75,7 @@ def _entry_modules(settings: Any) -> Iterator[str]:
     for name in ("WSGI_APPLICATION", "ASGI_APPLICATION"):
         if path := getattr(settings, name, None):
             yield path.rpartition(".")[0]
-    package = os.environ.get("DJANGO_SETTINGS_MODULE", "")
+    package = settings.SETTINGS_MODULE or ""
     while package:
         package = package.rpartition(".")[0]
         names = (f"{package}.{name}".lstrip(".") for name in ("wsgi", "asgi"))

@@ -26,6 +26,8 @@ _FIRST_RELEASE = (0, 14)
 _KNOWS_ORIGINS = (0, 15)
 # A batch takes the peer less than a second, and leaves room for the rest of the body.
 _BATCH_ENTRIES, _BATCH_BYTES = 500, routes.RESTORE_BYTES - 1024
+# In seconds. A busy peer serves its other clients between the entries of a batch.
+_BATCH_TIMEOUT = 120.0
 # The outcomes that are listed by name, each with its label.
 _LABELS = {
     "added": "add",
@@ -162,6 +164,7 @@ class _Merger:
                 "Peers before 0.14.0 cannot merge a snapshot; upgrade one, and use that."
             )
         self._client = client
+        client.timeout = _BATCH_TIMEOUT
         self.mesh: str = info["mesh"]
         """The id of the peer's mesh."""
         self._origin = [format_mesh_id(mesh_id) for mesh_id in snapshot.mesh]

@@ -60,6 +60,10 @@ _NEGATIVE = {
     ErrorKind.NOT_SECURED,
 }
 
+_EMBEDDED_PEERS = (
+    f" Embedded peers serve no HTTP by default: to see their mesh, start '{JOIN_LOCAL_MESH}'."
+)
+
 
 class PeerClient:
     """Sends requests to one peer; its exceptions are those of `_failures`, ready for the user."""
@@ -167,7 +171,7 @@ class PeerClient:
         except TimeoutError:
             self._unreachable(f"no response within {timeout:g} s")
         except ConnectionRefusedError:
-            self._unreachable("connection refused")
+            self._unreachable("connection refused", hint=_EMBEDDED_PEERS)
         except ConnectionError:
             # The gossip port of a peer closes HTTP connections. An unconverted BrokenPipeError
             # would look like a closed stdout.
@@ -245,11 +249,10 @@ class PeerClient:
             raise NoPeer(said)
         raise UserError(said)
 
-    def _unreachable(self, why: str) -> NoReturn:
+    def _unreachable(self, why: str, *, hint: str = "") -> NoReturn:
         raise NoPeer(
             f"No peer responds at {self.authority} ({why}); start one with 'gossamer run', or give"
-            " the address of another with --http HOST:PORT. Embedded peers serve no HTTP by"
-            f" default: to see their mesh, start '{JOIN_LOCAL_MESH}'."
+            f" the address of another with --http HOST:PORT.{hint}"
         )
 
     def _stranger(self) -> NoReturn:

@@ -181,6 +181,7 @@ class SimulatedHost:
         if slept and self._site.sleep_stops_clock:
             self._clock.lag += slept
             self.process.gossip.clock.wake(slept)  # as the driver does, from CLOCK_BOOTTIME
+            self.process.drain()
 
     def stop_clocks(self, seconds: float) -> None:
         """Take the last seconds, in which the peer was paused, off all clocks of the host."""

@@ -16,7 +16,7 @@ of a TTL depend on how fast peers are. What the manual does not promise is excus
   writes at peers that may not have heard of each other's, for as long as the step.
   The same holds for a minute after a step forward that some peers notice late.
 - A peer that starts or resumes with a wrong clock needs `_SYNCHRONIZED_AFTER` seconds. Until then
-  its writes may lose, and it may be wrong about TTLs.
+  its writes may lose, and it may be wrong about TTLs. After such a start it resumes no lease.
 - A write may end with a killed process or a lost disk, unless it was safe (`_is_safe`).
 - Two compare-and-sets with one stamp may succeed in a partition, or if several peers are killed.
 - A degraded answer may lack everything but the peer's own writes. So may a peer that started in a
@@ -492,8 +492,16 @@ class _Case:
 
     def _may_have_lapsed(self, start: float, end: float) -> bool:
         start -= self._subject.ttl
+        if self._has_owner_booted_behind(start, end):
+            return True
         times = [start, *(each for each in self._renewals if start < each < end), end]
         return any(later - earlier > self._gap for earlier, later in pairwise(times))
+
+    def _has_owner_booted_behind(self, start: float, end: float) -> bool:
+        """Whether a peer that may have had the lease started too early to know its disk's age."""
+        disks = {self._lives[x.life].disk for x in self._requests if x.start <= end}
+        lives = (self._lives[name] for this in self._rounds for name in this.unsynchronized)
+        return any(life.disk in disks and start <= life.began <= end for life in lives)
 
     def _may_have_ended(self, since: float) -> bool:
         removed = any(removal.end >= since for removal in self._removals)

@@ -110,12 +110,12 @@ def test_a_file_is_a_scenario(tmp_path: Path) -> None:
         (["partition", "--set", "seed=1", "--seed", "2"], "--seed"),
         (["partition", "--model", "exact"], "--model"),
         pytest.param(
-            ["partition", "--peers", "2001"],
+            ["flapping-link", "--peers", "2001"],
             "more than 2,000 peers are modelled with arrays",
             marks=pytest.mark.extras,
         ),
         pytest.param(
-            ["partition", "--peers", "9", "--model", "fast"],
+            ["flapping-link", "--peers", "9", "--model", "fast"],
             "--model faithful",
             marks=pytest.mark.extras,
         ),

@@ -45,7 +45,7 @@ def test_a_sweep_is_one_document(tmp_path: Path) -> None:
     assert len(found["runs"]) == 4
     assert found.pop("directory") == str(tmp_path)
     assert json.loads((tmp_path / "table.json").read_text()) == found
-    names = {"runs.jsonl", "table.json", "sweep.png", "sweep.svg"}
+    names = {"runs.csv", "runs.jsonl", "table.json", "sweep.png", "sweep.svg"}
     assert {path.name for path in tmp_path.iterdir()} == names
 
 
@@ -121,7 +121,9 @@ def test_an_interrupt_ends_it_promptly(tmp_path: Path) -> None:
         process.kill()
         process.communicate()
     assert (process.returncode, out) == (130, "")
-    assert err == f"0 of 2 runs are kept in {tmp_path}.\n\n"
+    warning, rest = err.split("\n", 1)
+    assert warning.startswith("All 2 runs need roughly ")
+    assert rest == f"0 of 2 runs are kept in {tmp_path}.\n\n"
     assert workers(process.pid) == []
 
 

@@ -3,11 +3,6 @@
 from gossamer.gossip import set_module as _set_module
 
 from ._advice import advise as advise
-from ._estimate import (
-    RunCost as RunCost,
-    estimate_cost as estimate_cost,
-    fast_model_covers as fast_model_covers,
-)
 from ._event_log import EventLog as EventLog
 from ._shared import (
     FAITHFUL_LIMIT as FAITHFUL_LIMIT,

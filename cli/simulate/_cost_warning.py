@@ -4,7 +4,8 @@ import os
 from collections.abc import Sequence
 
 from gossamer.cli.common.output import note
-from gossamer.simulations import RunCost, Scenario, estimate_cost, fast_model_covers
+from gossamer.simulations import Scenario
+from gossamer.simulations.estimates import RunCost, estimate_cost, fast_model_covers
 from gossamer.simulations.report import Model, digits
 from gossamer.simulations.sweep import Run
 

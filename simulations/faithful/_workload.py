@@ -63,7 +63,7 @@ class Workload:
     def __init__(self, world: World, scenario: Scenario) -> None:
         self._world = world
         self._plan = plan = scenario.workload
-        self._seed = seed = scenario.seed
+        seed = scenario.seed
         self._rng = {stream: Random(f"{seed} {stream}") for stream in _STREAMS}
         self._names = [f"service-{rank}" for rank in range(1, plan.services + 1)]
         self._ranks = list(accumulate(1 / rank**plan.zipf for rank in range(1, plan.services + 1)))
@@ -100,7 +100,7 @@ class Workload:
 
     def prepare(self) -> None:
         """Register the initial instances and keys, spread over the peers."""
-        rng = Random(f"{self._seed} instances")
+        rng = Random(f"{self._world.scenario.seed} instances")
         peers, count = len(self._world.peers), self._plan.instances
         for place in range(count):
             self._register(place * peers // count, NamedService(name=self._service(rng)))
@@ -117,7 +117,7 @@ class Workload:
         for number, caller in enumerate(self._world.scenario.callers):
             peers = layout.calling_peers(number)
             programs = [self._programs.attached(caller, peer) for peer in peers]
-            rng = Random(f"{self._seed} caller {number}")
+            rng = Random(f"{self._world.scenario.seed} caller {number}")
             self._callers.append(_CallerGroup(programs, caller.lookups * len(peers), rng))
             asked = self.callers.setdefault(caller.service, set())
             asked.update(peers, layout.in_order(caller.fallback))

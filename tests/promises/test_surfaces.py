@@ -159,3 +159,11 @@ def test_every_setting_is_there() -> None:
     listed = {line for path in _LISTS for line in path.read_text().splitlines() if line[0] == "="}
     assert len(listed) > 20
     assert listed <= set(surface.settings())
+
+
+@pytest.mark.extras
+@pytest.mark.sockets
+def test_each_public_name_command_and_setting_is_recorded() -> None:
+    """Each is promised for good. If you mean to add one, run `make public`, and commit the file."""
+    recorded = (Path(__file__).parent / "public.txt").read_text()
+    assert surface.everything().splitlines() == recorded.splitlines()

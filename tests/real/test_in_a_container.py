@@ -77,7 +77,6 @@ def test_a_probe_can_require_more_than_data_from_disk(tmp_path):
 @pytest.mark.extras
 def test_grpc_interfaces_take_the_wildcards_of_both_ip_versions(tmp_path):
     """The library's socket for `0.0.0.0` is also that of `[::]`."""
-    pytest.importorskip("grpc")
     ports = {"--xds": free_port(), "--nacos": free_port(also_above=1000)}
     flags = [
         f"{flag}={host}:{port}" for flag, port in ports.items() for host in ("0.0.0.0", "[::]")

@@ -58,6 +58,7 @@ def test_an_address_that_changes_is_known_to_all_at_once(count: int) -> None:
     assert not _accusations(peers, began)
 
 
+@pytest.mark.long
 def test_addresses_that_change_all_at_once_are_learned() -> None:
     """When a whole site is renumbered, its peers find each other through few known addresses."""
     mesh = Mesh(7)

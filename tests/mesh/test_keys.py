@@ -352,6 +352,7 @@ def test_the_way_back_to_plain_text_is_taken_at_each_peer() -> None:
     assert holders.uses(peers) == {PLAIN}
 
 
+@pytest.mark.long
 def test_what_only_looks_like_a_decision_is_never_carried_out() -> None:
     """A forged decision, possible while plain text is accepted, is never carried out.
 
@@ -576,6 +577,7 @@ def test_replayed_datagrams_change_nothing() -> None:
     assert records == {n: dict(part.records) for n, part in peers[0].gossip.parts.items()}
 
 
+@pytest.mark.long
 def test_no_nonce_comes_twice_in_a_mesh_that_lives_and_restarts() -> None:
     """No pair of salt and counter repeats, across peers, restarts and rotations."""
     mesh = Mesh(2)

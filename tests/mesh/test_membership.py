@@ -93,6 +93,7 @@ def test_a_host_that_loses_power(seed: int) -> None:
     assert mesh.accused() == [victim.name]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_three_of_sixteen_crash_at_once(seed: int) -> None:
     """All three deaths are detected within 20 s, and no living member is accused."""

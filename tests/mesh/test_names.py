@@ -201,6 +201,7 @@ def _hidden_twin(seed: int) -> tuple[Mesh, list[SimulatedPeer], SimulatedPeer]:
     return mesh, peers, twin
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("streams", ["pass", "are blocked between the two"])
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_the_earlier_one_stays_if_a_refusal_is_its_first_news(seed: int, streams: str) -> None:
@@ -223,6 +224,7 @@ def test_the_earlier_one_stays_if_a_refusal_is_its_first_news(seed: int, streams
     assert not _told(original, NameTaken)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("after", "seconds"), [(0.0, 0.45), (2.0, 1.2)])
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_a_short_stall_does_not_cost_the_earlier_one_its_name(

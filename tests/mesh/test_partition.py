@@ -112,6 +112,7 @@ def test_three_islands(seed: int) -> None:
     assert _all_hold(mesh, "during")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_a_short_partition_kills_nobody(seed: int) -> None:
     """After a partition of two seconds the mesh converges within 5 s, and all members are alive."""
@@ -305,6 +306,7 @@ def test_datagrams_blocked_at_one_host(seed: int) -> None:
     mesh.run_until(lambda: mesh.complete() and mesh.converged(), 5.0)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_half_the_mesh_dies(seed: int) -> None:
     """If half of all peers die at once, the others agree on it within a minute."""

@@ -32,6 +32,7 @@ def _without_new_fields(now: Any, then: Any) -> Any:
     return now
 
 
+@pytest.mark.long
 def test_stored_values_load_whole(stored) -> None:
     """Each has its class and its earlier values; `contents` also reads the fields added since."""
     for name, data, then in stored:

@@ -39,6 +39,7 @@ def test_changes_and_calls_add_up_to_the_report(recorded):
         assert calls[outcome] == sum(sum(getattr(row, outcome)) for row in report.series.calls)
 
 
+@pytest.mark.long
 def test_each_side_declares_the_other_dead(recorded):
     _, log = recorded
     [fault] = of_kind(log, "fault")
@@ -52,6 +53,7 @@ def test_each_side_declares_the_other_dead(recorded):
     assert view == dict.fromkeys(far, "dead")
 
 
+@pytest.mark.long
 def test_peers_that_start_together_are_recorded_from_their_start():
     log = EventLog()
     scenario = replace(PARTITION, start="together", peers=4, duration=3, events=())
@@ -90,6 +92,7 @@ def test_a_report_has_a_short_repr(recorded):
     assert repr(recorded[0]) == expected
 
 
+@pytest.mark.long
 def test_a_change_names_its_key():
     log = EventLog()
     workload = replace(PARTITION.workload, writes=5, keys=1)

@@ -203,6 +203,7 @@ def test_writes_that_a_restart_did_not_restore_are_no_pass(offline, converged):
     assert undecided.startswith("stored writes if everything restarts")
 
 
+@pytest.mark.long
 def test_a_mesh_on_one_host_is_no_pass():
     assert "only one host" in search("hosts = 1" + REDUNDANT).undecided[0]
 

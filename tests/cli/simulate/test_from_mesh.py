@@ -309,6 +309,7 @@ def test_a_run_on_the_mesh_says_what_was_left_out(tmp_path: Path) -> None:
     assert ran.out.count("\nLeft out, and so not tested: weights (db)\n")
 
 
+@pytest.mark.long
 def test_the_instances_of_one_host_stay_on_it(tmp_path: Path) -> None:
     """Spread over their zone, they would survive the crash of that host."""
     peers = [Peer("a", "x"), Peer("b", "y"), Peer("c", "y")]

@@ -73,6 +73,7 @@ def test_json_is_one_document_and_the_same_each_time() -> None:
     assert first == second
 
 
+@pytest.mark.long
 def test_options_and_set_change_the_same_values() -> None:
     """`--peers`, `--loss` and `--latency` are short forms of `--set`."""
     found = gossamer(

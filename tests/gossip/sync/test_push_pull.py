@@ -149,6 +149,7 @@ def test_a_small_mesh_sends_its_heads_at_once() -> None:
     assert (heads, len(buckets)) == (None, 8192)
 
 
+@pytest.mark.long
 def test_one_difference_among_many_costs_little() -> None:
     """Among 5,000 owners a single difference takes less than 11 kB."""
     a, b = gossip("a"), gossip("b")

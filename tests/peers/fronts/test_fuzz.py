@@ -200,6 +200,7 @@ def peak_bytes() -> int:
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * unit
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", range(0, CASES, TOGETHER))
 @pytest.mark.parametrize(
     ("make", "read"),

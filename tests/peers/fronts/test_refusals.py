@@ -29,6 +29,7 @@ async def send(peer: Peer, front: str, request: str, times: int = 1) -> int:
     return replies[-1].status
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("front", "line", "listed", "reason"),
     [

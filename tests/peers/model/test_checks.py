@@ -38,6 +38,7 @@ def read_wanted(time_ms: int, **changes: Any) -> tuple[tuple[str, str], Record]:
     return read_registration(wanted, address=None, zone=None, time_ms=time_ms)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("field", "value"),
     [

@@ -50,6 +50,7 @@ def prepared(scenario: Scenario) -> tuple[World, Services]:
     return world, services
 
 
+@pytest.mark.long
 def test_an_expectation_can_be_about_one_service() -> None:
     """It limits the answers to the callers of its service, and no others."""
     wanted = Expectation(measure="wrong_for", service="shop", at_most=30)
@@ -62,6 +63,7 @@ def test_an_expectation_can_be_about_one_service() -> None:
     assert checked.met
 
 
+@pytest.mark.long
 def test_only_callers_of_a_service_count_for_it() -> None:
     """All peers list the dead instance, but the service's totals count only its two callers."""
     callers = (ServiceCaller(service="shop", peers=("p2", "p3"), lookups=10),)
@@ -75,6 +77,7 @@ def test_only_callers_of_a_service_count_for_it() -> None:
     assert report.lookups.wrong_for.count > 2
 
 
+@pytest.mark.long
 def test_each_event_has_the_services_too() -> None:
     """The lookups before and after a crash add up to the total."""
     report = run(DEATH, callers=(ServiceCaller(service="shop", lookups=2),))
@@ -84,6 +87,7 @@ def test_each_event_has_the_services_too() -> None:
     assert crash[0].lookups.wrong == report.services[0].lookups.wrong > 0
 
 
+@pytest.mark.long
 def test_a_service_without_callers_has_no_totals() -> None:
     """The report omits such a service: no lookups is not the same as no wrong ones."""
     report = run()
@@ -147,6 +151,7 @@ def test_the_same_seed_asks_the_same() -> None:
     assert run(DEATH, callers=(*callers, *callers)).digest != first.digest
 
 
+@pytest.mark.long
 def test_a_service_with_instances_in_two_zones_is_one_service() -> None:
     """The report has one row for each of its calling zones."""
     shops = tuple(NamedService(name="shop", instances=1, peers=(zone,)) for zone in ("a", "b"))

@@ -89,6 +89,7 @@ def test_the_system_asks_for_a_connection_until_the_time_out() -> None:
     assert calls.outage == pytest.approx(15, abs=0.3)
 
 
+@pytest.mark.long
 def test_calls_need_streams() -> None:
     """A firewall that blocks only TCP ends all calls, although the peers still see each other."""
     firewall = Event(at=2, lasts=15, action=BlockAction(who=("p0",), transport="stream"))
@@ -96,6 +97,7 @@ def test_calls_need_streams() -> None:
     assert reach(firewall, ("p0",)).outage == pytest.approx(15, abs=0.3)
 
 
+@pytest.mark.long
 def test_a_call_that_waits_at_the_end_has_reached_nothing() -> None:
     """All attempts since the partition still wait for their time-outs when the run ends."""
     found = reach(CUT, ("p0",), duration=6.0, timeout=60.0)
@@ -124,6 +126,7 @@ def test_each_outage_has_its_time() -> None:
     assert [(round(each.at), round(each.seconds)) for each in found.outages] == [(1, 2), (5, 2)]
 
 
+@pytest.mark.long
 def test_samples_without_a_running_caller_are_noted() -> None:
     """The picture must not show calls there."""
     power_failure = Event(at=1, lasts=1, action=CrashAction(who=("b",), host=True))
@@ -133,6 +136,7 @@ def test_samples_without_a_running_caller_are_noted() -> None:
     assert (idle[0], idle[-1]) == pytest.approx((1, 2), abs=0.11)
 
 
+@pytest.mark.long
 def test_peers_that_come_back_are_timed_until_all_agree() -> None:
     """There was no partition, so `healing` has no such time."""
     report = run(Event(at=1, lasts=1, action=CrashAction(who=("b",))), ("p4",), duration=5.0)

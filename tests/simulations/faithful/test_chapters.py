@@ -1,5 +1,7 @@
 """The totals of a run between its events."""
 
+import pytest
+
 from gossamer.simulations.faithful import run_faithful
 from gossamer.simulations.report import EventTotals
 from gossamer.simulations.scenario import (
@@ -36,6 +38,7 @@ def at(seconds: float, action: Action, lasts: float | None = None) -> Event:
     return Event(at=seconds, action=action, lasts=lasts)
 
 
+@pytest.mark.long
 def test_each_event_has_what_follows_it() -> None:
     """The parts of a run have the right lengths, and their lookups add up to all lookups."""
     found = run(at(2, HALVES, lasts=3), at(7, CrashAction(who=("p1",), host=True)))
@@ -53,6 +56,7 @@ def test_each_event_has_what_follows_it() -> None:
     assert found[2].datagrams / 2 > found[0].datagrams / 2
 
 
+@pytest.mark.long
 def test_an_event_that_repeats_is_one_part() -> None:
     """All repetitions share one row, and so do all their ends."""
     often = Event(at=1, action=PauseAction(who=("p1",)), lasts=1, times=3, every=3)
@@ -64,6 +68,7 @@ def test_an_event_that_repeats_is_one_part() -> None:
     ]
 
 
+@pytest.mark.long
 def test_healing_by_an_event_is_one_event() -> None:
     """Neither the events that `heal` ends nor their own later ends begin another part."""
     found = run(at(1, HALVES, lasts=5), at(3, HealAction()))

@@ -1,5 +1,7 @@
 """Peers that share a host."""
 
+import pytest
+
 from gossamer.simulations.faithful import run_faithful
 from gossamer.simulations.report import SimulationReport
 from gossamer.simulations.scenario import (
@@ -27,6 +29,7 @@ def run(*events: Event, hosts: int, duration: float = 6.0) -> SimulationReport:
     return run_faithful(scenario, "asked for")
 
 
+@pytest.mark.long
 def test_a_living_host_tells_of_its_dead_processes() -> None:
     """One of eight processes is killed, and its host's errors inform the others within seconds."""
     report = run(Event(at=1, action=CrashAction(who=("p3",))), hosts=1)
@@ -36,6 +39,7 @@ def test_a_living_host_tells_of_its_dead_processes() -> None:
     assert report.detection.everybody.max < 3
 
 
+@pytest.mark.long
 def test_a_host_dies_with_all_its_peers() -> None:
     """The crash of a host ends all its peers."""
     event = Event(at=1, action=CrashAction(who=("p3",), host=True))
@@ -45,6 +49,7 @@ def test_a_host_dies_with_all_its_peers() -> None:
     assert report.detection.crashes == 4
 
 
+@pytest.mark.long
 def test_a_network_is_cut_between_hosts() -> None:
     """A host is a group of its own."""
     between = CutAction(groups=(("h0",), ("rest",)))
@@ -55,6 +60,7 @@ def test_a_network_is_cut_between_hosts() -> None:
     ]
 
 
+@pytest.mark.long
 def test_faults_of_a_network_are_those_of_hosts() -> None:
     """A disturbance of one peer also affects the other peers on its host."""
     report = run(Event(at=1, action=DisturbAction(who=("p0",), loss=0.5)), hosts=4)

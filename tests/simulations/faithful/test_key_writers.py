@@ -24,6 +24,7 @@ def test_both_sides_of_a_partition_write_and_all_peers_are_equal_afterwards() ->
     assert simulate(load_scenario("kv-partition", small)).digest == report.digest
 
 
+@pytest.mark.long
 def test_without_writes_no_peer_has_a_store() -> None:
     """Other scenarios get no extra cost, and keep their digests."""
     small = {"peers": 3, "duration": 5, "cut_at": 1, "cut_for": 1}

@@ -48,6 +48,7 @@ def test_the_service_ends_with_its_host() -> None:
     assert reach(PROCESS_DIES, HOST_DIES).outage == pytest.approx(8, abs=1.2)
 
 
+@pytest.mark.long
 def test_a_paused_peer_does_not_pause_the_service() -> None:
     """Callers reach the program, whose heartbeats go to another peer."""
     assert reach(Event(at=2, action=PauseAction(who=("p0",)))).first == 1

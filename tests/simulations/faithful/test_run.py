@@ -102,6 +102,7 @@ def test_the_digest_does_not_depend_on_hash_seeds() -> None:
     assert len(digests.pop().split()) == 2
 
 
+@pytest.mark.long
 def test_a_run_leaves_the_frozen_objects_of_the_program_frozen() -> None:
     """Otherwise the collection before each later run would search the whole program."""
     gc.freeze()
@@ -120,6 +121,7 @@ def test_progress_is_told_and_changes_nothing() -> None:
     assert watched.digest == run().digest
 
 
+@pytest.mark.long
 def test_what_was_not_seen_is_none_and_not_zero() -> None:
     """Without events and probes, the report has None for all times."""
     report = run(workload=replace(CALM, probes=0))
@@ -138,6 +140,7 @@ def test_what_was_not_seen_is_none_and_not_zero() -> None:
     assert report.timeline == []
 
 
+@pytest.mark.long
 def test_series_have_one_item_per_sample() -> None:
     """All series have the same length, and begin with a complete mesh."""
     report = run(duration=5.0)
@@ -297,6 +300,7 @@ def test_a_link_that_others_can_bridge_parts_nobody() -> None:
     assert report.convergence.complete == report.convergence.changes > 0
 
 
+@pytest.mark.long
 def test_lookups_are_wrong_until_a_deregistration_arrives() -> None:
     """With a latency of 200 ms, lookups return a deregistered instance for at least that long."""
     slow = NetworkSettings(latency=Latency(kind="constant", low_ms=200))
@@ -315,6 +319,7 @@ def test_lookups_are_wrong_until_a_deregistration_arrives() -> None:
     assert report.convergence.p50 >= 0.2
 
 
+@pytest.mark.long
 def test_newcomers_are_listed_by_all() -> None:
     """All peers list the new ones at the end, and none lists them before they join."""
     report = run(at(2, JoinAction(count=3, apart=0.5)), duration=10.0)
@@ -326,6 +331,7 @@ def test_newcomers_are_listed_by_all() -> None:
     assert known[0].measured is not None
 
 
+@pytest.mark.long
 def test_all_may_begin_together() -> None:
     """If all peers start together, each join is a change that all others must see."""
     report = run(start="together", duration=10.0, workload=WorkloadSettings(instances=0, lookups=0))
@@ -336,6 +342,7 @@ def test_all_may_begin_together() -> None:
     assert report.series.alive[-1] == 8 * 7
 
 
+@pytest.mark.long
 def test_those_who_leave_are_no_crashes() -> None:
     """Others learn of a leave immediately, and it counts neither as crash nor as accusation."""
     report = run(at(2, LeaveAction(who=("p1", "p2"), apart=1)), duration=10.0)
@@ -375,6 +382,7 @@ def test_all_may_restart_at_once() -> None:
     assert report.series.wrong[-1] == 0
 
 
+@pytest.mark.long
 def test_a_stopped_process_is_not_accused_wrongly() -> None:
     """A paused peer is rightly declared dead, and is alive again afterwards."""
     report = run(at(1, PauseAction(who=("p0",)), lasts=12), duration=30.0)
@@ -407,6 +415,7 @@ def test_clocks_may_be_wrong() -> None:
     assert report.converged
 
 
+@pytest.mark.long
 def test_events_are_repeated() -> None:
     """`times` and `every` repeat an event, with the same random choice of peers."""
     flap = CutAction(groups=(("2",), ("rest",)))
@@ -415,6 +424,7 @@ def test_events_are_repeated() -> None:
     assert len({each.what for each in report.timeline}) == 1
 
 
+@pytest.mark.long
 def test_zones_are_blocks() -> None:
     """Zones take consecutive peers, in proportion to their shares."""
     report = run(
@@ -436,6 +446,7 @@ def test_the_bytes_between_zones_are_counted() -> None:
     assert together.bytes_between_zones_per_second == 0
 
 
+@pytest.mark.long
 def test_zones_have_paths_of_their_own() -> None:
     """Changes cross between distant zones with their path's latency."""
     far = ZonePath(zones=("a", "b"), latency=Latency(kind="constant", low_ms=80))
@@ -485,6 +496,7 @@ def test_a_network_that_cannot_be_is_refused() -> None:
         run(network=NetworkSettings(latency=Latency(low_ms=2, high_ms=1)))
 
 
+@pytest.mark.long
 def test_a_network_that_loses_everything_is_measured() -> None:
     """The mesh settles before the loss begins, so that a sweep can go up to 100 %."""
     assert not run(peers=3, network=NetworkSettings(loss=1.0)).converged
@@ -499,6 +511,7 @@ def test_settings_that_cannot_work_are_refused() -> None:
 # Deliberate bugs, which the simulator must reveal.
 
 
+@pytest.mark.long
 def test_a_merge_that_forgets_removals_shows(monkeypatch: pytest.MonkeyPatch) -> None:
     """Replicas that skip removals have equal digests, but lookups stay wrong until the end."""
     true_merge = OwnerState.merge

@@ -29,12 +29,14 @@ def test_results_name_the_members_and_a_host_takes_all_of_its_own():
     assert report.timeline[0].what == "hosts of db-1 and db-2 died"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("action", ["broadcast", "drain", "leave", "lose_disk = true, restart"])
 def test_every_kind_of_event_takes_names(action):
     report = simulate(read(f'disks = "big"{MESH}event = [{{ at = 1, {action} = "db-2" }}]'))
     assert "db-2" in report.timeline[0].what
 
 
+@pytest.mark.long
 def test_the_disk_of_a_seed_restores_the_mesh():
     document = {
         "duration": 20,
@@ -99,6 +101,7 @@ def test_mistakes(old, new, message):
         read(MESH.replace(old, new))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("rules", "fails"),
     [

@@ -201,6 +201,7 @@ def test_a_directory_that_cannot_be_written_is_told(tmp_path: Path) -> None:
         RunStore.open(tmp_path / "file" / "below", planned("0"))
 
 
+@pytest.mark.long
 def test_a_result_is_on_disk_before_the_next_run(tmp_path: Path) -> None:
     """Results are not buffered, so a killed process loses only its current run."""
     plan = planned("0")

@@ -174,6 +174,7 @@ def test_a_run_misses_its_limits_if_it_misses_one() -> None:
     assert missed.value({"expectations": []}) is None
 
 
+@pytest.mark.long
 def test_changes_that_never_arrive_are_lower_bounds() -> None:
     """Almost total loss must not look fast."""
     plan = make_plan(

@@ -16,6 +16,7 @@ async def start(town, number, **overrides):
     return await town.start(number, ip="127.0.0.1", **settings)
 
 
+@pytest.mark.long
 async def test_the_first_program_founds_the_mesh_without_a_warning(autojump_clock, caplog):
     async with open_town() as town:
         peer = await start(town, 1)

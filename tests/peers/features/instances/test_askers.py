@@ -21,6 +21,7 @@ def owners(peers: list[Peer], service: str, id: str) -> set[str | None]:
     return {None if each is None else each.owner for each in shown}
 
 
+@pytest.mark.long
 async def test_a_late_goodbye_spares_the_successor(autojump_clock: MockClock) -> None:
     """A replaced job that deregisters late removes only its own instance, not its successor's.
 
@@ -181,6 +182,7 @@ async def test_an_instance_is_changed_and_put_back(autojump_clock: MockClock) ->
         await until(lambda: all_see([second], "web"), 30)
 
 
+@pytest.mark.long
 async def test_maintenance_of_a_host_that_is_down(autojump_clock: MockClock) -> None:
     """A status that was set while the owner was away applies to the instance when it returns."""
     async with open_town() as town:

@@ -125,6 +125,7 @@ async def stop_by_signal(peer):
     await peer.leave()
 
 
+@pytest.mark.long
 async def test_a_restart_hides_nothing(autojump_clock, tmp_path):
     async with open_town() as town:
         a, b = await town.start_many(2)

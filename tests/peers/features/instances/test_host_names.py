@@ -96,6 +96,7 @@ async def test_addresses_in_turn_change_nothing(town: Town, autojump_clock: Mock
     assert peer.lookup("db") is before
 
 
+@pytest.mark.long
 async def test_a_result_stays_while_the_name_server_fails(
     town: Town, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,5 +1,6 @@
 """A queue that makes no progress ends liveness, and an instance that keeps failing does not."""
 
+import pytest
 import trio
 from virtual.http_wire import serve_lab
 from virtual.planted import PlantedError
@@ -21,6 +22,7 @@ async def liveness(peer):
         return {(await lab.connect().get(path)).status for path in paths}
 
 
+@pytest.mark.long
 async def test_a_backlog_that_cannot_be_read_ends_liveness(autojump_clock, monkeypatch):
     async with open_town() as town:
         owner = await town.start(1)

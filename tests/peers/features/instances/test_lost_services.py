@@ -78,6 +78,7 @@ async def test_a_service_behind_a_partition_is_not_available(autojump_clock):
         assert lost(a) == lost(b) == {}
 
 
+@pytest.mark.long
 async def test_callers_see_only_services_that_they_may_read(autojump_clock, tmp_path):
     (tokens := tmp_path / "tokens.toml").touch(0o600)
     tokens.write_text('[anonymous]\nscopes = ["read"]')
@@ -93,6 +94,7 @@ async def test_callers_see_only_services_that_they_may_read(autojump_clock, tmp_
                 assert (b'"open"' in body, b"hidden" in body) == (True, False)
 
 
+@pytest.mark.long
 async def test_a_service_deregistered_during_a_restart_is_not_lost(autojump_clock, tmp_path):
     async with open_town() as town:
         a, b = await town.start(1), await town.start(2, data_dir=tmp_path)
@@ -240,6 +242,7 @@ async def test_the_record_of_a_dead_predecessor_is_no_cause(autojump_clock):
         assert lost(a) == {}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("editor", [None, 0, 1])
 async def test_a_lease_that_got_only_edits_logs_that_cause(autojump_clock, caplog, editor):
     caplog.set_level("INFO", "gossamer")

@@ -97,6 +97,7 @@ async def test_it_is_down_when_four_have_failed_and_up_when_any_peer_reaches_it(
         assert sum(peer.info().counters["instances_owned"] for peer in others) == 1
 
 
+@pytest.mark.long
 async def test_the_failure_counts_if_nobody_takes_over(firewall, autojump_clock, monkeypatch):
     """As with peers of earlier versions."""
     placement = "gossamer.peers.state.registry.upkeep._permanent_placement"

@@ -102,6 +102,7 @@ async def test_each_statistic_is_declared_by_the_conventions(
     assert len(keys) == len(set(keys))
 
 
+@pytest.mark.long
 async def test_members_are_counted_by_status_and_probes_by_time(autojump_clock: MockClock) -> None:
     """The metrics agree with the numbers in `info`."""
     async with open_town() as town:

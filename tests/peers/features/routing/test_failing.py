@@ -48,6 +48,7 @@ async def test_a_mark_ranks_an_instance_last_until_it_expires(autojump_clock, ca
     ]
 
 
+@pytest.mark.long
 async def test_only_the_owner_writes_a_mark_and_it_does_not_outlive_the_owner(autojump_clock):
     async with open_town() as town:
         owner, other, _ = [await town.start(number) for number in (1, 2, 3)]

@@ -153,6 +153,7 @@ async def test_a_hedge_stays_in_its_region(world: Regions, autojump_clock: MockC
     assert asked == ["eu"]
 
 
+@pytest.mark.long
 async def test_clients_find_a_service_that_only_another_region_has(
     world: Regions, autojump_clock: MockClock
 ) -> None:

@@ -172,6 +172,7 @@ async def test_an_instance_that_is_not_routed_is_listed_and_never_chosen(autojum
                 here.choose("orders", region=region)
 
 
+@pytest.mark.long
 async def test_a_region_is_lost_given_up_and_returns(autojump_clock):
     async with open_regions(eu=2, us=1) as world:
         bridge, here = world["eu"]

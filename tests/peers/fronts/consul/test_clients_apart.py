@@ -130,6 +130,7 @@ async def test_the_scope_to_register_is_enough_in_a_namespace(peer: Peer, guarde
         assert (await guarded.put(f"agent/check/pass/{check}", **STAGER)).status == 403
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("query", "body", "headers", "found"),
     [
@@ -159,6 +160,7 @@ async def test_a_registration_has_one_namespace(
     assert [each.name for each in peer.services("*")] == found
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("path", "status"),
     [

@@ -25,6 +25,7 @@ async def test_the_end_of_a_maintenance_wins(town: Town, autojump_clock: MockClo
     await until(lambda: other.lookup("web"), 20)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("path", "scope", "left"),
     [

@@ -190,6 +190,7 @@ async def test_an_instance_that_is_not_routed_is_in_no_answer(autojump_clock: Mo
         assert await answers(eu, *names, "us-1.node.us.consul") == ["0.2.3"] * 4
 
 
+@pytest.mark.long
 async def test_a_lost_region_denies_no_service(autojump_clock: MockClock, world: Regions) -> None:
     (eu,) = world["eu"]
     world.cut("us")

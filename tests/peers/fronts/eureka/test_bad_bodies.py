@@ -91,6 +91,7 @@ XML = [
 ]
 
 
+@pytest.mark.long
 async def test_bad_bodies_get_their_documented_reply_and_change_nothing(
     both: tuple[Client, Client], peer: Peer
 ) -> None:

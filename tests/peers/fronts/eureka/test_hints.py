@@ -13,6 +13,7 @@ from gossamer.peers.fronts.eureka.server import BesideEureka, EurekaMount
 from gossamer.peers.system.http import HttpFront
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("changes", "limit"),
     [

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+import pytest
 import trio
 from trio.testing import MockClock
 from vendors.eureka import Client, instance
@@ -53,6 +54,7 @@ async def test_a_heartbeat_completes_what_an_earlier_version_has_taken_in(
     assert (completed.ip, completed.foreign, completed.ttl) == ("10.0.0.1", known.foreign, 30)
 
 
+@pytest.mark.long
 async def test_a_lease_ends_when_no_heartbeat_renews_it(
     client: Client, peer: Peer, autojump_clock: MockClock
 ) -> None:

@@ -84,6 +84,7 @@ async def test_a_change_by_others_keeps_what_only_eureka_knows(
     assert shown["ipAddr"] == instance()["ipAddr"]
 
 
+@pytest.mark.long
 async def test_a_check_that_another_interface_defined_decides(
     client: Client, peer: Peer, autojump_clock: MockClock
 ) -> None:
@@ -111,6 +112,7 @@ async def test_a_check_that_another_interface_defined_decides(
     assert peer.lookup("orders")[0].metadata == {"release": "2"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "ports",
     [

@@ -3,6 +3,7 @@
 from collections import Counter
 from typing import Any
 
+import pytest
 import trio
 from trio.testing import MockClock
 from vendors.eureka import Client, instance, open_clients
@@ -35,6 +36,7 @@ class Copy:
         assert found["apps__hashcode"] == "".join(f"{name}_{count}_" for name, count in counts)
 
 
+@pytest.mark.long
 async def test_changes_keep_a_copy_right_without_a_whole_fetch(autojump_clock: MockClock) -> None:
     async with open_regions(eu=1, us=1) as world, open_clients(world["eu"][0]) as clients:
         eu, us = world["eu"][0], world["us"][0]

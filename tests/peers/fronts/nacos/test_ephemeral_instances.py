@@ -164,6 +164,7 @@ async def test_a_peer_that_stops_leaves_the_instances_for_their_lease(
     await until(lambda: all_see([other], "web"), 20)
 
 
+@pytest.mark.long
 async def test_an_end_in_a_cut_removes_nothing_that_was_registered_on_the_other_side(
     town: Town, autojump_clock: MockClock
 ) -> None:

@@ -71,6 +71,7 @@ async def test_the_targets_of_a_dead_host_stay_and_obey_the_filters(
         assert await ids(lab.connect()) == ["db"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", ["deregister", "forget", "accept-loss", "time"])
 async def test_what_ends_the_target_of_a_dead_host(
     end: str, town: Town, wire: Wire, peer: Peer, autojump_clock: MockClock, *, monkeypatch

@@ -96,6 +96,7 @@ async def test_a_handshake_that_does_not_end_is_ended(
     assert "TLS with" not in caplog.text
 
 
+@pytest.mark.long
 async def test_clients_show_certificates(
     server: Path, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -55,6 +55,7 @@ async def test_an_instance_is_starting_until_its_check_passes(autojump_clock: Mo
         assert there.find("orders", "orders-1").output == "all is well"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["check", "plain"])
 async def test_a_service_that_fails_is_down_until_it_is_well_again(
     autojump_clock: MockClock, kind: str
@@ -269,6 +270,7 @@ async def test_a_drained_instance_that_returns_has_no_checks(autojump_clock: Moc
         assert peer.lookup("orders")
 
 
+@pytest.mark.long
 async def test_checks_wake_together_and_keep_their_mean_interval(autojump_clock):
     runs = {port: [] for port in range(1, 41)}
     async with open_town() as town:

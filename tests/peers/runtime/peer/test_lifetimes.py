@@ -100,6 +100,7 @@ async def test_heartbeats_renew_a_lease_that_another_peer_has_edited(autojump_cl
             assert all(peer.find("orders", "x").metadata == {"v": "edited"} for peer in peers)
 
 
+@pytest.mark.long
 async def test_an_owner_that_leaves_hands_over_the_rest_of_a_lease(autojump_clock):
     async with open_town() as town:
         owner, other = await town.start_many(2)
@@ -111,6 +112,7 @@ async def test_an_owner_that_leaves_hands_over_the_rest_of_a_lease(autojump_cloc
         assert trio.current_time() - registered_at == pytest.approx(40, abs=0.2)
 
 
+@pytest.mark.long
 async def test_a_heartbeat_on_its_way_to_an_owner_that_leaves_is_not_lost(autojump_clock):
     async with open_town() as town:
         owner, other = await town.start_many(2)
@@ -313,6 +315,7 @@ def test_an_edit_waits_for_the_records_of_its_owner(other_instances):
     assert site.registries[site.b].get("orders", "x").metadata == {"v": "edited"}
 
 
+@pytest.mark.long
 def test_an_edit_ends_if_its_owner_never_returns(monkeypatch):
     monkeypatch.setattr("gossamer.peers.state.registry.upkeep._reconcile._AWAIT_OWNER", 120.0)
     site = Partitioned()

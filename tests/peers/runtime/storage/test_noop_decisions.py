@@ -113,6 +113,7 @@ async def test_it_loses_to_a_later_change_after_a_restart(
         assert await changed_after_restart(town, one, await kill(two, tmp_path)) == [True, True]
 
 
+@pytest.mark.long
 async def test_one_that_lost_to_a_close_change_does_not_win_after_a_restart(
     autojump_clock: MockClock, tmp_path: Path
 ) -> None:

@@ -457,6 +457,7 @@ async def test_the_disk_of_the_owner_decides_on_the_override_after_its_lease_is_
         assert _overrides(first, second) == [then == "nothing"] * 2
 
 
+@pytest.mark.long
 async def test_a_peer_has_joined_only_when_the_last_slice_of_its_disk_has_ended(
     autojump_clock: MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

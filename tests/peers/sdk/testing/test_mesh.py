@@ -52,6 +52,7 @@ async def test_a_partition_lasts_until_it_is_healed(autojump_clock: MockClock) -
         assert ids(mesh.peers[0], "far") == [far.id]
 
 
+@pytest.mark.long
 async def test_a_single_group_is_cut_off_from_all_others(autojump_clock: MockClock) -> None:
     """You need not list all other peers."""
     async with memory_mesh(3) as mesh:

@@ -236,6 +236,7 @@ async def test_a_broken_release_is_marked_and_the_next_one_is_not(autojump_clock
         assert await outcome(client, "http://orders/") == 200
 
 
+@pytest.mark.long
 async def test_a_seed_repeats_the_choices_of_clients(autojump_clock):
     async def statuses(seed):
         async with memory_mesh(2, seed=seed) as mesh, async_client(mesh.peers[0]) as client:

@@ -104,6 +104,7 @@ async def test_what_changes_is_told_with_its_author(autojump_clock: MockClock) -
         assert ("changed", "moved", "p2") in told(p3, service="orders")
 
 
+@pytest.mark.long
 async def test_many_instances_that_come_together_are_one_event(autojump_clock: MockClock) -> None:
     """The event has their number, and each service has its own event."""
     async with open_town() as town:
@@ -175,6 +176,7 @@ async def test_members_keys_and_doubts_are_told(autojump_clock: MockClock) -> No
         assert 60 < died.at - now < 90
 
 
+@pytest.mark.long
 async def test_a_running_lease_ends_with_a_member_that_is_removed(
     autojump_clock: MockClock,
 ) -> None:

@@ -27,6 +27,7 @@ def restarted(records: dict[str, dict[str, bytes]]) -> InstantMesh:
     return mesh
 
 
+@pytest.mark.long
 def test_each_peer_keeps_the_pieces_of_what_it_has_written() -> None:
     """Each peer keeps the pieces of its own values, so its disk alone can restore them."""
     mesh = InstantMesh("a", "b", "c")

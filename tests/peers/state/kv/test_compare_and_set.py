@@ -106,6 +106,7 @@ async def test_a_plain_write_that_only_the_client_has_seen_counts(read_at, asked
         assert await outcome(mesh.peers[asked], key, "new", seen.stamp) == "written"
 
 
+@pytest.mark.long
 async def test_the_next_peer_goes_on_and_refuses_the_used_stamp(autojump_clock):
     async with memory_mesh(3) as mesh:
         key, kv = key_of(mesh, 0, 1), mesh.peers[2].kv
@@ -215,6 +216,7 @@ def after_write(monkeypatch, action):
     monkeypatch.setattr(_store.KeyValueStore, "write_decided", write_and_act)
 
 
+@pytest.mark.long
 async def test_a_lost_answer_is_repeated_and_writes_once(monkeypatch, autojump_clock):
     async with memory_mesh(3) as mesh:
         key = key_of(mesh, 0, 1)

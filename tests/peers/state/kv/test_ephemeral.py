@@ -29,6 +29,7 @@ def shown(mesh: InstantMesh) -> dict[str, bool]:
     }
 
 
+@pytest.mark.long
 def test_a_key_ends_with_its_instance(mesh: InstantMesh) -> None:
     """All peers hide the key at once, and delete it after a minute.
 

@@ -150,6 +150,7 @@ def test_a_change_right_after_it_stays_although_the_clocks_differ_a_little(kind)
     assert changed_at(mesh, kind) == "abcd"
 
 
+@pytest.mark.long
 def test_it_causes_no_gossip_in_a_whole_mesh(kind) -> None:
     mesh = start()
     root = mesh["a"].gossip.root
@@ -171,6 +172,7 @@ def test_its_record_goes_when_the_mesh_is_whole_again() -> None:
     assert not mesh["c"].gossip.parts["c"].records
 
 
+@pytest.mark.long
 def test_a_service_that_reports_all_the_time_causes_little_gossip_in_a_partition() -> None:
     mesh = start()
     mesh.cut("ab", "cd")

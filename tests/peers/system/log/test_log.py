@@ -134,6 +134,7 @@ async def test_forged_conflicts_make_few_lines(autojump_clock: MockClock, log: L
         await until(lambda: any("p2 was declared dead" in each for each in log.lines("p1")), 60)
 
 
+@pytest.mark.long
 async def test_a_peer_with_a_wrong_key_is_named(
     autojump_clock: MockClock, log: Log, tmp_path: Path
 ) -> None:
@@ -296,6 +297,7 @@ async def test_withdrawals_are_limited_for_each_instance_and_in_all(
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("part", ["filter", "handler", "factory"])
 async def test_a_log_of_the_program_that_fails_ends_no_peer(
     autojump_clock: MockClock, log: Log, capsys: pytest.CaptureFixture[str], part: str

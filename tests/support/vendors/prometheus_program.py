@@ -49,8 +49,11 @@ class PrometheusServer(Program):
 
     def targets(self, job: str) -> set[str]:
         """Return the addresses of the targets of a job, scraped or not."""
-        found = [each["discoveredLabels"] for each in self.ask("targets").get("activeTargets", ())]
-        return {each["__address__"] for each in found if each["job"] == job}
+        return {
+            target["discoveredLabels"]["__address__"]
+            for target in self.ask("targets").get("activeTargets", ())
+            if target["scrapePool"] == job
+        }
 
     def healthy(self, job: str) -> dict[str, dict[str, str]]:
         """Return the labels of each successfully scraped target of a job, by its address."""

@@ -408,6 +408,8 @@ class Keyspace:
     def _count_dropped(self, key: str, gone: Writes, every: Writes, time_ms: int) -> None:
         found = self._conflicts.get(key, {})
         for write in gone:
+            if not write.is_deletion and write.over_since(time_ms) is not None:
+                continue  # it has expired, so nothing is lost
             is_recent = found.get(write.id, time_ms) + CONFLICT_MS > time_ms
             if is_recent and write.context and not any(each.replaces(write) for each in every):
                 self.conflicts_dropped += 1

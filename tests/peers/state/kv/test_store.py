@@ -249,6 +249,16 @@ def test_a_lost_value_is_listed_for_a_day_whatever_follows(mesh: InstantMesh) ->
     assert (counts["kv_conflicts"], counts["kv_conflicts_dropped"]) == (1, 0)
 
 
+def test_a_value_that_arrives_expired_is_no_dropped_conflict(mesh: InstantMesh) -> None:
+    keyspace = mesh["a"].kv._keyspace
+    put(mesh, "a", "lock", "held", ttl=10)
+    (write,) = keyspace._writes["lock"]
+    mesh.run(20.0)
+    keyspace.add("lock", write, write.ends_ms + 10_000)
+    counts = {sample.statistic.key: sample.value for sample in mesh["a"].kv.metrics()}
+    assert counts["kv_conflicts_dropped"] == 0
+
+
 def test_a_key_ends_when_its_time_is_over(mesh: InstantMesh) -> None:
     """A key expires at all peers, and its record is removed. A later write extends the time."""
     put(mesh, "a", "session", "1", ttl=10)

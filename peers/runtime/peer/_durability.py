@@ -121,7 +121,7 @@ async def _secure(gossip: Gossip, life: Lifecycle, durable: bool, replicas: int)
             holders = await confirmed(gossip, life, replicas)
     if limit.cancelled_caught:
         there = "this peer's disk" if durable else ""
-        others = f"{replicas} other peers" if replicas else ""
+        others = {0: "", 1: "another peer"}.get(replicas, f"{replicas} other peers")
         where = " and ".join(filter(None, (there, others)))
         raise Unavailable(
             f"the change was applied, but after {_WITHIN:g} s it is not known to {where}",

@@ -409,8 +409,7 @@ def simulate() -> None:
     gossamer simulate partition
     gossamer simulate crash --peers 200 --loss 0.05
 
-    Runs the real protocol code on a virtual clock: a minute of 100 peers takes seconds, and the
-    same seed repeats a run exactly.
+    Runs the real protocol code on a virtual clock. The same seed repeats a run exactly.
 
     SCENARIO is a name below or a TOML file (docs/reference/scenarios.md). Exits with 1 if the mesh
     did not converge, or an expectation was missed or not measured.

@@ -273,6 +273,8 @@ class MeshClock:
         self.jumps.note(name, moved, was_set, self.time(now))
         if own > _STEP and abs(moved - own) <= _STEP and not was_set:
             self._wake(own, name)
+        elif moved > _STEP and was_set is False and len(self._clocks) == 1:
+            self._catch_up_without_median(moved)  # no third clock can confirm the pause
         elif abs(moved) > _STEP:
             self._note_set(name, moved, now)
 
@@ -292,10 +294,14 @@ class MeshClock:
         """Move all clocks forward: they went on while the monotonic time stood still."""
         self.jumps.forget(heard)
         self.jumps.note(heard, slept, False, self.time(self._moved_at))
-        self._catch_up(slept)
+        self._catch_up_without_median(slept)
         self._moved_at = -inf
+
+    def _catch_up_without_median(self, missed: float) -> None:
+        """Catch up at once, also where the mesh's time follows this host's clock."""
+        self._catch_up(missed)
         if self._guide is None:
-            self._ahead += slept
+            self._ahead += missed
 
     def _catch_up(self, missed: float) -> None:
         """Add missed time to the mesh's time, and to the clocks that have not arrived since."""

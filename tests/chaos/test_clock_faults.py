@@ -94,6 +94,20 @@ def test_a_paused_machine_revives_no_expired_key_or_drain(count, set_after, is_c
     assert not shown([paused], BOTH)
 
 
+@pytest.mark.parametrize("seconds", [5, 30, 600])
+@pytest.mark.parametrize("index", [0, 1])
+def test_one_of_two_machines_catches_up_although_its_clock_stays_behind(index, seconds):
+    site = start(2)
+    paused = site.hosts[index]
+    pause(site, paused, seconds)
+    site.sleep(120)
+    times = [host.process.gossip.clock.time(host.process.now) for host in site.hosts]
+    assert max(times) - min(times) < 1000
+    put(paused, BOTH, ttl=4)
+    site.sleep(2)
+    assert len(shown(site.hosts, BOTH)) == 4
+
+
 @pytest.mark.parametrize("has_restarted", [False, True])
 def test_a_pause_revives_nothing_although_all_clocks_were_just_set(has_restarted):
     site = start(3)

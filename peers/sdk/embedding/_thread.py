@@ -4,8 +4,8 @@ import os
 import sys
 import threading
 from collections.abc import Callable
-from concurrent.futures import Future
-from contextlib import AbstractAsyncContextManager
+from concurrent.futures import Future, InvalidStateError
+from contextlib import AbstractAsyncContextManager, suppress
 from functools import partial
 from importlib import import_module
 from typing import Any, Generic, Protocol, TypeVar
@@ -166,6 +166,8 @@ class WatchedPeerThread(PeerThread[Peer]):
         return self._bridge is None or self._bridge.ping()
 
     def fail_calls(self) -> None:
+        with suppress(InvalidStateError):  # it has started
+            self.started.set_exception(Unavailable(f"peer {self._name} is stuck in its start"))
         if self._bridge is not None:
             self._bridge.fail_calls()
 

@@ -48,8 +48,8 @@ from ._unmerged import UnmergedData
 # In seconds.
 _RETRY_FIRST = 1.0
 _RETRY_LAST = 30.0
-# A disk that hangs must not keep the process from ending.
-_LAST_WRITE = 10.0
+# For each write at the end: a disk that hangs must not keep the process from ending.
+_LAST_WRITE = 30.0
 
 # In a forked process: the files of the other process. A reference keeps Python from closing them.
 _of_others: list[object] = []
@@ -164,14 +164,28 @@ class DiskWriter:
                     nursery.start_soon(supervisor.keep, "disk", task)
                 task_status.started()
         finally:
-            with trio.move_on_after(_LAST_WRITE, shield=True):
-                await self._write_own()
-                await self._write_all(self.journal.view_batches(trio.current_time()))
-                await self.worker.do(self._end_here)
+            await self._write_the_rest()
             self._sign()
             self._is_over = True
             self._tried.set()
             self.close()
+
+    async def _write_the_rest(self) -> None:
+        with trio.move_on_after(_LAST_WRITE, shield=True) as limit, waiting_for_disk():
+            await self._write_own()
+            for batch in self.journal.view_batches(trio.current_time()):
+                limit.deadline = trio.current_time() + _LAST_WRITE
+                if not await self._write(batch):
+                    break
+            limit.deadline = trio.current_time() + _LAST_WRITE
+            await self.worker.do(self._end_here)
+        if limit.cancelled_caught:
+            logger.error(
+                "gave up writing to the data directory, which has not responded for %g s;"
+                " the last changes may not be on disk",
+                _LAST_WRITE,
+                extra={"peer": self._gossip.name},
+            )
 
     @waiting_for_disk()
     def close(self) -> None:

@@ -84,12 +84,12 @@ class Watchdog:
             return
         else:
             self._silent_for += _CHECK_INTERVAL
-        if watched.is_closing:
-            self._closing_for += _CHECK_INTERVAL
         if self._silent_for >= MAX_STALL:
             self._handle_stall()
-        elif self._closing_for >= watched.leave_time + MAX_CLEANUP:
-            self._give_up(f"it has not stopped within {self._closing_for:g} s")
+        elif watched.is_closing and not waits_for_disk(self._thread):  # writes have their own limit
+            self._closing_for += _CHECK_INTERVAL
+            if self._closing_for >= watched.leave_time + MAX_CLEANUP:
+                self._give_up(f"it has not stopped within {self._closing_for:g} s")
 
     def _handle_stall(self) -> None:
         cause = f"its thread has not responded for {self._silent_for:g} s"

@@ -13,8 +13,10 @@ from real.processes import eventually
 
 from gossamer.asyncio import open_peer
 from gossamer.peers import PeerConfig, Unavailable, start_peer
+from gossamer.peers.runtime.storage import DiskWriter, _disk_writer
 from gossamer.peers.runtime.storage._database import RegistryFile
 from gossamer.peers.sdk.embedding import _watchdog
+from gossamer.peers.state.assembly import PeerState
 
 pytestmark = pytest.mark.sockets
 
@@ -123,6 +125,43 @@ def test_close_waits_for_a_slow_disk(released, caplog, monkeypatch, tmp_path):
     peer.close()
     assert closed
     assert "gave up" not in caplog.text
+
+
+def test_close_waits_for_the_last_write(released, caplog, monkeypatch, tmp_path):
+    peer, end, ended = start_peer(CONFIG.merge(data_dir=tmp_path)), DiskWriter._end_here, []
+
+    def end_slowly(writer):
+        with monkeypatch.context() as patch:
+            patch.setattr(_watchdog, "MAX_CLEANUP", -2 * LIMIT)  # the time for closing is over
+            time.sleep(3 * STALL)
+        ended.append(end(writer))
+
+    monkeypatch.setattr(DiskWriter, "_end_here", end_slowly)
+    peer.close()
+    assert ended
+    assert "gave up" not in caplog.text
+
+
+def test_close_reports_a_disk_that_hangs(released, caplog, monkeypatch, tmp_path):
+    peer = start_peer(CONFIG.merge(data_dir=tmp_path))
+    monkeypatch.setattr(_disk_writer, "_LAST_WRITE", STALL)
+    monkeypatch.setattr(DiskWriter, "_write_here", lambda *_: released.wait(LIMIT))
+    peer.kv.put("key", "value")
+    peer.close()
+    assert "the last changes may not be on disk" in caplog.text
+
+
+def test_a_stuck_start_fails(released, monkeypatch):
+    start = PeerState.start
+
+    def start_late(*arguments, **options):
+        monkeypatch.setattr(_watchdog, "MAX_STALL", STALL)
+        released.wait(LIMIT)
+        return start(*arguments, **options)
+
+    monkeypatch.setattr(PeerState, "start", start_late)
+    with pytest.raises(Unavailable, match="is stuck in its start"):
+        start_peer(CONFIG)
 
 
 def test_a_slow_disk_at_the_start_is_no_stall(released, caplog, monkeypatch, tmp_path):

@@ -487,7 +487,7 @@ async def _live(
 ) -> None:
     import trio
 
-    from gossamer.cli.common.watchdog import exit_if_spinning, stop_on_signal
+    from gossamer.cli.common.watchdog import exit_if_spinning, receive_signals, stop_on_signal
     from gossamer.peers import GossamerError, Unavailable, collect_rarely, open_peer
     from gossamer.peers.runtime.peer import follow_settings, restart_grace
     from gossamer.peers.system.process import installation
@@ -500,8 +500,8 @@ async def _live(
         stop_on_signal(scope.cancel),
         scope,
         exit_if_spinning(),
-        trio.open_signal_receiver(signal.SIGHUP) as hangups,
-        trio.open_signal_receiver(signal.SIGUSR1, signal.SIGUSR2) as unused,
+        receive_signals(signal.SIGHUP) as hangups,
+        receive_signals(signal.SIGUSR1, signal.SIGUSR2) as unused,
     ):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_log_ignored, unused)

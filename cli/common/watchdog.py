@@ -8,7 +8,7 @@ import signal
 import sys
 import time
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager, suppress
 from types import FrameType
 
@@ -37,6 +37,18 @@ def stop_on_signal(stop: Callable[[], object]) -> Iterator[None]:
     handlers = {number: signal.signal(number, request_stop) for number in _STOP_SIGNALS}
     try:
         yield
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+
+
+@contextmanager
+def receive_signals(*numbers: int) -> Iterator[AsyncIterator[int]]:
+    """As `trio.open_signal_receiver`, but unread signals do not kill the process at the end."""
+    handlers = {number: signal.signal(number, signal.SIG_IGN) for number in numbers}
+    try:
+        with trio.open_signal_receiver(*numbers) as signals:
+            yield signals
     finally:
         for number, handler in handlers.items():
             signal.signal(number, handler)

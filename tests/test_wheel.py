@@ -8,6 +8,7 @@ import sys
 import sysconfig
 import tarfile
 import zipfile
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -181,19 +182,22 @@ def test_the_installed_demo_runs_and_ends_by_itself(bin_folder: Path, tmp_path: 
 def test_the_installed_simulator_runs_without_extras(bin_folder: Path, tmp_path: Path) -> None:
     """The wheel has all scenarios.
 
-    A command that needs an extra names it, and exits with 2 before it runs anything.
+    `--out` names the extra that plots need; the fast model names it, and exits with 2.
     """
     command = (bin_folder / "gossamer", "simulate")
     assert "partition" in run(*command, "list", cwd=tmp_path)
-    shown = run(*command, "crash", "--peers", "5", "--set", "duration=20", cwd=tmp_path)
-    assert "convergence" in shown
-    for arguments in (("crash", "--out", "plots"), ("propagate", "--peers", "3000")):
-        done = subprocess.run(
-            [*command, *arguments], cwd=tmp_path, capture_output=True, text=True, check=False
-        )
-        assert done.returncode == 2
-        assert "gossamer[sim]" in done.stderr
-        assert len(done.stderr.strip().splitlines()) == 1
+    simulate = partial(subprocess.run, cwd=tmp_path, capture_output=True, text=True, check=False)
+
+    exact = simulate([*command, "crash", "--peers", "5", "--set", "duration=20", "--out", "out"])
+    assert exact.returncode == 0
+    assert "convergence" in exact.stdout
+    assert "gossamer[sim]" in exact.stderr
+    assert (tmp_path / "out" / "events.jsonl").exists()
+
+    fast = simulate([*command, "propagate", "--peers", "3000"])
+    assert fast.returncode == 2
+    assert "gossamer[sim]" in fast.stderr
+    assert len(fast.stderr.strip().splitlines()) == 1
 
 
 def test_mypy_accepts_the_examples_with_the_wheel(bin_folder: Path, examples: Path) -> None:

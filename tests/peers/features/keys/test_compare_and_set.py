@@ -14,16 +14,16 @@ from gossamer.peers import Changed, Unavailable
 
 pytestmark = pytest.mark.processes
 
-CLIENTS, TIMES = 20, 50
+CLIENTS = 20
 # In seconds; for a busy machine.
 LIMIT = 220
 
 
-def add(address: str) -> Counter[str]:
+def add(address: str, times: int) -> Counter[str]:
     """Add 1 until that was acknowledged often enough; return the numbers of the outcomes."""
     found, ends = Counter[str](), time.monotonic() + LIMIT
     with Client(address) as client:
-        while found["written"] < TIMES:
+        while found["written"] < times:
             assert time.monotonic() < ends, found
             try:
                 present = client.kv.get("sum")
@@ -47,21 +47,27 @@ def total(address: str) -> int:
 
 
 @pytest.mark.parametrize(
-    "kills", [pytest.param(False, marks=outside_ci), True], ids=["all live", "each is killed"]
+    ("kills", "times"),
+    [
+        pytest.param(False, 50, marks=outside_ci, id="all live"),
+        pytest.param(True, 15, id="each is killed"),
+        pytest.param(True, 50, marks=outside_ci, id="each is killed in a longer run"),
+    ],
 )
-def test_no_addition_is_lost(kills: bool, tmp_path: Path) -> None:
+def test_no_addition_is_lost(kills: bool, times: int, tmp_path: Path) -> None:
     with peers_in(tmp_path) as starter, ThreadPoolExecutor(CLIENTS) as pool:
         peers = starter.mesh(3)
-        running = [pool.submit(add, peers[each % 3].http) for each in range(CLIENTS)]
+        running = [pool.submit(add, peers[each % 3].http, times) for each in range(CLIENTS)]
         for number, peer in enumerate(peers if kills else ()):
             other = peers[number - 1]
-            eventually(lambda at=other.http, least=200 * (number + 1): total(at) > least, LIMIT)
+            least = CLIENTS * times * (number + 1) // 5
+            eventually(lambda at=other.http, least=least: total(at) > least, LIMIT)
             peer.kill()
             flags = "--join", other.gossip
             peers[number] = starter.start(peer.name, *flags, bind=peer.gossip, http=peer.http)
             everywhere(peers, lambda each: len(each.members("alive")) == 3, 30)
         found = sum((each.result() for each in running), Counter[str]())
         eventually(lambda: len({total(each.http) for each in peers}) == 1, 30)
-        assert found["written"] == CLIENTS * TIMES
+        assert found["written"] == CLIENTS * times
         unanswered = found["unanswered"] if kills else 0
         assert found["written"] <= total(peers[0].http) <= found["written"] + unanswered

@@ -39,7 +39,6 @@ def test_histories_that_once_broke_a_promise(seed):
 
 
 @pytest.mark.long
-@pytest.mark.outside_ci
 @pytest.mark.parametrize("seed", [2, 6])
 def test_ballast_that_once_wedged_a_restarted_peer(seed):
     assert main([*options_of(seed), "--no-shrink", "--ballast", "always"]) == 0

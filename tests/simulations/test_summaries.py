@@ -88,6 +88,12 @@ def test_each_sentence_follows_from_the_events(tmp_path_factory, scenario):
     assert sum(page["calls"]["unreached"]) == len(failed)
 
 
+def is_prompt(call, fault):
+    """A call that waits for the end of a hang is logged as an ordinary success."""
+    has_waited = fault["action"] == "hang" and fault["time"] < call["time"] < fault["until"]
+    return not (has_trouble(call) or has_waited)
+
+
 def has_trouble(call):
     return call["outcome"] != "first" or "reason" in call
 
@@ -127,7 +133,7 @@ def check_outages(report, calls, fault):
         assert outage.at_most >= outage.seconds
         # Some caller that is named had trouble, and no prompt success, in all that time.
         during = [call for call in calls if outage.at + 0.01 < call["time"] < end - 0.01]
-        served = {call["peer"] for call in during if not has_trouble(call)}
+        served = {call["peer"] for call in during if is_prompt(call, fault)}
         assert set(outage.hit) <= {call["peer"] for call in calls if has_trouble(call)}
         assert set(outage.hit) - served
 

@@ -113,7 +113,10 @@ def test_almost_total_loss_reads_like_a_partition(seed):
     assert lossy.convergence.outcomes == cut.convergence.outcomes
     assert lossy.convergence.to_all.p99 == cut.convergence.to_all.p99
     assert lossy.convergence.to_all.p99.censored
-    assert lossy.reach[0].outage == pytest.approx(cut.reach[0].outage, abs=0.1)
+    # Only calls can show that a lossy path still fails, so its outage is a range.
+    [by_loss], [by_cut] = lossy.reach[0].outages, cut.reach[0].outages
+    assert by_loss.at_most == pytest.approx(by_cut.seconds, abs=0.1)
+    assert by_loss.at_most - by_loss.seconds < 0.5
     assert lossy.reach[0].unreached == pytest.approx(cut.reach[0].unreached, abs=0.02)
 
 

@@ -287,8 +287,8 @@ def test_the_curve_only_rises() -> None:
 def test_what_comes_after_the_end_is_not_complete() -> None:
     """A change that reaches a peer only after the scenario's end is incomplete."""
     changes = ChangeTimes()
-    changes.add(np.array([0.1, 0.2, 5.0]), 1.0)
-    changes.add(np.array([0.1, inf, 0.3]), 1.0)
+    changes.add(np.array([0.1, 0.2, 5.0]), 1.0, to_all=5.0)
+    changes.add(np.array([0.1, inf, 0.3]), 1.0, to_all=inf)
     found = changes.result()
     assert (found.changes, found.complete, found.everybody.count) == (2, 0, 0)
     assert found.half.p50 == 0.2

@@ -124,7 +124,7 @@ long: $(VENV)/.installed-test-all
 	$(BIN)/pytest -n auto $(BY_FILE) $(TIMED) -m "not quick and not (processes or sockets)"
 
 real: $(VENV)/.installed-test-all
-	$(BIN)/pytest $(WAITING) $(TIMED) -m "not quick and (processes or sockets)"
+	$(BIN)/pytest $(WAITING) $(TIMED) --real-files -m "not quick and (processes or sockets)"
 
 # After a whole `.ci/run`: records which files of tests are the longest, so that they start first.
 durations: $(VENV)/.installed-test

@@ -12,16 +12,21 @@
    A test on a virtual clock is never repeated: if its result varies, that is a fault.
    Neither is one that looks for lost writes; see `guarantees.py`.
 5. CI skips the tests that are marked `outside_ci`, and `make release-check` runs them.
+   The tests in `outside_ci.txt` get this mark.
+6. `--real-files` imports only the files that can have tests in real time, to start sooner.
+   Every other run fails if that would miss a test.
 """
 
 import errno
 import multiprocessing.process
 import os
+import re
 import socket
 import subprocess
 from collections.abc import Callable, Iterator
 from importlib import import_module
 from importlib.util import find_spec
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -34,7 +39,10 @@ from gossamer.peers.runtime.peer._loop_lag import TOLERANCE_VARIABLE
 _SLOW = {"extras", "long", "processes", "sockets"}
 _REAL_TIME = {"processes", "sockets"}
 _NEVER_QUICK = {"extras", "outside_ci", *_REAL_TIME}
+_OUTSIDE_CI = {*Path(__file__).with_name("outside_ci.txt").read_text("utf-8").splitlines()}
 _REGISTRY = "tests/peers/state/registry/"
+_REAL_FOLDERS = {"lab", "real"}
+_REAL_SOURCE = re.compile(r"mark\.(processes|sockets)|from real\.namespaces")
 _VIRTUAL_CLOCKS = {"autojump_clock", "mock_clock"}
 # In seconds; no test waits as long.
 _LAG_TOLERANCE = "600"
@@ -66,10 +74,29 @@ def _first_registry_cases(items: list[pytest.Item]) -> set[pytest.Item]:
     return set(first.values())
 
 
+def _may_have_real_tests(file: Path) -> bool:
+    return file.parent.name in _REAL_FOLDERS or bool(_REAL_SOURCE.search(file.read_text("utf-8")))
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--real-files", action="store_true", help="Skip files without real time.")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if config.getoption("--real-files") and collection_path.match("test_*.py"):
+        return not _may_have_real_tests(collection_path) or None
+    return None
+
+
 @pytest.hookimpl(tryfirst=True)  # before `-m` selects
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    for file in {item.path for item in items if _marks(item) & _REAL_TIME}:
+        if "interop" not in file.parts and not _may_have_real_tests(file):
+            raise pytest.UsageError(f"{file} must itself name `mark.processes` or `mark.sockets`.")
     first_cases = _first_registry_cases(items)
     for item in items:
+        if item.nodeid.removeprefix("tests/") in _OUTSIDE_CI:
+            item.add_marker("outside_ci")
         marks = _marks(item)
         if "smoke" in marks or not marks & _SLOW or item in first_cases:
             item.add_marker("quick")

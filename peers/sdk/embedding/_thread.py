@@ -121,7 +121,10 @@ class PeerThread(Generic[Held]):
             if self._is_stopping:
                 self._scope.cancel()
             async with self._opening() as held:
-                self.started.set_result((held, bridge))
+                try:
+                    self.started.set_result((held, bridge))
+                except InvalidStateError:
+                    return  # the start was given up as stuck, so nobody has this peer
                 await trio.sleep_forever()
 
 

@@ -16,6 +16,7 @@ from gossamer.peers import PeerConfig, Unavailable, start_peer
 from gossamer.peers.runtime.storage import DiskWriter, _disk_writer
 from gossamer.peers.runtime.storage._database import RegistryFile
 from gossamer.peers.sdk.embedding import _watchdog
+from gossamer.peers.sdk.embedding._thread import WatchedPeerThread, peer_thread
 from gossamer.peers.state.assembly import PeerState
 
 pytestmark = pytest.mark.sockets
@@ -162,6 +163,26 @@ def test_a_stuck_start_fails(released, monkeypatch):
     monkeypatch.setattr(PeerState, "start", start_late)
     with pytest.raises(Unavailable, match="is stuck in its start"):
         start_peer(CONFIG)
+
+
+def test_a_start_that_resumes_too_late_fails_and_its_peer_leaves(released, monkeypatch):
+    start, fail_calls = PeerState.start, WatchedPeerThread.fail_calls
+
+    def start_late(*arguments, **options):
+        monkeypatch.setattr(_watchdog, "MAX_STALL", STALL)
+        released.wait(LIMIT)
+        return start(*arguments, **options)
+
+    def fail_and_resume(thread):
+        monkeypatch.setattr(_watchdog, "MAX_STALL", LIMIT)
+        fail_calls(thread)
+        released.set()
+
+    monkeypatch.setattr(PeerState, "start", start_late)
+    monkeypatch.setattr(WatchedPeerThread, "fail_calls", fail_and_resume)
+    thread = peer_thread(CONFIG, None)
+    assert isinstance(thread.started.exception(LIMIT), Unavailable)
+    assert thread.ended.exception(LIMIT) is None
 
 
 def test_a_slow_disk_at_the_start_is_no_stall(released, caplog, monkeypatch, tmp_path):

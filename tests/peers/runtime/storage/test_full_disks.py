@@ -1,4 +1,4 @@
-"""A full or read-only disk: the peer goes on in memory, reports it, and tries again."""
+"""A full, slow or read-only disk: the peer goes on in memory, reports it, and tries again."""
 
 import errno
 import os
@@ -16,6 +16,7 @@ from virtual.whole_peers import open_town, schedule_by_seed, until
 from gossamer.peers import Peer, Unavailable
 from gossamer.peers.model import Registration
 from gossamer.peers.runtime.storage import RegistryFile, open_file
+from gossamer.peers.runtime.storage._opening import Worker
 from gossamer.peers.state.disk import WriteBatch
 from gossamer.peers.system.files import write_whole
 
@@ -202,3 +203,30 @@ async def test_a_file_that_could_not_be_read_is_kept_aside(
         aside = RegistryFile(tmp_path / "registry.db.unread")
         assert "i\norders\na" in aside.read().parts["p1"].records
         aside.close()
+
+
+async def test_a_stop_waits_for_all_writes_to_a_slow_disk(
+    autojump_clock: MockClock,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    do = Worker.do
+
+    async def do_slowly(worker: Worker, work):
+        await trio.sleep(25)
+        return await do(worker, work)
+
+    async with open_town() as town:
+        other, peer = await town.start(1), await town.start(2, data_dir=tmp_path)
+        other.kv.put("theirs", "1")
+        await until(lambda: peer.kv.get("theirs"), 10)
+        with monkeypatch.context() as patch:
+            patch.setattr(Worker, "do", do_slowly)
+            peer.kv.put("mine", "2")
+            await peer.leave()
+        other.abort()
+        await other.left()
+        restarted = await town.start(2, data_dir=tmp_path)
+        assert restarted.kv.keys() == ["mine", "theirs"]
+    assert "gave up" not in caplog.text

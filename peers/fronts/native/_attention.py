@@ -120,12 +120,16 @@ class Past:
     def __init__(self) -> None:
         self.ends = BoundedMap[str, HistoryEvent](_REMEMBERED)
         """The latest end of an instance, by service."""
+        self.deaths = BoundedMap[str, str | None](_REMEMBERED)
+        """The cause of the latest death, `evidence` or `silence`, by member."""
         self._times = BoundedMap[tuple[str, str | None], float](_REMEMBERED)
 
     def note(self, event: HistoryEvent) -> None:
         """Remember an event, if a problem may need it."""
         if event.change == "ended" and event.service:
             self.ends.keep(event.service, event)
+        elif event.change == "died" and event.member:
+            self.deaths.keep(event.member, event.why)
         elif event.why == "overridden":
             self._times.keep(("overridden", event.service), event.at)
         elif event.change == "degraded":
@@ -212,9 +216,10 @@ def _silent_members(
     for service in info.lost_services:
         lost_with[service.member].append(service.service)
     suspects: list[MemberInfo] = []
+    home = next((member.address[0] for member in members if member.name == info.name), None)
     for group in reversed(_silent_together(members)):
         lost = sorted(service for member in group for service in lost_with.get(member.name, ()))
-        if _is_partition(group, members, info):
+        if _is_partition(_maybe_cut_off(group, home, past), members, info):
             yield _partition_problem(group, lost, info, services, past)
             continue
         suspects += (member for member in group if member.status == "suspect")
@@ -309,6 +314,15 @@ def _failing_services(services: Sequence[ServiceSummary]) -> Iterator[Problem]:
 def _are(services: Sequence[str], state: str) -> str:
     subject = f"{services[0]} is" if len(services) == 1 else f"{len(services):,} services are"
     return f"{subject} {state}"
+
+
+def _maybe_cut_off(group: Sequence[MemberInfo], home: str | None, past: Past) -> list[MemberInfo]:
+    """Leave out the dead of this peer's host, unless it saw them fall silent: they have exited."""
+    exited = {
+        member.name for member in group if (member.address[0], member.status) == (home, "dead")
+    }
+    exited -= {name for name in exited if past.deaths.get(name) == "silence"}
+    return [member for member in group if member.name not in exited]
 
 
 def _is_partition(

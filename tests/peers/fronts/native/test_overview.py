@@ -13,6 +13,7 @@ from virtual.whole_regions import open_regions
 
 from gossamer.peers.fronts.native import _overview
 from gossamer.peers.fronts.native._attention import Past, find_problems
+from gossamer.testing import memory_mesh
 
 pytestmark = pytest.mark.trio
 
@@ -157,6 +158,21 @@ async def test_one_crashed_host_is_no_partition(
         ]
         found = find_problems(peer.info(), members, [], [], Past())
     assert [each.kind for each in found] == [kind]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("fault", "kind"), [("crash", "dead"), ("pause", "partition")])
+async def test_killed_programs_of_one_machine_are_no_partition(autojump_clock, fault, kind) -> None:
+    """Silent ones may be cut off, as in a rehearsal with a firewall on loopback."""
+    async with memory_mesh(0, profile="local") as local:
+        settings = {"ip": "127.0.0.1", "bind": "127.0.0.1:7940-7949", "join": ["127.0.0.1:7940"]}
+        peers = [await local.start(bootstrap_wait=0.1, **settings) for _ in range(4)]
+        await until(lambda: alive(peers[0]) == 4, 30)
+        for number in (2, 3):
+            getattr(local, fault)(number)
+        await until(lambda: peers[0].info().members["dead"] == 2, 120)
+        async with open_peer_lab(peers[0]) as lab:
+            assert [problem["kind"] for problem in (await ask(lab))["problems"]] == [kind]
 
 
 async def test_faults_of_living_members(autojump_clock) -> None:

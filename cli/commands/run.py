@@ -18,11 +18,7 @@ from gossamer.cli.common.client import DEFAULT_HTTP
 from gossamer.cli.common.completion import suggest_directories, suggest_files, suggest_words
 from gossamer.cli.common.daemon import notify_ready
 from gossamer.cli.common.failures import UserError
-from gossamer.cli.common.local_mesh import (
-    JOIN_LOCAL_MESH,
-    is_default_port_taken,
-    spare_loopback_bind,
-)
+from gossamer.cli.common.local_mesh import command_to_join, spare_loopback_bind
 from gossamer.cli.common.log import FORMATS, LEVELS, LogSettings, configure_logging
 from gossamer.cli.common.options import SECONDS, json_option
 from gossamer.cli.common.output import note, print_json, say
@@ -536,10 +532,11 @@ def _start_error(error: BaseException, settings: PeerConfig) -> UserError:
     from gossamer.peers import ConfigError
 
     refusal = user_error(error)
-    if isinstance(error, ConfigError) and error.field == "bind" and is_default_port_taken(settings):
+    is_about_bind = isinstance(error, ConfigError) and error.field == "bind"
+    if is_about_bind and (command := command_to_join(settings)):
         return UserError(
             f"{refusal.message}. To see the mesh of the programs on this host, run"
-            f" '{JOIN_LOCAL_MESH}', without other seeds, --advertise or --data-dir"
+            f" '{command}', without other seeds, --advertise or --data-dir"
         )
     return refusal
 

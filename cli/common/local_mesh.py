@@ -39,11 +39,15 @@ def spare_loopback_bind(settings: PeerConfig) -> str | None:
     return f"{format_address((host, FURTHER_PORTS[0]))}-{FURTHER_PORTS[-1]}"
 
 
-def is_default_port_taken(settings: PeerConfig) -> bool:
-    """Whether these settings leave `bind` at its default, and a peer of this host holds it."""
+def command_to_join(settings: PeerConfig) -> str | None:
+    """Return the command that joins the local peer which holds the settings' default port."""
     from gossamer.peers.runtime.settings import DefaultBind
 
-    return isinstance(settings.bind, DefaultBind) and _is_taken("127.0.0.1", settings.listens_at[1])
+    if not isinstance(settings.bind, DefaultBind):
+        return None
+    commands = {"127.0.0.1": JOIN_LOCAL_MESH, "::1": 'gossamer run --join "[::1]:7940"'}
+    port = settings.listens_at[1]
+    return next((command for host, command in commands.items() if _is_taken(host, port)), None)
 
 
 def _is_taken(host: str, port: int) -> bool:

@@ -1,5 +1,6 @@
 """`gossamer run` on a host whose embedded peers hold the default port."""
 
+import socket
 import sys
 from functools import partial
 
@@ -10,7 +11,7 @@ from real.namespaces import needs_namespaces
 from real.processes import eventually
 
 from gossamer import PeerConfig
-from gossamer.cli.common.local_mesh import spare_loopback_bind
+from gossamer.cli.common.local_mesh import command_to_join, spare_loopback_bind
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
 
@@ -55,3 +56,14 @@ def test_errors_name_the_command_that_shows_an_embedded_mesh(lab):
         eventually(lambda: ":8001" in host.call(partial(gossamer, "lookup", "orders")).out, 30)
         reloaded = viewer.gossamer("reload")
         assert (reloaded.code, "restart" in reloaded.out) == (0, False)
+
+
+def test_the_error_names_the_seed_of_a_mesh_on_ipv6(lab):
+    host = lab.host()
+
+    def advice():
+        with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as holder:
+            holder.bind(("::1", 7940))
+            return command_to_join(PeerConfig().at_usual_port())
+
+    assert host.call(advice) == 'gossamer run --join "[::1]:7940"'

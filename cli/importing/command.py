@@ -322,7 +322,9 @@ class ImportOutput:
         else:
             services = len({application for application, _ in copied})
             goes_on = f"they expire after {self._lease:g} s" if once else "changes follow"
-            have = f"The mesh has {len(copied)} instances of {services} services"
+            have = (
+                f"The mesh has {number(len(copied), 'instance')} of {number(services, 'service')}"
+            )
             say(f"{have} from {url}; {goes_on}.")
             if keys is not None:
                 say(f"It also has its {number(keys, 'key')}.")

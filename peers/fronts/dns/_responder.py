@@ -210,9 +210,8 @@ class DnsResponder:
                 self._ready.keep(data, query, reply)
             return answer
         if reply is None and not self._recursors:
-            self._refusals.note("DNS", "a query", "REFUSED", _NO_RECURSOR, caller=caller)
-            return self._encode(self._answers.refusal(dns.rcode.REFUSED), query, data, host)
-        return partial(self._wait, reply, query, data, host)
+            return self._encode(self._refuse_name(caller), query, data, host)
+        return partial(self._wait, reply, query, data, host, caller)
 
     def _fail(self, data: bytes, host: str | None) -> bytes:
         _log.exception("a query failed")
@@ -226,16 +225,20 @@ class DnsResponder:
         self._count(refusal.code)
         return refusal.wire
 
+    def _refuse_name(self, caller: str) -> DnsReply:
+        self._refusals.note("DNS", "a query", "REFUSED", _NO_RECURSOR, caller=caller)
+        return self._answers.refusal(dns.rcode.REFUSED)
+
     async def _wait(
-        self, later: Later | None, query: DnsQuery, data: bytes, host: str | None
+        self, later: Later | None, query: DnsQuery, data: bytes, host: str | None, caller: str
     ) -> bytes:
         try:
-            return await self._find_later(later, query, data, host)
+            return await self._find_later(later, query, data, host, caller)
         except Exception:  # noqa: BLE001 - as above
             return self._fail(data, host)
 
     async def _find_later(
-        self, later: Later | None, query: DnsQuery, data: bytes, host: str | None
+        self, later: Later | None, query: DnsQuery, data: bytes, host: str | None, caller: str
     ) -> bytes:
         reply = None if later is None else await later()
         if reply is None and self._recursors:
@@ -243,7 +246,7 @@ class DnsResponder:
             if answer is not None:
                 return self._limit(answer, data, host)
             reply = self._answers.refusal(dns.rcode.SERVFAIL)
-        return self._encode(reply or self._answers.refusal(dns.rcode.REFUSED), query, data, host)
+        return self._encode(reply or self._refuse_name(caller), query, data, host)
 
     def _encode(self, reply: DnsReply, query: DnsQuery, data: bytes, host: str | None) -> bytes:
         self._count(reply.code)

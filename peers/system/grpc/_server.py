@@ -172,7 +172,7 @@ class GrpcHost:
             # The error is in a cycle, and would keep the message until a rare collection.
             clear_frames(error.__traceback__)
             status = _STATUSES.get(error.status, "INVALID_ARGUMENT")
-            if status != "UNAVAILABLE":
+            if not error.is_transient:
                 call.note_refusal(name, status, str(error))
             raise Refused(status, str(error)) from None
         except Exception as error:  # noqa: BLE001 - one client must not end a peer

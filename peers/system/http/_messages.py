@@ -136,6 +136,11 @@ class HttpError(Exception):
         self.subject = ""
         """What was refused, for the log; a handler may set it."""
 
+    @property
+    def is_transient(self) -> bool:
+        """Whether it is a timeout, or a server error that blames no input and no limit."""
+        return self.status == 408 or (self.status in (500, 503) and self.field is None)
+
 
 def json_response(document: object, status: int = 200, headers: Headers = ()) -> Response:
     """Return a document as JSON."""

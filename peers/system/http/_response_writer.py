@@ -126,7 +126,6 @@ def _date(second: int) -> bytes:
 
 # Enough for a method and the prefix of any mount.
 _OPENING_BYTES = 256
-_TRANSIENT = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.SERVICE_UNAVAILABLE)
 
 
 class RefusalWords:
@@ -160,9 +159,9 @@ class RefusalWords:
     def answer(self, error: HttpError) -> Response:
         """Return a refusal in the form of the request's API."""
         mounted = self._mount()
-        if mounted.remedies.reported_as:
-            self._report(mounted, error)
         response = mounted.refuse(error)
+        if mounted.remedies.reported_as and not error.is_transient:
+            self._report(mounted, error, response.status)
         if self.for_page:
             # The browser would ask its user for a name and a password, and the page would wait.
             response.headers = tuple(
@@ -170,21 +169,18 @@ class RefusalWords:
             )
         return response
 
-    def _report(self, mounted: MountedRoutes, error: HttpError) -> None:
-        """Report a refusal, unless it is a normal response of the API or a passing state."""
-        # Of the server's errors, only those about a field are the request's fault.
-        if error.status in _TRANSIENT or (error.status == 500 and error.field is None):
-            return
+    def _report(self, mounted: MountedRoutes, error: HttpError, status: int) -> None:
+        """Report a refusal with the status that its client gets, unless it is a normal response."""
         method = self._opening.lstrip().partition(b" ")[0].decode("latin-1")
         if (segments := guess_segments(self._opening)) == ("favicon.ico",):
             return
         endpoint, has_route = mounted.endpoint(method, segments) if segments else ("no path", False)
-        if error.status == HTTPStatus.NOT_FOUND and has_route:
+        if status == HTTPStatus.NOT_FOUND and has_route:
             return  # such as a missing key, or a heartbeat before a registration
         self._site.refusals.note(
             mounted.remedies.reported_as,
             endpoint,
-            str(error.status),
+            str(status),
             str(error),
             caller=self._caller,
             subject=error.subject,

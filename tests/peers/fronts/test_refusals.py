@@ -4,9 +4,13 @@ import json
 import logging
 from collections.abc import AsyncIterator
 
+import dns.message
+import dns.opcode
 import pytest
 from trio.testing import MockClock
+from vendors import eureka, nacos_grpc
 from virtual.http_wire import Wire, serve_lab
+from virtual.resolvers import HOST, Resolver
 from virtual.whole_peers import open_town
 
 from gossamer.peers import Peer, PeerInfo
@@ -20,12 +24,12 @@ async def peer() -> AsyncIterator[Peer]:
         yield await town.start(1)
 
 
-async def send(peer: Peer, front: str, request: str, times: int = 1) -> int:
+async def send(peer: Peer, front: str, request: str, times: int = 1, body: object = None) -> int:
     """Send a request to a front as the peer builds it, and return the status."""
     built = http_front(peer) if front == "http" else FRONTS[front](peer)
     async with serve_lab(getattr(built, "http", built).server(peer)) as lab:
         wire: Wire = lab.connect()
-        replies = [await wire.ask(*request.split()) for _ in range(times)]
+        replies = [await wire.ask(*request.split(), body) for _ in range(times)]
     return replies[-1].status
 
 
@@ -44,6 +48,7 @@ async def send(peer: Peer, front: str, request: str, times: int = 1) -> int:
         ("http", "GET /v1/sd/prometheus?service=", "Prometheus GET /v1/sd/prometheus", "empty"),
         ("http", "POST /v3/discovery:secrets", "xDS POST /v3/discovery:secrets (404)", "Envoy"),
         ("nacos", "GET /nacos/v1/ns/raft/state", "Nacos GET /nacos/v1/ns/raft/state", "paths"),
+        ("nacos", "PATCH /nacos/v1/cs/configs", "PATCH /nacos/v1/cs/configs (501)", "accepts"),
     ],
 )
 async def test_a_refused_endpoint_is_logged_once_and_counted_in_info(
@@ -87,6 +92,78 @@ async def test_an_ordinary_404_is_no_refusal(
     with caplog.at_level(logging.WARNING):
         assert await send(peer, front, line) == 404
     assert (caplog.messages, peer.info().refused) == ([], ())
+
+
+@pytest.mark.parametrize("by_tcp", [False, True])
+@pytest.mark.parametrize(
+    ("name", "kind", "opcode", "listed"),
+    [
+        ("example.com", "A", "QUERY", "DNS a query (REFUSED)"),
+        ("1.2.0.192.in-addr.arpa", "PTR", "QUERY", "DNS a query (REFUSED)"),
+        ("service.consul", "SOA", "NOTIFY", "DNS a message (NOTIMP)"),
+    ],
+)
+async def test_a_refused_dns_message_is_logged_and_listed(
+    peer: Peer,
+    caplog: pytest.LogCaptureFixture,
+    *,
+    name: str,
+    kind: str,
+    opcode: str,
+    listed: str,
+    by_tcp: bool,
+) -> None:
+    resolver = Resolver(FRONTS["dns"](peer).responder(peer))
+    message = dns.message.make_query(name, kind)
+    message.set_opcode(dns.opcode.from_text(opcode))
+    with caplog.at_level(logging.WARNING):
+        assert await resolver.code("missing.service.consul") == "NXDOMAIN"
+        await resolver.send(message.to_wire(), None if by_tcp else HOST)
+    (logged,), (sentence,) = caplog.messages, peer.info().refused
+    assert f"from {HOST} at the DNS API" in logged
+    assert sentence.startswith(f"{listed}, once, last from {HOST} at ")
+
+
+async def test_nacos_requests_over_grpc_are_listed_by_type(
+    peer: Peer, autojump_clock: MockClock
+) -> None:
+    async with nacos_grpc.serving(peer) as connect:
+        client = connect()
+        await client.connect()
+        missing = await client.ask("ConfigQueryRequest", dataId="a", group="DEFAULT_GROUP")
+        assert (missing.body["errorCode"], peer.info().refused) == (300, ())
+        await client.ask("LockOperationRequest")
+        await client.register("a@@b", "10.0.0.9")
+    assert [sentence.partition(" at ")[0] for sentence in peer.info().refused] == [
+        "Nacos LockOperationRequest (302), once, last from 192.0.2.10",
+        "Nacos InstanceRequest (400), once, last from 192.0.2.10",
+    ]
+
+
+async def test_a_full_peer_lists_the_registrations_that_it_refuses(
+    autojump_clock: MockClock,
+) -> None:
+    async with open_town() as town:
+        peer = await town.start(1, registry={"instances": 1})
+        peer.register("first", port=80)
+        for front, line, body in (
+            ("consul", "PUT /v1/agent/service/register", {"Name": "web", "Port": 80}),
+            ("http", "POST /eureka/apps/ORDERS", {"instance": eureka.instance()}),
+            ("nacos", "POST /nacos/v1/ns/instance?serviceName=web&ip=10.0.0.9&port=80", None),
+        ):
+            assert await send(peer, front, line, body=body) == 503
+        async with nacos_grpc.serving(peer) as connect:
+            client = connect()
+            await client.connect()
+            await client.register("web", "10.0.0.9")
+        refused = peer.info().refused
+    assert [sentence.partition(",")[0] for sentence in refused] == [
+        "Consul PUT /v1/agent/service/register (503)",
+        "Eureka POST /eureka/apps/{app} (503)",
+        "Nacos InstanceRequest (500)",
+        "Nacos POST /nacos/v1/ns/instance (503)",
+    ]
+    assert all("registry.instances" in sentence for sentence in refused)
 
 
 def test_refusals_are_bounded_and_expire(caplog: pytest.LogCaptureFixture) -> None:

@@ -64,7 +64,10 @@ class GrpcClient:
         self._front = front
         self._nursery = nursery
         self._call = GrpcCall(
-            RemoteEnd(address="192.0.2.10"), f"ipv4:192.0.2.10:{port}", access=front.grpc.access
+            RemoteEnd(address="192.0.2.10"),
+            f"ipv4:192.0.2.10:{port}",
+            access=front.grpc.access,
+            on_refusal=front.grpc.on_refusal,
         )
         self._sent = _Sent()
         self._stream = GrpcStream(self._call, self._sent)

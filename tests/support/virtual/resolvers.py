@@ -21,7 +21,7 @@ class Resolver:
 
     async def send(self, data: bytes, host: str | None = HOST) -> bytes | None:
         """Return the response to any bytes; without a host, they arrive by TCP."""
-        answer = self.responder.respond(data, host)
+        answer = self.responder.respond(data, host or HOST, by_tcp=host is None)
         return answer if answer is None or isinstance(answer, bytes) else await answer()
 
     async def ask(

@@ -119,6 +119,8 @@ class Requests:
             is_check = sentence.startswith("Param '")
             return refuse(400, f"Param check invalid:{sentence}" if is_check else sentence)
         except GossamerError as error:
+            if error.field is not None:  # such as a limit that the peer has reached
+                return refuse(500, str(error))
             return write_payload(kind, _error(500, str(error)))
 
     def _check(self, call: GrpcCall) -> tuple[str, Answer]:

@@ -139,10 +139,10 @@ def test_peers_answer_as_a_real_agent(agent: Agent, peer: RunningPeer) -> None:
         theirs, ours = real.send(line), own.send(line)
         if line.startswith("PUT /v1/agent/"):
             agent.await_synced()
-        for each in differences(theirs, ours):
+        for difference in differences(theirs, ours):
             # So that a pattern can allow a difference for one endpoint alone.
             endpoint = re.split(r"[/? ]", line.partition("/v1/")[2])[0]
-            seen.setdefault(f"{line}: {each} at /{endpoint}", f"\n   {theirs}\n   {ours}")
+            seen.setdefault(f"{line}: {difference} at /{endpoint}", f"\n   {theirs}\n   {ours}")
     listed = known_differences("consul.md")
     unlisted = [
         f"{name}{answers}"
@@ -162,8 +162,8 @@ def test_small_indexes_give_all_numbers_in_bodies_the_range_of_a_real_agents(
     with agent_in(tmp_path) as agent:
         real = Player(agent.http)
         for line in requests(REQUESTS):
-            found = differences(real.send(line), own.send(line))
-            wider |= {text.partition(" ")[0] for text in found if re.search("(53|64) bits", text)}
+            texts = differences(real.send(line), own.send(line))
+            wider |= {text.partition(" ")[0] for text in texts if re.search("(53|64) bits", text)}
     assert wider == {".X-Consul-Index"}
 
 

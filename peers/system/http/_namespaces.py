@@ -112,9 +112,9 @@ class NamespaceNames:
         if self.body is not None and request.body:
             named += self.body(request)
         for name in self.service:
-            found = request.parameters.get(name)
-            given = _in_query(request.query, name) if found is None else (found,)
-            services += [each for each in given if "/" in each]
+            in_path = request.parameters.get(name)
+            given = _in_query(request.query, name) if in_path is None else (in_path,)
+            services += [service for service in given if "/" in service]
         return named, services
 
     def guard(self, handler: Handler) -> Handler:

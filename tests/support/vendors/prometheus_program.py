@@ -90,7 +90,7 @@ class Prometheus(PrometheusServer):
         given = ROOT / "deploy" / "prometheus"
         config = yaml.safe_load((given / "prometheus.yml").read_text())
         mesh, services = config["scrape_configs"]
-        mesh["static_configs"] = [{"targets": [each.http for each in peers]}]
+        mesh["static_configs"] = [{"targets": [peer.http for peer in peers]}]
         [discovery] = services["http_sd_configs"]
         discovery["url"] = discovery["url"].replace("http://127.0.0.1:8761", first)
         discovery["refresh_interval"] = "1s"

@@ -57,22 +57,22 @@ async def _list(
     wait: float,
 ) -> Response:
     with closing(catalog.broadcasts(name, since="now")) as later:
-        found = catalog.kept_broadcasts(name)
-        if given is not None and (not found or _index(found[-1]) == given):
+        events = catalog.kept_broadcasts(name)
+        if given is not None and (not events or _index(events[-1]) == given):
             with trio.move_on_after(wait):
-                async for each in later:
-                    if not each.missed:
+                async for event in later:
+                    if not event.missed:
                         break
-            found = catalog.kept_broadcasts(name)
+            events = catalog.kept_broadcasts(name)
     pieces, is_known = [], given is None
-    for each in reversed(found):
-        pieces.append(encode(each))
-        is_known = is_known or _index(each) == given
+    for event in reversed(events):
+        pieces.append(encode(event))
+        is_known = is_known or _index(event) == given
         if is_known and len(pieces) >= _LISTED:
             break
         if len(pieces) % _SLICE == 0:
             await trio.lowlevel.checkpoint()
-    index = b"%d" % (_index(found[-1]) if found else given or 1)
+    index = b"%d" % (_index(events[-1]) if events else given or 1)
     body = b"[%b]" % b",".join(reversed(pieces))
     return Response(200, body, headers=((b"X-Consul-Index", index),))
 

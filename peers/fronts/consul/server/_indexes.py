@@ -134,12 +134,12 @@ class Indexes:
         self._latest.keep(name, last)
         return last
 
-    def at_once(self, found: Version, given: int | None) -> int | None:
+    def at_once(self, version: Version, given: int | None) -> int | None:
         """Return the index for a request that need not wait; None if it must."""
-        given = self._exact(found, given)
-        if given is not None and (self._is_same(found, given) or self._is_early(found, given)):
+        given = self._exact(version, given)
+        if given is not None and (self._is_same(version, given) or self._is_early(version, given)):
             return None
-        return self._issue(found, given)
+        return self._issue(version, given)
 
     async def wait(
         self,
@@ -152,62 +152,62 @@ class Indexes:
 
         `changed` returns when an answer may be out of date.
         """
-        found = await read()
-        given = self._exact(found.version, given)
-        if (index := self.at_once(found.version, given)) is not None:
-            return found, index
+        result = await read()
+        given = self._exact(result.version, given)
+        if (index := self.at_once(result.version, given)) is not None:
+            return result, index
         assert given is not None
         began = trio.current_time()
         while True:
-            before = found.version
+            before = result.version
             most = seconds if self._is_same(before, given) else min(seconds, _DELAY)
             with trio.move_on_at(began + most) as waiting:
-                await changed(found)
-                found = await read()
-            after = found.version
+                await changed(result)
+                result = await read()
+            after = result.version
             if waiting.cancelled_caught:
-                return found, self._issue(after, given)
+                return result, self._issue(after, given)
             # This peer may only have caught up with the one that the client asked before.
             has_caught_up = self._is_same(after, given) and not self._is_same(before, given)
             if _identity(after) != _identity(before) and not has_caught_up:
-                return found, self._issue(after, given)
+                return result, self._issue(after, given)
 
-    def _exact(self, found: Version, given: int | None) -> int | None:
+    def _exact(self, version: Version, given: int | None) -> int | None:
         """Return the index that a client most likely had before it rounded it."""
         if not isinstance(given, RoundedIndex):
             return given
         near = range(given - MAX_ROUNDING, given + MAX_ROUNDING + 1)
         issued_for_lists = [index for index in near if self._issued.get(index)]
         candidates = issued_for_lists or near
-        same = (index for index in candidates if self._is_same(found, index))
+        same = (index for index in candidates if self._is_same(version, index))
         return next(same, issued_for_lists[0] if issued_for_lists else int(given))
 
-    def _is_same(self, found: Version, given: int) -> bool:
-        if not found.content:
-            return given in (found.number, found.small)
+    def _is_same(self, version: Version, given: int) -> bool:
+        if not version.content:
+            return given in (version.number, version.small)
         if given in self._issued:
-            return self._issued[given] == found.content
-        return given % _DIGESTS == found.number % _DIGESTS
+            return self._issued[given] == version.content
+        return given % _DIGESTS == version.number % _DIGESTS
 
-    def _is_early(self, found: Version, given: int) -> bool:
+    def _is_early(self, version: Version, given: int) -> bool:
         """Whether a request with the index of another answer is to be delayed."""
         if given in self._issued or given == UNWRITTEN:
             return False
         if given in self._unknown:
             return True
-        return found.number // _DIGESTS < given // _DIGESTS and given < self._now() + _AHEAD
+        return version.number // _DIGESTS < given // _DIGESTS and given < self._now() + _AHEAD
 
-    def _issue(self, found: Version, given: int | None) -> int:
-        index = found.number
+    def _issue(self, version: Version, given: int | None) -> int:
+        index = version.number
         if given is not None:
-            is_same, is_own = self._is_same(found, given), given in self._issued
-            if is_same and found.content and (is_own or found.is_shared):
+            is_same, is_own = self._is_same(version, given), given in self._issued
+            if is_same and version.content and (is_own or version.is_shared):
                 index = given
-            elif found.content and index <= given < self._now() + _AHEAD:
+            elif version.content and index <= given < self._now() + _AHEAD:
                 index = _above(given, 0, index)  # some clients discard a lower one
             if not (is_same or is_own):
                 self._unknown.keep(given, None)
-        self._issued.keep(index, found.content)
+        self._issued.keep(index, version.content)
         return index
 
     def _now(self) -> int:

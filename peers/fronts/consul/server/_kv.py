@@ -116,17 +116,17 @@ class KvHandlers:
             raise HttpError(400, "Missing key name", "key")
         given, wait = read_wait(query)
         if not is_list:
-            found = self._find(stored_key(key), given)
-            if (index := self._indexes.at_once(found.version, given)) is not None:
-                return self._show_one(found, query, index)
+            selected = self._find(stored_key(key), given)
+            if (index := self._indexes.at_once(selected.version, given)) is not None:
+                return self._show_one(selected, query, index)
         answer = self._list if is_list else self._wait
         return Pending(partial(answer, key, query, given, wait), abandoned=True)
 
     def _find(self, name: str, given: int | None) -> _Values:
-        seen, found = self._kv.index, self._kv.get(name)
-        if found is not None:
-            version = Version(modify_index(found.stamp), small=small_index(found.stamp))
-            return _Values((found,), version, seen)
+        seen, entry = self._kv.index, self._kv.get(name)
+        if entry is not None:
+            version = Version(modify_index(entry.stamp), small=small_index(entry.stamp))
+            return _Values((entry,), version, seen)
         history = self._kv.history(name)
         if not history:
             return _Values((), Version(UNWRITTEN), seen)
@@ -198,24 +198,24 @@ class KvHandlers:
                 await trio.lowlevel.checkpoint()
         return Response(200, b"[%b]" % b",".join(pieces), headers=headers)
 
-    def _show(self, found: KeyValue) -> dict[str, object]:
+    def _show(self, entry: KeyValue) -> dict[str, object]:
         return {
             "LockIndex": 0,
-            "Key": shown_key(found.key),
-            "Flags": flags_of(found.content_type),
-            "Value": b64encode(found.value).decode() if found.value else None,
-            "CreateIndex": self._create_index(found),
-            "ModifyIndex": self._shown_index(found.stamp),
+            "Key": shown_key(entry.key),
+            "Flags": flags_of(entry.content_type),
+            "Value": b64encode(entry.value).decode() if entry.value else None,
+            "CreateIndex": self._create_index(entry),
+            "ModifyIndex": self._shown_index(entry.stamp),
         }
 
-    def _create_index(self, found: KeyValue) -> int:
+    def _create_index(self, entry: KeyValue) -> int:
         """Return the index of the earliest write that is kept since the key was last deleted."""
-        if (index := self._created.get((found.key, found.stamp))) is not None:
+        if (index := self._created.get((entry.key, entry.stamp))) is not None:
             return index
-        earlier = (each for each in self._kv.history(found.key) if each.stamp < found.stamp)
-        living = takewhile(lambda each: not each.is_deleted, earlier)
-        index = self._shown_index(min((each.stamp for each in living), default=found.stamp))
-        self._created.keep((found.key, found.stamp), index)
+        earlier = (write for write in self._kv.history(entry.key) if write.stamp < entry.stamp)
+        living = takewhile(lambda write: not write.is_deleted, earlier)
+        index = self._shown_index(min((write.stamp for write in living), default=entry.stamp))
+        self._created.keep((entry.key, entry.stamp), index)
         return index
 
     def write(self, request: Request) -> Answer:
@@ -243,7 +243,7 @@ class KvHandlers:
         expected = Expected(None, or_missing=True)
         if index:
             expected = Expected(
-                lambda found: index in (modify_index(found.stamp), small_index(found.stamp)),
+                lambda entry: index in (modify_index(entry.stamp), small_index(entry.stamp)),
                 or_missing=value is None,  # for Consul, deleting a missing key always succeeds
                 stamp=stamp_of(index, self._catalog.condition().time),
             )

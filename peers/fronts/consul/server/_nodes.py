@@ -355,5 +355,5 @@ class Nodes:
     def _host(self, namespace: str, instance: Instance) -> Node:
         kept = unpack(instance.foreign).get("node")
         kept = kept or {"Node": instance.owner, "Address": instance.address}
-        found = show_host(kept, index_at(instance.registered_at), self.region)
-        return found._replace(own_checks=self._checks.get((namespace, found.name.lower()), ()))
+        host = show_host(kept, index_at(instance.registered_at), self.region)
+        return host._replace(own_checks=self._checks.get((namespace, host.name.lower()), ()))

@@ -180,9 +180,9 @@ class Applications:
         usual = app.lower()
         for service in (usual, *sorted(self._names.get(app.upper(), set()) - {usual})):
             with suppress(NotFound):
-                found = self._guarded.find(service, id)
-                if is_listed(found):
-                    return found
+                instance = self._guarded.find(service, id)
+                if is_listed(instance):
+                    return instance
         raise NotFound(f"application {app.upper()} has no instance {id!r}", field="id")
 
     def show(self, app: str, id: str) -> CachedInstance:

@@ -109,7 +109,7 @@ def _namespace(document: object, outer: list[object]) -> str:
 
 def _service(given: Fields, names: Mapping[Any, Any]) -> tuple[Fields, Fields]:
     checks = [*as_list(given.pop("check", None)), *as_list(given.pop("checks", None))]
-    checks = [each for each in checks if set_fields(read_fields(each, "a check"))]
+    checks = [check for check in checks if set_fields(read_fields(check, "a check"))]
     table, more = _convert_fields(given)
     if table.get("port") in (None, 0):
         table["port"] = "none"
@@ -118,8 +118,8 @@ def _service(given: Fields, names: Mapping[Any, Any]) -> tuple[Fields, Fields]:
         table.pop("id", None)
     if checks:
         table["checks"] = list(_checks(checks, names))
-        first = (read_fields(each, "a check").get("status") for each in checks)
-        if all(each in ("passing", "warning") for each in first):
+        first = (read_fields(check, "a check").get("status") for check in checks)
+        if all(status in ("passing", "warning") for status in first):
             more["status"] = "UP"  # until the checks have a result
     return {field: value for field, value in table.items() if value not in (None, "")}, more
 

@@ -135,7 +135,7 @@ async def test_a_token_sees_the_failed_instances_of_its_namespaces_only(
     await crash_a_host(town, peer)
     access = Authenticator(PeerConfig(name="p1", http_token_file=file))
     async with serve_lab(HttpFront([PrometheusMount()], access=access).server(peer)) as lab:
-        found = await ids(
+        visible = await ids(
             lab.connect(), "failed=true&namespace=*", Authorization="Bearer " + "s" * 24
         )
-    assert found == ["staging"]
+    assert visible == ["staging"]

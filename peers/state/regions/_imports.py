@@ -133,22 +133,23 @@ class ImportedRegion:
         return self._inner.clock.time(min(when, now) if when > -inf else now)
 
     def _usable(self, exporters: Sequence[Exporter], now: float) -> list[Exporter]:
-        found = self._complete_and_reached(exporters, now)
-        if not found:
+        usable = self._complete_and_reached(exporters, now)
+        if not usable:
             self._stranger_since = inf
             return []
-        first = min((x.header for x in found), key=lambda x: (x.since, x.mesh_ids))
-        found = [each for each in found if not {*first.mesh_ids}.isdisjoint(each.header.mesh_ids)]
+        first = min((x.header for x in usable), key=lambda x: (x.since, x.mesh_ids))
+        mesh_ids = set(first.mesh_ids)
+        usable = [bridge for bridge in usable if not mesh_ids.isdisjoint(bridge.header.mesh_ids)]
         known = self._mesh
-        is_alone = all(each.header.alone for each in found)
+        is_alone = all(bridge.header.alone for bridge in usable)
         if known and is_alone and not known.alone and first.mesh_ids != known.mesh_ids:
             self._stranger_since = min(self._stranger_since, now)
             if now < self._stranger_since + _FOUND_AFTER:
                 return []
-        if known and {*first.mesh_ids}.isdisjoint(known.mesh_ids):
+        if known and mesh_ids.isdisjoint(known.mesh_ids):
             self._counts_until = {}
         self._mesh, self._stranger_since = first, inf
-        return found
+        return usable
 
     def _complete_and_reached(self, exporters: Sequence[Exporter], now: float) -> list[Exporter]:
         self._reached = {
@@ -167,7 +168,7 @@ class ImportedRegion:
         if self._up_since == -inf:
             self._up_since = now
         self._copied_at = -inf
-        header = min((each.header for each in best), key=lambda x: (x.left_out_count, x.peer))
+        header = min((bridge.header for bridge in best), key=lambda x: (x.left_out_count, x.peer))
         names = [bridge.member.name for bridge in usable]
         stale = () if current else (stale_reason(self._name),)
         self._next = RegionState(

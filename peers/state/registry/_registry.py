@@ -532,9 +532,9 @@ class Registry:
             if service is None and self._mesh.joined and self._drop_restored is not None:
                 self._drop_restored(now)
             with raising_unavailable():
-                for each in (None,) if service is None else self._view.variants.services(service):
-                    owners = self._inside.losses.owners(each)
-                    for key in self._inside.acceptances.accept(owners, each, now):
+                for name in (None,) if service is None else self._view.variants.services(service):
+                    owners = self._inside.losses.owners(name)
+                    for key in self._inside.acceptances.accept(owners, name, now):
                         self._view.reader.read_own((key,), now)
             update_reasons(self._inside, now)
         return before - self._view.staying(now)
@@ -644,8 +644,8 @@ class Registry:
         with self._write(now):
             self._view.tick(now)
             # Events of its owner may have moved its end forward.
-            for each in self._view.variants.spellings((service, id)):
-                self._view.update(each, now)
+            for spelling in self._view.variants.spellings((service, id)):
+                self._view.update(spelling, now)
 
     def _decide(self, subject: InstanceKey, override: Override | None, now: float) -> Instance:
         self._refresh_instance(*subject, now)

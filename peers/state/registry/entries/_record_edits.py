@@ -34,14 +34,14 @@ def with_checks(record: Record, checks: Sequence[CheckState], time_ms: int) -> R
 
     A check with an unchanged status keeps the time since when it has that status.
     """
-    since = {(each.name, each.status): each.since for each in record.checks}
+    since = {(check.name, check.status): check.since for check in record.checks}
     results = [
         CheckState(
-            each.name,
-            each.status,
-            clean_output(each.output),
-            since.get((each.name, each.status), time_ms / 1000),
+            check.name,
+            check.status,
+            clean_output(check.output),
+            since.get((check.name, check.status), time_ms / 1000),
         )
-        for each in checks
+        for check in checks
     ]
     return replace(record, tail=write_tail(record.tail, checks=results))

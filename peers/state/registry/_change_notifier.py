@@ -147,10 +147,8 @@ class ChangeNotifier:
             if after is not None:
                 self._lost.listed(after, now, is_new=before is None)
             elif before is not None:
-                is_prompt = before.owner == self._mesh.name or (
-                    before.verified and self._readiness.is_current(now)
-                )
-                self._lost.ended(before, self._cause(before, why), now, is_prompt=is_prompt)
+                is_current = self._readiness.is_current(now)
+                self._lost.ended(before, self._cause(before, why), now, is_current=is_current)
 
     def _track_failures(self, replaced: Mapping[InstanceKey, Shown | None], now: float) -> None:
         """Look at each instance, since a reported change may stand for many."""

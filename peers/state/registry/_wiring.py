@@ -374,6 +374,8 @@ def _update_losses(inside: RegistryObjects, event: Event, name: str, now: float)
     inside.loss_reports.members_changed(now)
     if isinstance(event, MemberJoined | MemberReturned):
         inside.loss_reports.member_arrived(event.member, now)
+    if type(event) is MemberReturned or (type(event) is MemberLeft and not event.by):
+        inside.lost_services.heard_again(event.member, now)
 
 
 def _inherit_losses(inside: RegistryObjects, lost: int, now: float) -> None:

@@ -11,8 +11,9 @@ time at which the instance is known to have existed:
 - Otherwise it is the instance's last update, since the instance may have been deregistered at any
   time after that, unseen. But it follows the removals that this peer has seen before.
 
-A deregistration is a loss too if it ends the last instance shortly after another one has failed,
-with none started since. So the order of these two ends does not decide.
+A deregistration is a loss too if it ends the last instance shortly after another one ended unasked,
+with none started since. So the order of these two ends does not decide. If that other's owner was
+only silent, it may have deregistered behind a partition, so its return takes the loss back.
 
 An acceptance is a record `[FORM, timestamp]`, so that it reaches all peers. Its key has the
 service's `accepted_name`, or an empty name for all services.
@@ -22,7 +23,7 @@ from collections.abc import Callable, Iterator
 from math import inf
 from typing import NamedTuple
 
-from gossamer.gossip import BoundedMap, Status, encode
+from gossamer.gossip import BoundedMap, Member, Status, encode
 from gossamer.peers.model import MOMENT_MOST, Effect, LostService, has_effect, one_name
 from gossamer.peers.state.records import (
     FORM,
@@ -92,6 +93,16 @@ class KnownEnding(NamedTuple):
     """When this decision last refuted a loss."""
 
 
+class _Failure(NamedTuple):
+    """An unasked end, which a deregistration of the last instance may follow."""
+
+    ending: Ending
+    silent_epoch: int | None
+    """The epoch of its owner, if that was declared dead without evidence."""
+    is_verdict: bool = False
+    """Whether it has turned that deregistration into a loss."""
+
+
 class LostServices:
     """Follows the endings of services, and reads the records of acceptances."""
 
@@ -101,8 +112,8 @@ class LostServices:
         # Two tables, so that frequent deregistrations do not evict losses.
         self._losses = BoundedMap[str, KnownEnding](MAX_LOST)
         self._decisions = BoundedMap[str, KnownEnding](MAX_LOST)
-        # By service: the last failure that left other instances, unless one has started since.
-        self._failures = BoundedMap[str, Ending](MAX_LOST)
+        # By service: the last failure, unless an instance has started since.
+        self._failures = BoundedMap[str, _Failure](MAX_LOST)
         self._accepted_at = BoundedMap[str, int](MAX_LOST)
         self._published: dict[str, None] = {}
         # These may have been deregistered while this peer was down.
@@ -119,12 +130,8 @@ class LostServices:
 
     def deregistered_unseen(self, now: float) -> tuple[str, ...]:
         """Return the deregistered services that a member behind a partition may report as lost."""
-        silent_since = [
-            member.since
-            for member in (self._mesh.members.values() if self._decisions else ())
-            if member.status is Status.SUSPECT
-            or (member.status is Status.DEAD and not member.definite)
-        ]
+        members = self._mesh.members.values() if self._decisions else ()
+        silent_since = [member.since for member in members if _is_silent(member)]
         if not silent_since:
             return ()
         cut_at = min(silent_since) - _DETECTION
@@ -159,12 +166,15 @@ class LostServices:
         elif is_new and has_effect(self._mesh.reasons, Effect.FROM_DISK):
             self._only_on_disk.add(instance.service)
 
-    def ended(self, shown: Shown, why: str, now: float, *, is_prompt: bool) -> None:
-        """Note the end of an instance; `is_prompt` if this peer sees it without a delay."""
+    def ended(self, shown: Shown, why: str, now: float, *, is_current: bool) -> None:
+        """Note the end of an instance; `is_current` unless this peer is catching up."""
         service, time = shown.service, self._mesh.clock.time(now)
         is_stated, is_last = why in _CERTAINTY, not self._is_listed(service)
-        if self._is_certain_failure(shown, why):
-            self._failures.keep(service, Ending(service, time, why, shown.owner, time))
+        is_own = shown.owner == self._mesh.name
+        if not (is_stated or shown.verified) and self.is_accepted(service, time - _SLACK * 1000):
+            why = "accepted"
+        if why not in _DECISIONS and (is_stated or is_own or is_current):
+            self._note_failure(Ending(service, time, why, shown.owner, time))
         if is_last:
             if service in self._losses:
                 self._note_change(now)
@@ -174,31 +184,38 @@ class LostServices:
                 return
         elif not is_stated:
             return
-        if not (is_stated or shown.verified) and self.is_accepted(service, time - _SLACK * 1000):
-            why = "accepted"
         order = max(round(unpacked(shown).updated_at * 1000), self._next_order(shown, now))
-        if is_stated and is_prompt:
+        if is_stated and (is_own or (shown.verified and is_current)):
             order = max(order, time)
         ending = Ending(service, time, why, shown.owner, order)
         if is_last and why == "deregistered":
             ending = self._after_failure(ending)
         self._merge(KnownEnding(ending), now)
 
-    def _is_certain_failure(self, shown: Shown, why: str) -> bool:
-        """Whether nobody asked for an end, and it cannot be a deregistration behind a partition."""
-        if why == "peer-died":
-            member = self._mesh.members.get(shown.owner)
-            return member is not None and member.definite
-        return why == "failed" or (why == "lease-over" and shown.verified)
+    def _note_failure(self, ending: Ending) -> None:
+        owner = None if ending.why == "failed" else self._mesh.members.get(ending.member)
+        epoch = owner.epoch if owner is not None and _is_silent(owner) else None
+        self._failures.keep(ending.service, _Failure(ending, epoch))
 
     def _after_failure(self, last: Ending) -> Ending:
         """Return the deregistration of the last instance, as a loss if it follows a failure."""
         failure = self._failures.pop(last.service, None)
-        if failure is None or last.since - failure.since > _CLOSE_ENDS * 1000:
+        if failure is None or last.since - failure.ending.since > _CLOSE_ENDS * 1000:
             return last
-        if self.is_accepted(last.service, failure.since):
+        if self.is_accepted(last.service, failure.ending.since):
             return last
-        return failure._replace(since=last.since, order=last.order + _SPREAD_MS)
+        loss = failure.ending._replace(since=last.since, order=last.order + _SPREAD_MS)
+        self._failures.keep(last.service, _Failure(loss, failure.silent_epoch, is_verdict=True))
+        return loss
+
+    def heard_again(self, member: Member, now: float) -> None:
+        """Take back the failures that were inferred from the silence of this very process."""
+        for service, (ending, epoch, is_verdict) in list(self._failures.items()):
+            if (ending.member, epoch) == (member.name, member.epoch):
+                del self._failures[service]
+                if is_verdict:
+                    decided = ending._replace(why="deregistered", order=ending.order + _SPREAD_MS)
+                    self._merge(KnownEnding(decided), now)
 
     def _next_order(self, shown: Shown, now: float) -> int:
         """Return the lowest order of an end that follows the known one."""
@@ -272,3 +289,7 @@ class LostServices:
     def _acceptance(self, loss: Ending) -> Ending:
         """Return the ending that replaces an accepted loss, and other peers' views of it."""
         return loss._replace(why="accepted", order=max(loss.order + 1, loss.since))
+
+
+def _is_silent(member: Member) -> bool:
+    return member.status is Status.SUSPECT or (member.status is Status.DEAD and not member.definite)

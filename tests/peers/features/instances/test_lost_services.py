@@ -4,7 +4,7 @@ import pytest
 import trio
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 from virtual.http_wire import serve_lab
-from virtual.whole_peers import all_see, open_town, until
+from virtual.whole_peers import all_see, open_town, until, vanish
 
 from gossamer.peers import Registration
 from gossamer.peers.fronts.prometheus import _services
@@ -240,6 +240,67 @@ async def test_the_record_of_a_dead_predecessor_is_no_cause(autojump_clock):
         c._withdraw("db", "1")  # as a deregistration does at a peer that lacks the old record
         await until(lambda: not a.knows("db"), 5)
         assert lost(a) == {}
+
+
+async def start_two_instances(town, **fields):
+    """Return the peers that stay, of which the first owns `good`, and the owner of `bad`."""
+    *peers, owner = await town.start_many(4)
+    await trio.sleep(15)  # until none is catching up
+    peers[0].register("db", id="good", port=80)
+    owner.register_or_replace(
+        Registration(service="db", id="bad", port=81, source="http", **fields)
+    )
+    await until(lambda: all_see(peers, "db", "bad", "good"), 5)
+    return peers, owner
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fails_first", [False, True])
+@pytest.mark.parametrize(
+    ("end", "fields", "why"),
+    [
+        ("power cut", {}, "peer-died"),
+        ("kill", {"ttl": 8}, "lease-over"),
+        ("leave", {}, "peer-left"),
+    ],
+)
+async def test_the_order_of_two_ends_does_not_decide(autojump_clock, end, fields, why, fails_first):
+    async with open_town() as town:
+        peers, owner = await start_two_instances(town, **fields)
+        if not fails_first:
+            peers[0].deregister("db", "good")
+        match end:
+            case "power cut":
+                vanish(town.network, owner)
+            case "kill":
+                owner.abort()
+            case "leave":
+                await owner.leave()
+        await until(lambda: all(len(p.lookup("db", all=True)) == fails_first for p in peers), 60)
+        if fails_first:
+            peers[0].deregister("db", "good")
+        await trio.sleep(3)
+        assert [lost(peer) for peer in peers] == [{"db": why}] * 3
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("heals_first", [False, True])
+async def test_deregistrations_on_both_sides_of_a_partition_are_no_loss(
+    autojump_clock, heals_first
+):
+    async with open_town() as town:
+        peers, owner = await start_two_instances(town)
+        town._mesh.cut([3])
+        owner.deregister("db", "bad")
+        await until(lambda: all_see(peers, "db", "good"), 60)
+        if heals_first:
+            town._mesh.heal()
+            await trio.sleep(10)
+        peers[0].deregister("db", "good")
+        await trio.sleep(3)
+        town._mesh.heal()
+        await trio.sleep(15)
+        assert [lost(peer) for peer in (*peers, owner)] == [{}] * 4
 
 
 @pytest.mark.long

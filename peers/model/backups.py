@@ -39,12 +39,13 @@ class Restorer(Protocol):
     ) -> bool:
         """Whether a dry run's outcome overwrites live data that is not from this backup's mesh.
 
-        Data counts as that mesh's if this is the same mesh, or if an earlier merge added it.
+        Data counts as that mesh's if this is the same mesh, or if an earlier merge added it,
+        and none from a third mesh has added anything since.
         """
         ...
 
-    def begin_merge(self, mesh: Sequence[str]) -> None:
-        """Remember that entries of the mesh with these ids follow; raises as `merge`."""
+    def begin_merge(self, mesh: Sequence[str], entries: Sequence[BackupEntry]) -> None:
+        """Remember that these entries of the mesh with these ids follow; raises as `merge`."""
         ...
 
     def merge(self, entry: BackupEntry, *, dry_run: bool) -> Outcome:

@@ -157,8 +157,8 @@ async def _plan(restorer: Restorer, backup: _Backup) -> tuple[list[Outcome], lis
 
 
 async def _apply(restorer: Restorer, backup: _Backup) -> list[Outcome]:
-    if backup.mesh and backup.entries:
-        restorer.begin_merge(backup.mesh)
+    if backup.mesh:
+        restorer.begin_merge(backup.mesh, backup.entries)
     outcomes: list[Outcome] = []
     for entry in backup.entries:
         outcomes.append(outcome := restorer.merge(entry, dry_run=False))

@@ -45,27 +45,22 @@ class PeerRestorer:
         if outcome not in ("replaced", "deleted") or self._is_this_mesh(mesh):
             return False
         merger = self._keys if entry.kind == "key" else self._instances
-        return merger.live_stamp(entry) >= self._filled_until(mesh)
+        return merger.live_stamp(entry) >= self._keys.filled_until(mesh)
 
-    def begin_merge(self, mesh: Sequence[str]) -> None:
+    def begin_merge(self, mesh: Sequence[str], entries: Sequence[BackupEntry]) -> None:
         """As `Restorer.begin_merge`."""
-        self._require_mesh_state()
-        new_ids = [mesh_id for mesh_id in mesh if not self._keys.filled_until(mesh_id)]
-        if not new_ids or self._is_this_mesh(mesh):
+        if self._keys.filled_until(mesh) or self._is_this_mesh(mesh):
+            return
+        if not any(self.merge(entry, dry_run=True) in ("added", "replaced") for entry in entries):
             return
         # If the peer is full, each entry reports that.
         with self._life.acting() as now, suppress(Unavailable):
             # Whatever this mesh holds now or writes later is not older than this.
             oldest = int(min(self._keys.oldest_stamp(now), self._instances.oldest_stamp()))
-            until = self._filled_until(mesh) or oldest
-            for mesh_id in new_ids:
-                self._keys.note_filled(mesh_id, until, now)
+            self._keys.begin_filling(mesh, oldest, now)
 
     def _is_this_mesh(self, mesh: Sequence[str]) -> bool:
         return any(format_mesh_id(own) in mesh for own in self._peer._gossip.mesh_ids)
-
-    def _filled_until(self, mesh: Sequence[str]) -> int:
-        return max(map(self._keys.filled_until, mesh), default=0)
 
     def _require_mesh_state(self) -> None:
         if reasons := with_effect(self._peer._reasons, Effect.NOT_JOINED | Effect.KEYS_INCOMPLETE):

@@ -4,12 +4,12 @@ A value is published as the record that it was, so the usual last-writer-wins ru
 peer. A deletion or an expired value gets a new tombstone just above its timestamp, which peers
 remember for two days from now. So backups of different ages can be merged in any order.
 
-A mesh remembers from which other meshes it was filled, so that it can tell their values from its
-own. Like an outage (_recovery.py), this is a deletion of a key that users cannot write, which
+A mesh remembers from which other mesh it was last filled, so that it can tell those values from all
+others. Like an outage (_recovery.py), this takes deletions of keys that users cannot write, which
 peers of all versions replicate and store, and show nowhere.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from gossamer.peers.model import DEFAULT_TYPE, KeyValue, one_name
@@ -32,7 +32,8 @@ from ._record_format import (
 from ._recovery import OUTAGE, latest_writes
 from ._writer import Writer
 
-# Followed by the id of a mesh. The stamp of its deletion is below that of all values of this mesh.
+# The stamp of its deletion identifies the latest filling. Followed by that stamp and an id of the
+# other mesh, it is a key whose deletion has the stamp `filled_until`.
 _FILLED_FROM = "\0filled-from/"
 # With the two days of any deletion, that is 30 days.
 _FILLED_FROM_MS = 28 * 24 * 3600 * 1000
@@ -83,21 +84,33 @@ class KeyMerger(NamedTuple):
         stamps = (self.keyspace.history(key)[0].stamp for key in keys)
         return min(stamps, default=self.writer.stamps.next(0, now))
 
-    def filled_until(self, mesh_id: str) -> int:
+    def filled_until(self, mesh: Sequence[str]) -> int:
         """Return the stamp below which live data comes from backups of a mesh; 0 if none does."""
-        writes = self.keyspace.history(_FILLED_FROM + mesh_id)
+        return max(map(self._marker_stamp, self._filling_keys(mesh)), default=0)
+
+    def begin_filling(self, mesh: Sequence[str], until: int, now: float) -> None:
+        """Set `filled_until` for a mesh, and to 0 for all others; raises `Unavailable` if full."""
+        stamp = self.writer.stamps.next(self._marker_stamp(_FILLED_FROM), now)
+        self._publish_marker(_FILLED_FROM, stamp, now)
+        for key in self._filling_keys(mesh):
+            self._publish_marker(key, until, now)
+
+    def _filling_keys(self, mesh: Sequence[str]) -> list[str]:
+        filling = self._marker_stamp(_FILLED_FROM)
+        return [f"{_FILLED_FROM}{filling}/{mesh_id}" for mesh_id in mesh]
+
+    def _marker_stamp(self, key: str) -> int:
+        writes = self.keyspace.history(key)
         return writes[0].stamp if writes else 0
 
-    def note_filled(self, mesh_id: str, until: int, now: float) -> None:
-        """Publish `filled_until`; raises `Unavailable` if the peer is full."""
-        key = _FILLED_FROM + mesh_id
+    def _publish_marker(self, key: str, stamp: int, now: float) -> None:
         marker = make_write(
-            until,
+            stamp,
             base="",
             by="restore",
             content_type=DEFAULT_TYPE,
             value=None,
-            ttl_ms=self.clock.time(now) - written_at(until) + _FILLED_FROM_MS,
+            ttl_ms=self.clock.time(now) - written_at(stamp) + _FILLED_FROM_MS,
             context=make_context(key, ()),  # one writer for all peers, so that two are no conflict
         )
         self.writer.publish_marker(key, marker, now)

@@ -37,6 +37,6 @@ def merge(peer: Peer, source: Path, *, dry_run=False, force=False, drains=False)
         outcome = restorer.merge(entry, dry_run=True)
         if (is_old and outcome == "added") or restorer.is_foreign_overwrite(entry, outcome, mesh):
             return None
-    if entries and not dry_run:
-        restorer.begin_merge(mesh)
+    if not dry_run:
+        restorer.begin_merge(mesh, entries)
     return {entry.name: restorer.merge(entry, dry_run=dry_run) for entry in entries}

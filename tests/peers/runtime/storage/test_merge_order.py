@@ -1,6 +1,7 @@
 """Merging snapshots is commutative and idempotent, for every field of keys and instances."""
 
 import random
+from itertools import permutations
 
 import pytest
 import trio
@@ -124,3 +125,26 @@ async def test_an_override_ends_with_its_instance(autojump_clock, tmp_path, orde
             merge(peer, tmp_path / name, force=True)
             await trio.sleep(15)
         assert [[db.port for db in peer.lookup("db")] for peer in peers.values()] == [[2], [2]]
+
+
+async def test_no_order_lets_one_mesh_overwrite_another(autojump_clock, tmp_path):
+    """A new mesh gets snapshots of two others, whose values name their mesh."""
+    async with open_town() as town:
+        meshes = {
+            name: await town.start(number, join=(), data_dir=tmp_path / name)
+            for number, name in enumerate(("live", "staging"), 1)
+        }
+        files = []
+        for name, keys in (("staging", "a"), ("live", "b"), ("staging", "ab")):
+            for key in keys:
+                meshes[name].kv.put(key, name)
+            files.append((name, await save(meshes[name], tmp_path / f"{len(files)}.snap")))
+        for number, order in enumerate(permutations(files), 11):
+            peer = await town.start(number, join=())
+            await peer.joined()
+            for name, file in order:
+                others = [entry.key for entry in peer.kv.items("") if entry.text != name]
+                is_refused = merge(peer, file) is None
+                assert others or not is_refused, "the snapshots of one mesh need no force"
+                assert name not in [peer.kv.get(key).text for key in others], order
+            await peer.leave()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from base64 import b64encode
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -96,6 +97,7 @@ def merge_snapshot(
         print_json({"snapshot": origin, **_document(result, is_applied)})
     else:
         _show(result, is_applied)
+        _note_skipped(result.entries("superseded"), source)
     _note_omissions(backup, drains)
     if objections:
         if not dry_run:
@@ -248,6 +250,23 @@ def _show(result: _Result, is_applied: bool) -> None:
         f" {len(result.entries('superseded'))} newer in the mesh,"
         f" {len(result.entries('unchanged'))} unchanged."
     )
+
+
+def _note_skipped(entries: list[BackupEntry], source: Path) -> None:
+    """Name the commands that undo a mistaken change or deletion, which a merge cannot."""
+    names = {entry.kind: entry.name for entry in reversed(entries)}
+    snapshot = shlex.join(["--snapshot", str(source)])
+    if "instance" in names:
+        *namespace, service, instance_id = names["instance"].split("/")
+        within = ["--namespace", *namespace] if namespace else []
+        command = shlex.join(["gossamer", "register", service, *within, "--id", instance_id])
+        note(f"To get a skipped instance back, even a deregistered one: {command} {snapshot}")
+    if "key" in names:
+        command = shlex.join(["gossamer", "kv", "export", names["key"]])
+        note(
+            f"To get the keys with a skipped prefix back: {command} {snapshot}"
+            " | gossamer kv import -"
+        )
 
 
 def _note_omissions(backup: Backup, drains: bool) -> None:

@@ -219,6 +219,8 @@ def test_a_deregistered_permanent_instance_is_registered_from_a_snapshot(tmp_pat
         before = stored()
         run("deregister", "db", "main")
 
+        skipped = gossamer("snapshot", "restore", str(file), "--merge", http=peer.http)
+        assert f": gossamer register db --namespace shop --id main --snapshot {file}" in skipped.err
         result = run("register", "db", "--snapshot", str(file))
 
         assert (result.code, result.out, "Skipped spare" in result.err) == (0, "main\n", True)

@@ -266,6 +266,7 @@ class AuditLog:
         new.repair()
         if file.is_deleted():
             self._prepend_gap("deleted")
+            self._state.mark()  # it may have gone with the log's directory
         if not file.close():
             with self._changed:
                 self._append_gap(None)

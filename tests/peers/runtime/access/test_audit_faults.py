@@ -129,6 +129,7 @@ def test_lines_wait_while_the_directory_of_the_log_is_gone(tmp_path, monkeypatch
     directory.mkdir()
     log.write({"id": 2})
     assert log.trouble is None
+    assert (directory / ".audit.jsonl.state").exists(), "the next start would miss a kill"
     log.close()
     assert [line.get("id", "gap") for line in read_lines(directory)] == ["gap", 1, 2]
 

@@ -7,23 +7,18 @@ The peers `a` and `b` had keys, permanent instances, a drain and the lost servic
 
 import json
 import shutil
-import tarfile
-from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import datetime
-from pathlib import Path
 
 import pytest
 import trio
 from real.command_line import gossamer
-from releases.versions import extract
+from releases.stored import assert_preserved, open_recorded_peers, unpack
 from virtual.backups import merge
 from virtual.http_wire import serve_lab
 from virtual.whole_peers import until
 
-from gossamer import PeerConfig, open_peer
 from gossamer.peers.runtime.peer import http_front
 from gossamer.peers.runtime.storage.snapshots import read_snapshot, restore_snapshot
-from gossamer.testing import memory_mesh
 
 _SETTINGS = {
     "a": {"bind": "127.0.0.1:7940", "zone": "z1"},
@@ -33,39 +28,18 @@ _SETTINGS = {
 
 @pytest.fixture
 def recorded(tmp_path):
-    with tarfile.open(Path(__file__).parent / "stored" / "7790b951.tar.xz") as archive:
-        extract(archive, tmp_path)
-    return json.loads((tmp_path / "answers.json").read_text())
+    return unpack("7790b951", tmp_path)
 
 
 @pytest.fixture
 def start(recorded, tmp_path):
     """Return a function that starts the named peers a minute after they were killed."""
 
-    @asynccontextmanager
-    async def open_peers(*names, at=recorded["written_at"] + 60, **settings):
-        def wall():
-            return at + trio.current_time()
-
-        async with memory_mesh(0) as mesh, AsyncExitStack() as stack:
-            host, peers = mesh.host("127.0.0.1"), []
-            for name in names:
-                config = PeerConfig(
-                    name=name, data_dir=tmp_path / name, **_SETTINGS[name], **settings
-                )
-                peers.append(
-                    await stack.enter_async_context(open_peer(config, network=host, wall=wall))
-                )
-            yield peers
+    def open_peers(*names, at=recorded["written_at"] + 60, **settings):
+        peers = {name: _SETTINGS[name] | settings for name in names}
+        return open_recorded_peers(tmp_path, peers, at=at)
 
     return open_peers
-
-
-def _assert_preserved(values, recorded, ignored=()):
-    """Compare with the recorded JSON; new fields are allowed."""
-    for value, before in zip(values, recorded, strict=True):
-        expected = {name: before[name] for name in before if name not in ignored}
-        assert {name: value.get(name) for name in expected} == expected
 
 
 def _recorded_keys(recorded):
@@ -77,13 +51,13 @@ def _assert_same_data(peer, recorded, services):
     responses = recorded["answers"]
     for service in services:
         instances = [instance.to_json() for instance in peer.lookup(service, all=True)]
-        _assert_preserved(
+        assert_preserved(
             sorted(instances, key=lambda instance: instance["id"]),
             responses[f"/v1/services/{service}?all=true"]["instances"],
             ignored={"stamp", "owner"},
         )
-    _assert_preserved([item.to_json() for item in peer.kv.items()], _recorded_keys(recorded))
-    _assert_preserved(peer.info()["drains"], responses["/v1/info"]["drains"])
+    assert_preserved([item.to_json() for item in peer.kv.items()], _recorded_keys(recorded))
+    assert_preserved(peer.info()["drains"], responses["/v1/info"]["drains"])
 
 
 @pytest.mark.long
@@ -131,7 +105,7 @@ async def test_the_loss_records_are_read(start, recorded, tmp_path, autojump_clo
         await trio.sleep(60)
         readers.lost_services.apply("b", acceptance, records[acceptance], trio.current_time())
         expected = recorded["answers"]["/v1/info"]["lost_services"]
-        _assert_preserved(peer.info()["lost_services"], expected)
+        assert_preserved(peer.info()["lost_services"], expected)
 
 
 def test_the_snapshot_is_read_without_a_peer(recorded, tmp_path):
@@ -140,7 +114,7 @@ def test_the_snapshot_is_read_without_a_peer(recorded, tmp_path):
     assert (summary["mesh"], summary["data_at"]) == (recorded["answers"]["/v1/info"]["mesh"], None)
     assert 0 < recorded["written_at"] - datetime.fromisoformat(summary["saved_at"]).timestamp() < 60
     export = json.loads(gossamer("kv", "export", "--snapshot", file).out)
-    _assert_preserved(export["items"], _recorded_keys(recorded))
+    assert_preserved(export["items"], _recorded_keys(recorded))
 
 
 @pytest.mark.long
@@ -154,4 +128,4 @@ async def test_the_audit_log_is_continued_with_its_fields(start, tmp_path, autoj
     assert log.read_text().startswith(before)
     lines = map(json.loads, log.read_text().splitlines())
     old, new = (line for line in lines if line.get("key") == "app/mode")
-    _assert_preserved([new], [old], ignored={"time", "address"})
+    assert_preserved([new], [old], ignored={"time", "address"})

@@ -1,0 +1,46 @@
+"""Opens the files that a release has written; `tests/promises/stored` has an archive of each."""
+
+import json
+import tarfile
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+
+import trio
+
+from gossamer import PeerConfig, open_peer
+from gossamer.testing import memory_mesh
+from releases.versions import extract
+
+_ARCHIVES = Path(__file__).parents[2] / "promises" / "stored"
+
+
+def unpack(release, directory):
+    """Unpack the files of a release, and return the responses that it gave."""
+    with tarfile.open(_ARCHIVES / f"{release}.tar.xz") as archive:
+        extract(archive, directory)
+    return json.loads((directory / "answers.json").read_text())
+
+
+@asynccontextmanager
+async def open_recorded_peers(directory, settings_by_name, *, at):
+    """Start peers from their unpacked data directories, at a Unix time."""
+
+    def wall():
+        return at + trio.current_time()
+
+    async with memory_mesh(0) as mesh, AsyncExitStack() as stack:
+        host, peers = mesh.host("127.0.0.1"), []
+        for name, settings in settings_by_name.items():
+            config = PeerConfig(name=name, data_dir=directory / name, **settings)
+            peers.append(
+                await stack.enter_async_context(open_peer(config, network=host, wall=wall))
+            )
+        yield peers
+
+
+def assert_preserved(values, recorded, ignored=()):
+    """Compare with the recorded JSON; new fields are allowed."""
+    for value, before in zip(values, recorded, strict=True):
+        expected = {name: before[name] for name in before if name not in ignored}
+        actual = {name: value.get(name) for name in expected}
+        assert actual == expected, f"{actual} is not {expected}"

@@ -181,6 +181,29 @@ def test_a_jump_of_all_clocks_revives_no_deleted_key_or_drain(days, delay, is_se
     assert len(shown(site.hosts, keys)) == 12
 
 
+@pytest.mark.parametrize(("days", "is_set_back"), [(1.5, False), (31, True)])
+def test_a_peer_that_was_down_during_a_jump_ends_no_key_early(days, is_set_back):
+    """By its clock, the values on its disk have expired long ago."""
+    site = start(4)
+    a, *_, d = site.hosts
+    keys = [DRAIN, *(f"key-{number}" for number in range(12))]
+    for writer in (d, a):  # only a value that hides an earlier one is remembered after its end
+        put(writer, keys, ttl=100)
+        site.sleep(1)
+    ends_at = site.mesh.now + 99
+    stop(d)
+    move_clocks(site, days * DAY)
+    site.sleep(10)
+    d.start()
+    site.sleep(5)
+    if is_set_back:
+        move_clocks(site, -days * DAY)
+    site.sleep(ends_at - 2 - site.mesh.now)
+    assert len(shown(site.hosts, keys)) == 4 * len(keys)
+    site.sleep(4)
+    assert not shown(site.hosts, keys)
+
+
 def test_a_jump_ages_no_packed_deletion_even_if_the_other_peers_restart(monkeypatch):
     site = start(4)
     *others, d = site.hosts

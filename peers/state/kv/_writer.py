@@ -20,6 +20,7 @@ from gossamer.peers.model import (
 from gossamer.peers.state.records import (
     Stamps,
     check_growth,
+    key_copy_stamp,
     quota_limit,
     raising_unavailable,
     written_at,
@@ -220,7 +221,7 @@ class Writer:
         self, key: str, write: Write, value: bytes, *, after: Write, ends_ms: int | None, now: float
     ) -> Write:
         """Return a copy of a write, with a stamp just above that of `after`."""
-        history, stamp = self._keyspace.history(key), min(after.stamp + 1, STAMP_LIMIT)
+        history, stamp = self._keyspace.history(key), key_copy_stamp(after.stamp)
         time_ms = self._mesh.clock.time(now)
         conflicts = self._keyspace.open_conflicts(key, time_ms)
         return make_write(

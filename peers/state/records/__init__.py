@@ -126,6 +126,7 @@ from ._stamps import (
     corrected_moment as corrected_moment,
     corrected_stamp as corrected_stamp,
     is_same_registration as is_same_registration,
+    key_copy_stamp as key_copy_stamp,
     last_superseded as last_superseded,
     removal_stamp as removal_stamp,
     seen_removal_stamp as seen_removal_stamp,

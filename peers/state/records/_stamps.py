@@ -15,6 +15,7 @@ All such arithmetic is in this file. Stamps are on the wire: do not change an of
     surviving_override_stamp  the removal of the replaced records   later calls
     removal_stamp             the record                            a takeover of it
     seen_removal_stamp        a takeover, and its tie break         later calls
+    key_copy_stamp            the copied write, and its tombstones  later calls
 
 A removal ends records with a lower stamp. The tombstone of a withdrawn record also covers records
 with an equal one.
@@ -161,3 +162,12 @@ def is_same_registration(one: int, other: int) -> bool:
 def last_superseded(decision: int) -> int:
     """Return the highest stamp that a removal, or a decision on an override, makes obsolete."""
     return decision - 1
+
+
+def key_copy_stamp(copied: int) -> int:
+    """For a copy of a key's write, such as one that expires at a corrected time.
+
+    A peer that lacks the copy may end the write with the next stamp, and each renewal of that
+    tombstone takes one more.
+    """
+    return min(copied + 4, STAMP_LIMIT)

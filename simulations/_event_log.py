@@ -20,7 +20,8 @@ class EventLog:
 
     Iterating yields dictionaries in order of time, so `pandas.DataFrame(log)` works.
     Each kind has its own size limit, so that a flood of calls cannot displace the faults.
-    A kind that reaches it ends with one `truncated` event.
+    A kind that reaches it ends with one `truncated` event. The default, 20 MB, holds about 250,000
+    events. The report and the replay's timelines still cover the whole run.
 
     Each event has a `time` in virtual seconds, a `kind`, and the fields of its kind:
 

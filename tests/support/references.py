@@ -41,10 +41,12 @@ _TUNED: Final = {
 }  # fmt: skip
 # These pages have the examples of a command, so its section links there instead of repeating them.
 _GUIDES: Final = {
+    "run/instances.md": ["register"],
+    "run/instances.md#look-up": ["lookup", "watch"],
     "run/instances.md#drain": ["drain", "instances", "maintenance"],
     "run/instances.md#run-a-program-as-an-instance": ["exec"],
     "run/instances.md#change-the-status": ["report", "status"],
-    "run/kv.md": ["kv"],
+    "run/kv.md": ["kv", "kv put", "kv export", "kv history"],
     "run/keys.md": ["keygen", "keys"],
     "run/broadcasts.md": ["broadcast", "query"],
     "run/operations.md#back-up": ["snapshot"],

@@ -1,5 +1,6 @@
 """Leaves out the entries for which clients would refuse all others, or send calls astray.
 
+Envoy cannot route to names with `*` or `:`, or to two that differ only in case.
 Only the registry decides, so all peers leave out the same ones.
 """
 

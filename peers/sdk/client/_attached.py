@@ -314,6 +314,8 @@ def attach(
             payments = peer.choose("payments")
 
     It opens no port, follows the services and keys that you ask for, and reads from memory.
+    Behind an HTTP proxy each request resends all subscriptions, so prefer a direct connection or a
+    TCP proxy.
     `peers`, `token`, `ca`, `certificate` and `key` are as for `Client`.
     `timeout` bounds each request. `first_wait` bounds this call, and the first read of a service or
     key; in the thread of an event loop these wait 0.25 s at most.

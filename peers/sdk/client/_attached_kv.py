@@ -46,7 +46,10 @@ class _KeyValueMethods:
 
     @property
     def index(self) -> int:
-        """The index of the keys that this program follows, which grows with each change."""
+        """The index of the keys that this program follows, which grows with each change.
+
+        It is local to the program, so read a prefix before you take the index for `changed`.
+        """
         return self._replica.key_index
 
     def _differs(self, prefix: str, index: int, exact: bool) -> Wait[int]:

@@ -100,7 +100,10 @@ def await_registry(peer: "ThreadedPeer", limit: float) -> None:
 
 
 def start_own_peer(config: PeerConfig, role: Role) -> "ThreadedPeer":
-    """Start the peer of a process that was given a configuration; raises `ConfigError`."""
+    """Start the peer of a process that was given a configuration; raises `ConfigError`.
+
+    One worker of a server gets a configured `name`, and the others append their process id.
+    """
     from gossamer.peers.sdk.embedding import start_peer
 
     config = config.beside_others()

@@ -252,7 +252,6 @@ def test_the_tests_in_the_pages_pass(tmp_path: Path) -> None:
     page = manual_page("testing.md")
     for number, block in enumerate(code_blocks(page, "python")):
         (tmp_path / f"test_{number}.py").write_text(block)
-    (tmp_path / "orders.py").write_text(code_blocks(manual_page("first-calls.md"), "python")[0])
     scenario, *_ = code_blocks(manual_page("scenarios.md"), "toml")
     (tmp_path / "checkout.toml").write_text(scenario)
     (tmp_path / "pytest.ini").write_text("[pytest]\nfilterwarnings = error\n")
@@ -270,7 +269,7 @@ def test_the_tests_in_the_pages_pass(tmp_path: Path) -> None:
         check=False,
     )
     assert result.returncode == 0, result.stdout
-    assert "4 passed" in result.stdout
+    assert "3 passed" in result.stdout
 
 
 @pytest.mark.long

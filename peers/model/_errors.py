@@ -10,6 +10,7 @@ class GossamerError(Exception):
     """The base class of Gossamer's errors; `field` names the input that is wrong, if there is one.
 
     Unless a subclass says otherwise, the call has changed nothing.
+    All errors can be pickled, as for `multiprocessing`.
     """
 
     def __init__(self, sentence: str, field: str | None = None) -> None:

@@ -21,6 +21,8 @@ class Broadcast:
     """A message from one peer to all, or a notice that you have missed some.
 
     A notice has `missed`, an empty name and no payload; it comes whichever name you watch.
+    You get one if you read too slowly, or after a partition that lasted over five minutes or in
+    which the sender restarted.
     """
 
     name: str

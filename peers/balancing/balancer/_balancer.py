@@ -109,7 +109,8 @@ class Balancer:
         `subset` is the largest number of instances of a zone that this balancer calls.
         `tag` and `metadata` select instances, as in `peer.lookup`.
         `eject_after` is the number of consecutive failures after which an instance is ejected for a
-        while; 0 means never. Without it, an instance is ejected if it fails more than the others.
+        while, up to five minutes; 0 means never. Without it, an instance is ejected if it fails
+        more than the others. An instance that registers anew starts without its earlier failures.
         `slow_start` is the number of seconds in which the calls of a new instance grow to its full
         share; 0 gives it the full share from the start.
         """

@@ -422,7 +422,8 @@ class Changing(Protocol):
         """Mark an instance of this peer as `failing`, so that callers prefer the others.
 
         Its status stays. The mark expires after `expires` seconds: 5 by default, at most an hour.
-        Call this again to extend it. A `tentative` mark causes no regional failover.
+        A new or changed registration starts without the mark; repeating the same one keeps it.
+        Call this again to extend the mark. A `tentative` mark causes no regional failover.
         Helpers give `requests`, which becomes `failing_requests`; with `most`, the rank stays.
         Raises `BadInput`, `NotFound`, or `Conflict` if another peer owns the instance.
         """

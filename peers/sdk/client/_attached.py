@@ -319,6 +319,8 @@ def attach(
     `peers`, `token`, `ca`, `certificate` and `key` are as for `Client`.
     `timeout` bounds each request. `first_wait` bounds this call, and the first read of a service or
     key; in the thread of an event loop these wait 0.25 s at most.
+    Cached results stay, `degraded`, while no peer responds, if the token loses a scope, and while a
+    restarted peer without seeds waits for its mesh.
     If no peer responds, it keeps retrying. Raises `BadInput`; and `AccessDenied` or `Unavailable`
     if all peers refuse the token, or are too old.
     """

@@ -37,7 +37,8 @@ def register(
 
     `fields` are the arguments of `Peer.register`, such as `port`, where your server listens.
     The server is one instance, however many workers it has. `peer` may be the result of `attach`.
-    The instance becomes `UP` when this port accepts connections. On SIGTERM or SIGINT, it is
+    Its default `id` is SERVICE-ADDRESS-PORT, so it changes with the address of an embedded peer.
+    The instance becomes `UP` when its port accepts connections. On SIGTERM or SIGINT, it is
     drained before the server stops, for at most `grace` seconds.
     The port then stays open for `linger` seconds, by default up to 3, for callers that cache.
     Unless `mark_failing` is false, the instance is `failing` while it has no worker, or nearly

@@ -46,6 +46,9 @@ def transport(
     If a connection fails, or breaks during a request that changes nothing, the transport tries up
     to `retries` other instances. Without an instance, a request raises `httpx.ConnectError`.
     `is_failure(status)` says which responses count against an instance; by default 5xx and 429.
+    Deadlines such as `asyncio.timeout` count too; waiting for the connection pool does not.
+    The peer keeps these results for 1,000 services. Clients share them if they have the same
+    `is_failure`, `eject_after` and TLS settings; with `inner`, the same `SSLContext`.
 
     `inner` sends the requests, with your own certificates and limits; closing this transport closes
     it too. Without `inner`, other hosts follow the environment's proxies, unless `trust_env` is

@@ -22,6 +22,9 @@ The first two cases need no message from a worker, so they hold even if it is bu
 After a drain, a worker that stays for some seconds shows that the server keeps running: the keeper
 registers it again.
 
+**Gunicorn's `SIGUSR2`** counts as a reload; while both masters run, a call of the application
+reaches only one of them.
+
 **Its own end.** It ends when no master and no worker is left, or when no worker has come for long.
 It stays in the server's process group, so whatever kills the whole server kills it too.
 """

@@ -126,6 +126,7 @@ class MemoryMesh:
         8000. An application that already has the port is replaced, as by a new release.
         A helper with a `PeerConfig` starts no peer: it and the clients of its handle use this one,
         and its instance gets this host's address. Several peers may serve one application.
+        An ASGI application runs on the test's event loop; in a blocking test, on an asyncio loop.
         Returns when the peers that can reach this one show the instance.
 
         Call it through a transport of `gossamer.contrib.httpx` for any peer of the mesh.

@@ -28,6 +28,8 @@ class _Condition(Enum):
     """The state of an instance for one caller; the text completes "2 instances are …"."""
 
     CUT_OFF = "cut", "{where}, behind the cut"
+    FIREWALL = "cut", "{where}, behind a firewall that accepts no connection"
+    CALLERS_FIREWALL = "cut", "running, but the caller's firewall lets no connection out"
     DEAD_HOST = "dead", "{where}, on {hosts} without power"
     DEAD_PEER = "dead", "{where}, down with {their} peer"
     STOPPED = "dead", "stopped"
@@ -73,7 +75,8 @@ def diagnose(world: World, caller: Caller, lookup: Lookup, tried: Provider | Non
     # While some instance works, the other faults did not fail this call.
     named = [main] if None in groups else faulty
     text = "; ".join(
-        _describe(world, condition, groups[condition], len(providers), shown) for condition in named
+        _describe(world, caller, condition, groups[condition], len(providers), shown)
+        for condition in named
     )
     reason: FailureReason = "unlisted" if tried is None and main.reason != "cut" else main.reason
     return Cause(reason, text, is_total=None not in groups)
@@ -84,14 +87,14 @@ def _condition(
 ) -> _Condition | None:
     truth, subject = world.truth, provider.subject
     has_ended = provider not in truth
-    is_reachable = world.connects(caller.place, provider.place)
+    obstacle = _obstacle(world, caller.place, provider.place)
     expires = provider.lease is not None and not caller.is_detached
     checks = (
         (provider.place in truth.dark, _Condition.DEAD_HOST),
         (has_ended and not world.present[provider.owner], _Condition.DEAD_PEER),
         (has_ended, _Condition.STOPPED),
         (world.is_paused(provider), _Condition.PAUSED),
-        (not is_reachable, _Condition.CUT_OFF),
+        (obstacle is not None, obstacle),
         (truth.unhealthy[subject], _Condition.UNHEALTHY),
         (not (is_listed or truth.is_in_service(provider)), _Condition.OUT_OF_SERVICE),
         (not is_listed, _Condition.EXPIRED if expires else _Condition.UNLISTED),
@@ -101,8 +104,22 @@ def _condition(
     return next((condition for applies, condition in checks if applies), None)
 
 
+def _obstacle(world: World, source: int, target: int) -> _Condition | None:
+    """Return what keeps a connection between two places from opening, if anything."""
+    if world.connects(source, target):
+        return None
+    if not world.reach.connects_out(source):
+        return _Condition.CALLERS_FIREWALL
+    return _Condition.CUT_OFF if world.reach.accepts(target) else _Condition.FIREWALL
+
+
 def _describe(
-    world: World, condition: _Condition, group: Sequence[Provider], total: int, shown: set[str]
+    world: World,
+    caller: Caller,
+    condition: _Condition,
+    group: Sequence[Provider],
+    total: int,
+    shown: set[str],
 ) -> str:
     is_one, layout = len(group) == 1, world.layout
     if len(group) < total:
@@ -111,7 +128,7 @@ def _describe(
         subject = "its only instance" if is_one else f"its {total:,} instances"
     places = list(dict.fromkeys(provider.place for provider in group))
     state = condition.text.format(
-        where=_where(world, places),
+        where=_where(world, caller, condition, places),
         hosts="hosts" if places[1:] else "a host",
         their="its" if is_one else "their",
         owners=listed(list(dict.fromkeys(layout.names[provider.owner] for provider in group))),
@@ -120,8 +137,20 @@ def _describe(
     return f"{subject} {'is' if is_one else 'are'} {state}{', but still listed' * is_stale}"
 
 
-def _where(world: World, places: Sequence[int]) -> str:
-    if all(zones := list(dict.fromkeys(map(world.layout.zone, places)))):
-        return f"in {listed(zones)}"
-    names = list(map(world.layout.name, places))
-    return f"at {listed(names)}" if all(names) else "outside the mesh"
+def _where(world: World, caller: Caller, condition: _Condition, places: Sequence[int]) -> str:
+    """Name the zones of instances, unless that would blame a zone for a fault of some hosts."""
+    layout = world.layout
+    zones = list(dict.fromkeys(map(layout.zone, places)))
+    names = list(map(layout.name, places))
+    if all(names) and condition is _Condition.FIREWALL:
+        hosts = (layout.shared_hosts.get(f"p{place}") or layout.name(place) for place in places)
+        return f"at {listed(list(dict.fromkeys(hosts)))}"
+    is_partial = condition is _Condition.CUT_OFF and _reaches_any(world, caller, zones)
+    if all(names) and (is_partial or not all(zones)):
+        return f"at {listed(names)}"
+    return f"in {listed(zones)}" if all(zones) else "outside the mesh"
+
+
+def _reaches_any(world: World, caller: Caller, zones: Sequence[str]) -> bool:
+    peers = (peer for peer, zone in enumerate(world.layout.zones) if zone in zones)
+    return any(world.present[peer] and world.connects(caller.place, peer) for peer in peers)

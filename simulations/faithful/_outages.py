@@ -73,6 +73,7 @@ class CallLog:
         self.outcomes.append(outcome)
         if outcome != UNREACHED:
             self.reached.append(now)
+            self.history.connected_until = now + self.caller.plan.keep_alive
         if outcome != FIRST or now - began >= SHORTEST_OUTAGE:
             self.troubled.append(Trouble(began, now, outcome, cause, instance))
 

@@ -11,7 +11,8 @@ from array import array
 from bisect import bisect_right
 from collections.abc import Callable, Collection, Iterator
 from enum import Enum, auto
-from itertools import groupby
+from functools import partial
+from itertools import chain, groupby
 from math import inf
 from typing import Final
 
@@ -39,7 +40,7 @@ class Outlook(Enum):
 
     SUCCEEDS = auto()
     UNCERTAIN = auto()
-    """It depends on the choice of an instance, or on lost packets."""
+    """It depends on the choice of an instance, on lost packets, or on an open connection."""
     FAILS = auto()
     IDLE = auto()
     """The caller does not run, or its service was stopped on purpose."""
@@ -48,11 +49,13 @@ class Outlook(Enum):
 class OutlookHistory:
     """The changes of one caller's outlook; all times are those of the mesh's clock."""
 
-    __slots__ = ("_outlooks", "_times", "doubted")
+    __slots__ = ("_outlooks", "_times", "connected_until", "doubted")
 
     def __init__(self) -> None:
         self._times: list[float] = []
         self._outlooks: list[Outlook] = []
+        self.connected_until = -inf
+        """Until when the connection of its latest successful call stays open."""
         self.doubted = array("d")
         """The times at which a lookup was empty or degraded."""
 
@@ -145,18 +148,19 @@ class OutlookWatcher:
         if caller.can_call and self._is_offered(caller):
             lookup = caller.lookup()
             self._checked += len(lookup)
-            outlook = self._outlook(caller, list(lookup))
+            outlook = self._outlook(caller, list(lookup), is_open=now < history.connected_until)
             if outlook is Outlook.FAILS and caller.is_warned_by(lookup):
                 history.doubted.append(now)
         history.add(now, outlook)
         return outlook
 
-    def _outlook(self, caller: Caller, listed: list[Instance]) -> Outlook:
+    def _outlook(self, caller: Caller, listed: list[Instance], *, is_open: bool) -> Outlook:
         serving = {instance.id for instance in listed if self._serves(caller, instance)}
         if not serving:
             others = (instance for lookup in caller.elsewhere() for instance in lookup)
-            has_fallback = any(self._serves(caller, instance) for instance in others)
-            return Outlook.UNCERTAIN if has_fallback else Outlook.FAILS
+            may_serve = partial(self._serves, caller, is_open=is_open)
+            has_chance = any(map(may_serve, chain(listed if is_open else (), others)))
+            return Outlook.UNCERTAIN if has_chance else Outlook.FAILS
         if self._is_lossy or self._world.impairments:
             return Outlook.UNCERTAIN
         is_certain = all(
@@ -171,11 +175,11 @@ class OutlookWatcher:
         zone = self._world.registered_zone(caller.place)
         return [instance for instance in listed if instance.zone == zone] or listed
 
-    def _serves(self, caller: Caller, instance: Instance) -> bool:
+    def _serves(self, caller: Caller, instance: Instance, *, is_open: bool = False) -> bool:
         world = self._world
         provider = world.truth.latest(caller.service, instance.id)
         return (
-            world.connects(caller.place, provider.place)
+            world.connects(caller.place, provider.place, is_open=is_open)
             and self._applications.state_of(provider) is Server.RESPONDS
             and not world.truth.erring[provider.subject]
         )

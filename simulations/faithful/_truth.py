@@ -278,6 +278,8 @@ class Reachability:
         self._silences = [0] * peers
         # Those of a peer that do not concern the other programs of its host.
         self._pauses = [0] * peers
+        self._streamless = [0] * peers
+        # The number of firewalls that only keep new connections from opening.
         self._no_inbound = [0] * peers
         self._no_outbound = [0] * peers
         self._class = [0] * peers
@@ -328,15 +330,30 @@ class Reachability:
 
     def block_streams(self, peers: Iterable[int], direction: str, reasons: int) -> None:
         """Add reasons, or remove them if negative, why no stream opens; datagrams may pass."""
+        blocked = {
+            "both": self._streamless,
+            "inbound": self._no_inbound,
+            "outbound": self._no_outbound,
+        }
         for peer in peers:
-            if direction != "outbound":
-                self._no_inbound[peer] += reasons
-            if direction != "inbound":
-                self._no_outbound[peer] += reasons
+            blocked[direction][peer] += reasons
 
-    def stream(self, one: int, other: int) -> bool:
-        """Return whether a program can connect to another host, even if a peer is paused."""
-        if self._no_outbound[one] or self._no_inbound[other]:
+    def accepts(self, place: int) -> bool:
+        """Return whether a host's firewall lets connections in."""
+        return not (self._streamless[place] or self._no_inbound[place])
+
+    def connects_out(self, place: int) -> bool:
+        """Return whether a host's firewall lets connections out."""
+        return not (self._streamless[place] or self._no_outbound[place])
+
+    def stream(self, one: int, other: int, *, is_open: bool = False) -> bool:
+        """Return whether a program can connect to another host, even if a peer is paused.
+
+        With `is_open`, return whether a connection that it already has still works.
+        """
+        if self._streamless[one] or self._streamless[other]:
+            return False
+        if not is_open and (self._no_outbound[one] or self._no_inbound[other]):
             return False
         if any(self._silences[place] > self._pauses[place] for place in (one, other)):
             return False

@@ -156,11 +156,14 @@ class World:
         """Return the IP address of each place, even if its peer has not joined yet."""
         return [self.address(place)[0] for place in places]
 
-    def connects(self, one: int, other: int) -> bool:
-        """Return whether a program at one place can open a connection to another place."""
+    def connects(self, one: int, other: int, *, is_open: bool = False) -> bool:
+        """Return whether a program at one place can open a connection to another place.
+
+        With `is_open`, return whether a connection that it already has still works.
+        """
         if self.address(one)[0] == self.address(other)[0]:
             return True
-        return other not in self.truth.dark and self.reach.stream(one, other)
+        return other not in self.truth.dark and self.reach.stream(one, other, is_open=is_open)
 
     def is_lossless(self, one: int, other: int) -> bool:
         """Return whether packets between two places arrive promptly, if they have a path."""

@@ -49,6 +49,7 @@ def scenarios(draw):
                 {"crash": home, "host": True},
                 {"block": home, "transport": "stream"},
                 {"block": home, "direction": "inbound"},
+                {"block": other, "direction": "outbound"},
                 {"disturb": other, "loss": 0.7},
                 {"errors": "db"},
                 {"hang": "db"},
@@ -80,6 +81,7 @@ def test_each_sentence_follows_from_the_events(tmp_path_factory, scenario):
     check_counts(report, calls, failed)
     for sentence in [*cause_findings(report), verdict(report)[1]]:
         check_who_was_hit(sentence, calls, zones)
+        check_what_is_blamed(sentence, fault, zones)
     check_outages(report, calls, fault)
     check_limit(report, failed, fault, has_one_instance=len(scenario.services[0].peers) == 1)
     check_sweep_row(tmp_path_factory.mktemp("sweep"), scenario, report, calls, zones)
@@ -124,6 +126,16 @@ def check_who_was_hit(sentence, calls, zones):
         inside = {peer for peer in callers if zones[peer] == zone}
         assert 2 * len(inside & hit) > len(inside)
         assert count or inside <= hit
+
+
+def check_what_is_blamed(sentence, fault, zones):
+    """Each zone has several hosts, and no cut separates a caller from all of its own zone."""
+    if fault["action"] == "block":
+        assert "behind the cut" not in sentence
+    else:
+        assert "firewall" not in sentence
+    if match := re.search(r"for (\w+) \(.* in (\w+), behind", sentence):
+        assert zones.get(match[1], match[1]) != match[2]
 
 
 def check_outages(report, calls, fault):
@@ -175,6 +187,42 @@ def one_caller_is_cut_off(seed):
 def test_one_caller_that_is_hit_is_named():
     [cause] = cause_findings(simulate(one_caller_is_cut_off(1)))
     assert cause.startswith("db is down for p0 (1 of 5 callers): ")
+
+
+@pytest.mark.parametrize(
+    ("fault", "cause"),
+    [
+        (
+            {"block": "p0", "direction": "inbound"},
+            "at big, behind a firewall that accepts no connection",
+        ),
+        (
+            {"block": "p3", "direction": "outbound"},
+            "running, but the caller's firewall lets no connection out",
+        ),
+        ({"cut": ["p0", "p3"]}, "at db-1, behind the cut"),
+        ({"cut": ["east", "p3"]}, "in east, behind the cut"),
+    ],
+)
+def test_a_cause_names_a_zone_only_if_all_of_it_is_out_of_reach(fault, cause):
+    caller = {"peers": "p3", "lookups": 3, "timeout": 0.5, "retries": 0, "keep_alive": 0}
+    member = [{"name": "db-1", "zone": "east", "host": "big"}]
+    scenario = scenario_of(4, 4, "p0", caller, {"at": 1, **fault}, zone=ZONES, member=member)
+
+    assert cause_findings(simulate(scenario)) == [
+        f"db is down for west: its only instance is {cause}"
+    ]
+
+
+@pytest.mark.parametrize(("keep_alive", "status"), [(60, "met"), (0, "missed")])
+def test_a_rare_caller_keeps_its_open_connection_through_a_firewall(keep_alive, status):
+    block = {"at": 8, "for": 10, "block": "p0", "direction": "inbound"}
+    caller = {"peers": "p1", "lookups": 0.5, "timeout": 1, "retries": 0, "keep_alive": keep_alive}
+    limit = {"measure": "outage", "at_most": 3}
+    report = simulate(scenario_of(2, 20, "p0", caller, block, expect=[limit]))
+
+    assert report.expectations[0].status == status
+    assert bool(report.reach[0].unreached) == (status == "missed")
 
 
 @pytest.mark.parametrize("seed", [1, 2])

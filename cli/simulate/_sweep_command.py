@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,7 +20,7 @@ from .command import changing_the_scenario, cost_option, model_option, suggest_s
 if TYPE_CHECKING:
     from gossamer.simulations import Choice
     from gossamer.simulations.mesh import Costs
-    from gossamer.simulations.sweep import Backend, SweepPlan, SweepTable
+    from gossamer.simulations.sweep import Backend, Outcome, Run, SweepPlan, SweepTable
 
 # The failures to show. `runs.jsonl` has all of them.
 SHOWN_FAILURES = 3
@@ -162,7 +162,7 @@ def sweep(
             scenario, vary, seeds=seeds, changes=changes, model=model, costs=costs, mesh=mesh
         )
         directory = out or default_directory(plan)
-        table = _run(plan, directory, backend, quiet=as_json)
+        table = _run(plan, directory, backend, quiet=as_json, wide=wide)
     if as_json:
         print_json({**table.as_json(), "directory": str(directory)})
     else:
@@ -174,12 +174,15 @@ def sweep(
         raise NegativeAnswer(_failures(table))
 
 
-def _run(plan: SweepPlan, directory: Path, backend: Backend, *, quiet: bool) -> SweepTable:
+def _run(
+    plan: SweepPlan, directory: Path, backend: Backend, *, quiet: bool, wide: bool
+) -> SweepTable:
     from gossamer.cli.common.progress import ProgressLine
     from gossamer.simulations import MissingExtra
     from gossamer.simulations.sweep import run_sweep, write_plots
 
     from ._cost_warning import warn_of_long_sweep
+    from ._sweep_table import show_table
 
     warn_of_long_sweep(plan.runs)
     with ProgressLine() as line:
@@ -187,6 +190,10 @@ def _run(plan: SweepPlan, directory: Path, backend: Backend, *, quiet: bool) -> 
             table = run_sweep(plan, directory, backend, line.show)
         except KeyboardInterrupt:
             line.clear()
+            if line.finished:
+                table = run_sweep(plan, directory, _run_nothing)
+                if not quiet:
+                    show_table(table, wide=wide)
             note(f"{line.finished} of {len(plan.runs)} runs are kept in {directory}.")
             raise
     try:
@@ -195,6 +202,11 @@ def _run(plan: SweepPlan, directory: Path, backend: Backend, *, quiet: bool) -> 
         if not quiet:
             note(f"No plot was written: {error}.")
     return table
+
+
+def _run_nothing(_runs: Sequence[Run]) -> Generator[Outcome, None, None]:
+    """A backend with which a sweep only tabulates the runs that it has."""
+    yield from ()
 
 
 # Suggestions end with a question mark already.

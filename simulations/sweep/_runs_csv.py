@@ -24,6 +24,8 @@ def runs_csv(table: SweepTable) -> str:
     for run in plan.runs:
         values = plan.combinations[run.combination]
         result = table.results.get(run.fingerprint)
+        if result is None and run.fingerprint not in errors:
+            continue  # the sweep was interrupted before this run
         writer.writerow(
             [
                 *(as_text(values[name]) for name in plan.varied),

@@ -7,13 +7,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 from real.command_line import LIMIT, Outcome, gossamer, in_terminal, spawn
 from real.processes import eventually
 
 from gossamer.cli.common.progress import ProgressLine, describe
+from gossamer.cli.simulate._sweep_command import sweep as sweep_command
 from gossamer.cli.simulate._sweep_table import Figures
-from gossamer.simulations.sweep import Estimate, SweepProgress
+from gossamer.simulations.sweep import Estimate, Finished, SweepProgress
 from gossamer.simulations.sweep._cluster import on_cluster
+from gossamer.simulations.sweep._run import attempt
 
 pytestmark = pytest.mark.processes
 
@@ -125,6 +128,23 @@ def test_an_interrupt_ends_it_promptly(tmp_path: Path) -> None:
     assert warning.startswith("All 2 runs need roughly ")
     assert rest == f"0 of 2 runs are kept in {tmp_path}.\n\n"
     assert workers(process.pid) == []
+
+
+@pytest.mark.long
+def test_an_interrupt_shows_the_finished_runs(tmp_path, monkeypatch) -> None:
+    def one_run(runs):
+        yield Finished(runs[0], attempt(runs[0].scenario, "faithful"))
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("gossamer.simulations.sweep.processes", lambda _: one_run)
+    arguments = ["propagate", *SMALL, "--vary", "profile=lan,wan", "--out", str(tmp_path)]
+    ended = CliRunner().invoke(sweep_command, arguments)
+
+    assert "1 of 4 runs are kept" in ended.stderr
+    rows = [line.split()[:3] for line in ended.stdout.splitlines()[1:3]]
+    assert rows == [["lan", "faithful", "1"], ["wan", "faithful", "0"]]
+    _heading, row = (tmp_path / "runs.csv").read_text().splitlines()
+    assert row.startswith("lan,1,faithful,")
 
 
 # Returns the worker processes in the process group of the sweep.

@@ -316,6 +316,10 @@ def _report(
                 report = simulate(scenario, model=model, progress=bar.show, events=events)
         except Interrupted as interrupt:
             return interrupt.report, events
+        except KeyboardInterrupt:
+            if is_long:
+                note("There are no figures yet; the run was stopped too early.")
+            raise
         try:
             with ProgressBar(scenario.name, hidden=quiet) as bar:
                 report = advise(scenario, report, wanted=wants_advice, progress=bar.show)

@@ -285,6 +285,7 @@ def test_a_long_run_says_so_first(scenario, cheaper, monkeypatch: pytest.MonkeyP
     warning = gossamer("simulate", scenario, "--peers", "1000").err
     assert "of CPU time, and 2.1 GiB" in warning
     assert cheaper in warning
+    assert "There are no figures yet" in warning
 
 
 @pytest.mark.long

@@ -80,7 +80,10 @@ def extrapolated(scenario: Scenario, cut: Cut | None, *, has_crashes: bool) -> l
         if scenario.peers > peers
     ]
     if not is_compared:
-        beyond.append(f"{figures} (compared only for two equal zones, cut for long, without loss)")
+        beyond.append(
+            f"{figures} (compared up to {_PARTITIONS_COMPARED:,} peers, and only for two equal"
+            " zones that declare each other dead, without loss)"
+        )
     return beyond
 
 

@@ -188,7 +188,7 @@ def _refuse(scenario: Scenario, config: GossipConfig) -> None:
             case CutAction():
                 partitions += event.times
                 if partitions > 1:
-                    raise _NotCoveredError(f"{where}, as there are two")
+                    raise _NotCoveredError(f"{where}, which makes two partitions")
             case _:
                 raise _NotCoveredError(where)
 

@@ -48,14 +48,22 @@ def _attributes(definition):
     return len(names)
 
 
+def _nested_definitions(node):
+    """Yield the functions and classes in a node; expressions have none, and are most of a tree."""
+    for child in ast.iter_child_nodes(node):
+        if isinstance(child, _FUNCTIONS | ast.ClassDef):
+            yield child
+        if not isinstance(child, ast.expr):
+            yield from _nested_definitions(child)
+
+
 @cache
 def _definitions():
     return [
         (f"{path.relative_to(_ROOT)}:{node.lineno} {node.name}", node)
         for folder in ("gossip", "peers", "cli", "simulations")
         for path in sorted((_ROOT / folder).rglob("*.py"))
-        for node in ast.walk(ast.parse(path.read_bytes()))
-        if isinstance(node, _FUNCTIONS | ast.ClassDef)
+        for node in _nested_definitions(ast.parse(path.read_bytes()))
     ]
 
 

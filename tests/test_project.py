@@ -76,12 +76,15 @@ def test_links_are_relative_and_lead_to_the_folders_at_the_root(folder: str) -> 
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("folder", FOLDERS)
-def test_folders_are_imported_under_their_one_name(folder: str) -> None:
+def test_folders_are_imported_under_their_one_name() -> None:
     """Python would load a folder imported as `gossip` a second time, or find another package."""
+    # Parsing all files would take ten seconds.
+    may_import = re.compile(rf"^\s*(from|import( .*,)?) +({'|'.join(FOLDERS)})\b", re.MULTILINE)
     wrong = [
         f"{path.relative_to(ROOT)} imports {name}"
-        for path in [*sources(folder), *sources("tests")]
+        for folder in (*FOLDERS, "tests")
+        for path in sources(folder)
+        if may_import.search(path.read_text())
         for name in sorted(all_imports(path))
         if name.split(".")[0] in FOLDERS
     ]

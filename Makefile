@@ -6,6 +6,8 @@ VENV := .venv
 BIN := $(VENV)/bin
 # The locked versions of the test tools; `LOCK=` installs the newest ones.
 LOCK ?= tests/constraints.txt
+# What installs the extras.
+INSTALL ?= $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
 # Images with Python often set it, and Python then compiles all modules anew at each start.
 unexport PYTHONDONTWRITEBYTECODE
@@ -258,8 +260,7 @@ $(VENV)/.installed: pyproject.toml | $(BIN)/python
 
 $(VENV)/.installed-%: pyproject.toml | $(BIN)/python
 	@echo "Installing gossamer with its extra '$*' into $(VENV) ..."
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check \
-		$(if $(LOCK),--constraint $(LOCK)) --editable '.[$*]'
+	@$(INSTALL) $(if $(LOCK),--constraint $(LOCK)) --editable '.[$*]'
 	@touch $(VENV)/.installed $@
 
 # An environment of its own, made anew, so that no later version stays from an earlier one.

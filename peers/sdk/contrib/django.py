@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, Unpack, cast
 from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 
-from .django_project import ProjectPeer, end_search
+from .django_project import end_search, project_handle
 from .handles import Attached
 from .options import read_options
 from .serving import ServedApplication
@@ -16,8 +16,7 @@ if TYPE_CHECKING:
 
 A = TypeVar("A", bound=Callable[..., Any])
 
-_handle = ProjectPeer(None)
-peer = cast("ThreadedPeer", _handle)
+peer = cast("ThreadedPeer", project_handle)
 """The peer of `register`; modules may import it and make clients with it before that call.
 
 In a task or a management command, its first use reads the configuration from the project's
@@ -56,6 +55,6 @@ def register(
     options = read_options(grace, linger, mark_failing, is_failure, ignore_paths)
     served = ServedApplication(peer, service, options, fields)
     end_search(served.peers)
-    _handle._peers = served.peers
+    project_handle._peers = served.peers
     served.start_when_serving()
     return served.wrap(application)  # type: ignore[return-value]  # it is called in the same way

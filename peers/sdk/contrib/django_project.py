@@ -5,6 +5,7 @@ the handle, and `register` ends the import there: nothing is registered, and Pyt
 module, so a server that starts later in this process, such as `runserver`, imports it anew.
 """
 
+import socket
 import sys
 import threading
 from collections.abc import Iterator
@@ -17,12 +18,13 @@ from typing import Any
 from gossamer.peers.model import Unavailable
 
 from .server_peer import ProcessPeers, ServerPeer
+from .simulated import SimulatedServer, current_server
 
 _is_searching = ContextVar("is_searching", default=False)
 _lock = threading.RLock()
 
 
-class _Found(BaseException):
+class _EndOfSearch(BaseException):
     """Ends the import; a project's `except Exception` must not catch it."""
 
     def __init__(self, peers: ProcessPeers) -> None:
@@ -32,16 +34,31 @@ class _Found(BaseException):
 def end_search(peers: ProcessPeers) -> None:
     """If the handle is importing the caller's module, end that import, and give it the peers."""
     if _is_searching.get():
-        raise _Found(peers)
+        raise _EndOfSearch(peers)
 
 
-class ProjectPeer(ServerPeer):
-    """The handle of the project's `register`, whether or not this process has called that."""
+class _UnconfiguredPeers(ProcessPeers):
+    """What the project's handle has until `register` is called, or its first use finds that."""
 
-    def _find_peers(self) -> ProcessPeers:
+    @property
+    def name(self) -> str:
+        return socket.gethostname()
+
+    def running(self) -> None:
+        return None
+
+    def simulated_server(self) -> SimulatedServer | None:
+        return current_server.get()
+
+    def current(self) -> Any:
         with _lock:
-            self._peers = self._peers or _search()
-            return self._peers
+            if project_handle._peers is self:
+                project_handle._peers = _search()
+        return project_handle._current()
+
+
+project_handle = ServerPeer(_UnconfiguredPeers(None))
+"""The handle of the project's `register`, whether or not this process has called that."""
 
 
 def _search() -> ProcessPeers:
@@ -58,8 +75,8 @@ def _search() -> ProcessPeers:
         for module in modules:
             try:
                 import_module(module)
-            except _Found as found:
-                return found.peers
+            except _EndOfSearch as end:
+                return end.peers
     raise _no_peer(
         f"register has not been called in {' or '.join(modules) or 'wsgi.py'}: let the setting"
         " WSGI_APPLICATION or ASGI_APPLICATION name the module that calls it"

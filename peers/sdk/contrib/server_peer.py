@@ -9,7 +9,6 @@ Under `mesh.serve`, a helper with a configuration starts nothing, and uses the t
 """
 
 import os
-import socket
 import threading
 from collections.abc import Callable
 from contextlib import suppress
@@ -49,6 +48,11 @@ class ProcessPeers:
         """The handle for the application; an attached one survives a fork by itself."""
         is_embedded = isinstance(self.given, PeerConfig) or hasattr(self.given, "_bridge")
         return ServerPeer(self) if is_embedded else self.given
+
+    @property
+    def name(self) -> str:
+        """The name of this process's peer, or the configured one; it starts no peer."""
+        return str((self.running() or self.given).name)
 
     def running(self) -> Any:
         """Return the handle of this process, or None if it has none yet."""
@@ -130,21 +134,17 @@ class ProcessPeers:
 class ServerPeer:
     """The peer of whichever process uses it; it has all attributes of that peer."""
 
-    def __init__(self, peers: ProcessPeers | None) -> None:
+    def __init__(self, peers: ProcessPeers) -> None:
         self._peers = peers
 
     def _current(self) -> Any:
-        return (self._peers or self._find_peers()).current()
-
-    def _find_peers(self) -> ProcessPeers:
-        """Set and return `_peers`, in a handle that exists before its helper."""
-        raise NotImplementedError
+        return self._peers.current()
 
     def __getattr__(self, name: str) -> Any:
         # Tools such as `inspect` and pytest probe for private names, which must start no peer.
         if not name.startswith("_"):
             return getattr(self._current(), name)
-        if name.startswith("__") or self._peers is None or self._peers.running() is None:
+        if name.startswith("__") or self._peers.running() is None:
             raise AttributeError(name)
         return getattr(self._peers.running(), name)
 
@@ -201,13 +201,11 @@ class _LateFinder:
 
     @property
     def name(self) -> str:
-        peers = self._handle._peers
-        return socket.gethostname() if peers is None else str((peers.running() or peers.given).name)
+        return self._handle._peers.name
 
     def _simulated_server(self) -> SimulatedServer | None:
-        peers = self._handle._peers
-        return current_server.get() if peers is None else peers.simulated_server()
+        return self._handle._peers.simulated_server()
 
     def _table_owner(self) -> object:
-        running: Any = self._handle._peers and self._handle._peers.running()
+        running = self._handle._peers.running()
         return running._table_owner() if hasattr(running, "_table_owner") else self._handle

@@ -10,7 +10,6 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from functools import wraps
 from types import FrameType
 from typing import NoReturn
@@ -22,7 +21,10 @@ _MAX_EXIT_DELAY = 5.0
 
 
 def leave_before_exit(leave: Callable[[], None]) -> None:
-    """Call `leave` before this process ends in one of these ways."""
+    """Call `leave` before this process ends in one of these ways.
+
+    Several ways can coincide, so each call of `leave` must wait until the peer has left.
+    """
     exit_now, pid = os._exit, os.getpid()
 
     # Python has no hook for it.
@@ -30,15 +32,19 @@ def leave_before_exit(leave: Callable[[], None]) -> None:
     def leave_and_exit(status: int) -> NoReturn:
         try:
             if os.getpid() == pid:
-                leaving = threading.Thread(target=leave, name="gossamer leaves", daemon=True)
-                leaving.start()
-                leaving.join(_MAX_EXIT_DELAY)
+                _leave_in_time(leave)
         finally:
             exit_now(status)
 
     os._exit = leave_and_exit
     if _is_terminated_by_parent():
         _leave_on_sigterm(leave)
+
+
+def _leave_in_time(leave: Callable[[], None]) -> None:
+    leaving = threading.Thread(target=leave, name="gossamer leaves", daemon=True)
+    leaving.start()
+    leaving.join(_MAX_EXIT_DELAY)
 
 
 def _is_terminated_by_parent() -> bool:
@@ -53,7 +59,7 @@ def _is_terminated_by_parent() -> bool:
 def _leave_on_sigterm(leave: Callable[[], None]) -> None:
     def leave_and_terminate(number: int, _frame: FrameType | None) -> None:
         try:
-            leave()
+            _leave_in_time(leave)
         finally:
             signal.signal(number, signal.SIG_DFL)
             signal.raise_signal(number)
@@ -64,9 +70,10 @@ def _leave_on_sigterm(leave: Callable[[], None]) -> None:
             is_ours = signal.getsignal(signal.SIGTERM) is leave_and_terminate
             if received[0] == signal.SIGTERM and is_ours:
                 time.sleep(_MAX_SIGNAL_DELAY)
-                with suppress(Exception):
-                    leave()
-                os.kill(os.getpid(), signal.SIGKILL)
+                try:
+                    _leave_in_time(leave)
+                finally:
+                    os.kill(os.getpid(), signal.SIGKILL)
 
     def restore_in_child() -> None:
         if signal.getsignal(signal.SIGTERM) is leave_and_terminate:

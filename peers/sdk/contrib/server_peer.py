@@ -111,8 +111,12 @@ class ProcessPeers:
 
     def close(self) -> None:
         """Close the peers that this process has started; a peer that was given stays open."""
-        for peer in reversed(self._started.pop(os.getpid(), [])):
-            peer.close()
+        # They stay listed meanwhile, so that a concurrent call, as for SIGTERM, waits for them too.
+        try:
+            for peer in reversed(self._started.get(os.getpid(), [])):
+                peer.close()
+        finally:
+            self._started.pop(os.getpid(), None)
 
     def _start_peer(self, config: PeerConfig, role: Role) -> "ThreadedPeer":
         peer = start_own_peer(config, role)

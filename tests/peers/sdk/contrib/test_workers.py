@@ -202,3 +202,34 @@ worker.kill()
 def test_terminate_still_ends_a_worker_that_hangs_outside_python(seed):
     assert "alive False" in shell(_STUCK)
     assert final_statuses(seed) == ["left"]
+
+
+_SLOW_LEAVE = """
+import multiprocessing, os, signal, threading, time
+from gossamer import ThreadedPeer
+from shop.calls import call
+
+def work():
+    call()
+    close = ThreadedPeer.close
+
+    def close_slowly(peer):
+        time.sleep(1.5)
+        close(peer)
+
+    ThreadedPeer.close = close_slowly
+    threading.Timer(0.2, os.kill, (os.getpid(), signal.SIGTERM)).start()
+    {}
+
+worker = multiprocessing.get_context("fork").Process(target=work)
+worker.start()
+worker.join()
+"""
+
+
+@outside_ci
+@pytest.mark.parametrize("meanwhile", ["os._exit(0)", "time.sleep(60)"])
+def test_sigterm_waits_for_a_peer_that_is_leaving(seed, meanwhile):
+    """A `Pool` tells its workers to exit, and terminates them at the same moment."""
+    assert "status 200" in shell(_SLOW_LEAVE.format(meanwhile))
+    assert final_statuses(seed) == ["left"]

@@ -5,6 +5,7 @@ Their flood misses a few at most peers (dissemination/_tree_broadcast.py). Anti-
 waits until the digest is quiet, but each late refutation restarts that wait.
 
 So for a short time after a mass return, a peer compares digests often, and syncs without waiting.
+Without `eager` there is no flood, and anti-entropy keeps its pace, as in SWIM and memberlist.
 """
 
 from collections import deque
@@ -29,7 +30,8 @@ class MassReturn(Component):
         self._returned_at: deque[float] = deque(maxlen=MASS_RETURN)
         self._active_until = -inf
         self._timer_is_set = False
-        context.signals.member_returned.listen(self._count_return)
+        if context.config.eager:
+            context.signals.member_returned.listen(self._count_return)
 
     def is_active(self, now: float) -> bool:
         """Whether many members have just returned."""

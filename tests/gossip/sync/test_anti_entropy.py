@@ -22,9 +22,9 @@ def _settled(bench: Bench) -> None:
     _compared(bench, bench.core.root)
 
 
-def _after_a_return(count: int = 1, apart: float = 0.0) -> Bench:
+def _after_a_return(count: int = 1, apart: float = 0.0, **settings) -> Bench:
     """Return a core that does not probe, just after some dead members returned."""
-    bench = Bench()
+    bench = Bench(**settings)
     names = [f"p{number}" for number in range(count)]
     bench.meet("a", "b", *names)
     declare_dead(bench, names)
@@ -149,6 +149,12 @@ def test_only_a_mass_return_syncs_without_waiting_for_quiet(count, apart, syncs)
     bench = _after_a_return(count, apart)
     bench.run(0.2)  # the flood of refutations ends
     assert bool(_compared(bench, OTHER_ROOT)) == syncs
+
+
+def test_with_the_settings_of_memberlist_a_mass_return_waits_for_quiet() -> None:
+    bench = _after_a_return(8, 0.05, eager=False, settle=30.0)
+    bench.run(0.2)
+    assert not _compared(bench, OTHER_ROOT)
 
 
 def test_after_a_mass_return_a_peer_runs_one_sync_at_a_time() -> None:

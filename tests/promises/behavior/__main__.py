@@ -18,6 +18,8 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 SOURCE = ("src", "gossip", "peers", "cli", "simulations")
+# A test may wait forever for a private callback that has changed.
+END_IF_HANGING = ("-o", "faulthandler_timeout=600", "-o", "faulthandler_exit_on_timeout=true")
 
 
 def prepare(release, tree):
@@ -42,7 +44,7 @@ def run(release, paths, options):
         "PYTHONPATH": os.pathsep.join([str(tree / "src"), str(HERE)]),
     }
     command = [sys.executable, "-m", "pytest", "-p", "earlier_tests", f"--release={release}"]
-    command += ["--continue-on-collection-errors", *options]
+    command += ["--continue-on-collection-errors", *END_IF_HANGING, *options]
     for path in paths:
         command += sorted(tree.glob(path)) if "*" in path else [path]
     sys.stderr.write(f"The tests of {release}, in {tree}:\n")

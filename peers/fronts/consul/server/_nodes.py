@@ -111,10 +111,10 @@ class Nodes:
         if self._named != self.region:
             self._named, is_all = self.region, True
             self._shared_version += 1
-        if self._dead and self._hidden_index != (index := self._registry._hidden_index()):
-            self._hidden_index = index
-            self._version += 1
-            self._shared_version += 1
+        if self._hidden_index != (index := self._registry._hidden_index()):
+            # A member that is already dead when this peer learns of it has no event.
+            self._hidden_index, is_all = index, True
+            self._shared_version += bool(self._dead)
         while (event := self._changes.take()) is not None:
             if event.member is None:  # events were missed
                 is_all = True

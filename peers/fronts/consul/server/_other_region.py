@@ -119,6 +119,9 @@ class _Exports:
     def each_member(self, _: object = None) -> tuple[()]:
         return ()
 
+    def _hidden_index(self) -> int:
+        return 0
+
     def watch_events(self, **_: object) -> "_NoEvents":
         return _NoEvents()
 

@@ -78,6 +78,8 @@ class PartReader:
         """The records and instances that this turn may still handle; `end_turn` renews it."""
         self.new_lives: dict[str, None] = {}
         """The owners with a new life since changes were last reported."""
+        self.lost_parts = 0
+        """How many parts it has first read when their owner was already dead."""
 
     @property
     def deadline(self) -> float:
@@ -235,6 +237,7 @@ class PartReader:
             self.release(name)
         elif owner.read_epoch != owner.epoch:
             self.new_lives[name] = None
+            self.lost_parts += owner.status is OwnerStatus.LOST
             owner.read_epoch = owner.epoch
 
     def _enter(self, name: str, epoch: int, now: float) -> None:

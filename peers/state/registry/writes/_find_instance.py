@@ -74,7 +74,7 @@ class InstanceFinder:
 
     def hidden_index(self) -> int:
         """Return a number that grows with the changes of absent owners' hidden instances."""
-        return self._view.services.hidden_index
+        return self._view.services.hidden_index + self._view.reader.lost_parts
 
     def was_removed(self, instance: Instance) -> bool:
         """Whether a permanent instance was deregistered after it had these values."""

@@ -110,3 +110,25 @@ async def test_a_watch_of_the_catalog_sees_a_dead_hosts_service_end(
             index = before.headers["x-consul-index"]
             assert "exporter" not in await client.read(f"catalog/services?index={index}")
     assert await client.read("health/service/exporter") == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("count", [1, 150])
+async def test_a_peer_that_joins_later_lists_a_dead_hosts_services(
+    count: int, town: Town, peer: Peer, autojump_clock: MockClock
+) -> None:
+    """Otherwise a restart of the peer that Prometheus reads would end the alert."""
+    host = await town.start(2)
+    async with open_client(host) as owner:
+        for port in range(1, count + 1):
+            await owner.register(Name="exporter", ID=f"exporter-{port}", Port=port)
+    await trio.sleep(3)
+    host.abort()
+    await until(lambda: not peer.knows("exporter"), 60)
+    later = await town.start(3)
+    async with open_client(later) as client:
+        assert not later.info().joined
+        await client.get("agent/services")  # reads the nodes while there are no others
+        await later.joined()
+        await trio.sleep(3)
+        assert await check_agreement(client) == count

@@ -26,6 +26,13 @@ def shared_outage(rng, size):
     )  # fmt: skip
 
 
+def working_route(rng, size, load):
+    return Scenario(
+        size, 8 * size, load, broken_until=[inf], working_share=rng.choice([0, 0.1, 0.3]),
+        monitor_interval=rng.choice([0, 1, 5]), shares_address=rng.random() < 0.5,
+    )  # fmt: skip
+
+
 # Worlds in which all instances are equally good, so that no mark can help.
 HEALTHY = {
     "bad requests": lambda rng, size: Scenario(
@@ -49,25 +56,32 @@ HEALTHY = {
 }  # fmt: skip
 BROKEN = {
     "shared outage": shared_outage,
-    # The others can carry the load; the benchmark `marks` has a world in which they cannot.
-    "a route that works": lambda rng, size: Scenario(
-        size, 8 * size, min(rng.choice([0.4, 0.8]), 1 - 1 / size), broken_until=[inf],
-        working_share=rng.choice([0, 0.1, 0.3]), monitor_interval=rng.choice([0, 1, 5]),
-        shares_address=rng.random() < 0.5,
+    "a route that works": lambda rng, size: working_route(
+        rng, size, load=min(rng.choice([0.4, 0.8]), 1 - 1 / size)
     ),
 }  # fmt: skip
 SCENARIOS = HEALTHY | BROKEN
+# Worlds in which marks can do harm: a server cannot tell the first kind from the second, nor
+# whether the others can replace it. The benchmark `marks` has figures.
+AMBIGUOUS = {
+    "pinned bad requests of no distinct caller": lambda rng, size: Scenario(
+        size, 8 * size, rng.choice([0.5, 0.8, 0.9]), bad_rate=rng.choice([40, 100]), bad_cost=0,
+        is_pinned=True, **rng.choice([{"shares_address": True}, {"bad_callers": (0, 1)}]),
+    ),
+    "a route that works, at high load": lambda rng, size: working_route(rng, size, load=0.9),
+}  # fmt: skip
 
 
 def generate(kind, seed):
     rng = Random(f"{kind} {seed}")
-    return SCENARIOS[kind](rng, rng.randint(2, 6))
+    return (SCENARIOS | AMBIGUOUS)[kind](rng, rng.randint(2, 6))
 
 
-def assert_no_worse(world, baseline):
-    # The two runs choose at random, so equal rules differ a little.
-    noise = 2 * baseline.failed**0.5
-    assert world.failed <= baseline.failed + noise, world.scenario
+def assert_no_worse(world, *baselines):
+    """Assert that no more calls have failed than in the baselines together."""
+    limit = sum(baseline.failed for baseline in baselines)
+    # The runs choose at random, so equal rules differ a little.
+    assert world.failed <= limit + 2 * limit**0.5, world.scenario
 
 
 @pytest.mark.parametrize("seed", sampled(range(25), in_ci=range(3)))
@@ -90,6 +104,30 @@ def test_marks_make_no_outage_worse(kind, seed):
     world = World(scenario, seed, NOW)
     assert_no_worse(world, World(scenario, seed, NOW, has_marks=False))
     assert max(world.writes.values()) <= scenario.seconds / 5, scenario
+
+
+@pytest.mark.parametrize("seed", sampled(range(10), in_ci=range(2)))
+@pytest.mark.parametrize("kind", AMBIGUOUS)
+def test_a_mark_costs_at_most_the_capacity_of_its_instance(kind, seed):
+    scenario = generate(kind, seed)
+    rest = scenario.instances - 1
+    rest_alone = Scenario(rest, scenario.good_rate, scenario.load * scenario.instances / rest)
+    world = World(scenario, seed, NOW)
+    baselines = (World(other, seed, NOW, has_marks=False) for other in (scenario, rest_alone))
+    assert_no_worse(world, *baselines)
+    assert max(world.writes.values()) <= scenario.seconds / 5, scenario
+
+
+@pytest.mark.parametrize("bad_share", [0.65, 0.75, 0.88])
+def test_an_instance_that_recovers_among_bad_requests_gets_its_calls_back(bad_share):
+    """Its first requests can mark it again, so its siblings must report the bad ones too."""
+    scenario = Scenario(
+        3, 24, 0.8, BY_DNS, bad_rate=24 * bad_share / (1 - bad_share), bad_cost=0,
+        fault_at=3, broken_until=[10], counted_from=14, seconds=50,
+    )  # fmt: skip
+    for seed in range(3):
+        world = World(scenario, seed, NOW)
+        assert world.failed < 0.01 * world.good_calls.total()
 
 
 @pytest.mark.processes  # git extracts the earlier version

@@ -83,6 +83,7 @@ class World:
         self._show(self._instances)
         self._in_transit = deque()
         self._rules = [release.failing.FailingRule() for _ in numbers]
+        self._marks = [None for _ in numbers]
         options = {"clock": lambda: self._now, "eject_after": eject_after}
         self._balancers = {
             caller: release.Balancer(self, "orders", rng=Random(seed + caller), **options)
@@ -160,10 +161,11 @@ class World:
         arrives_at = self._now + self.scenario.delay
         for number, rule in enumerate(self._rules):
             mark = rule.update(self._now, self._release.counts(requests[number]))
-            failing, share = (mark.is_failing, mark.requests) if mark else (False, None)
-            before = self._instances[number]
-            if (failing, share) == (before.failing, before.failing_requests):
+            # Any change is a write, even one that only confirms a tentative mark.
+            if mark == self._marks[number]:
                 continue
+            self._marks[number], before = mark, self._instances[number]
+            failing, share = (mark.is_failing, mark.requests) if mark else (False, None)
             self._instances[number] = replace(before, failing=failing, failing_requests=share)
             self._in_transit.append((arrives_at, list(self._instances)))
             self.writes[number] += 1

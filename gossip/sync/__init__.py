@@ -1,6 +1,10 @@
 """Push-pull sync over streams, and the anti-entropy that starts it."""
 
-from ._anti_entropy import AntiEntropy as AntiEntropy, ContactPings as ContactPings
+from ._anti_entropy import (
+    UNSETTLED as UNSETTLED,
+    AntiEntropy as AntiEntropy,
+    ContactPings as ContactPings,
+)
 from ._death_confirmations import DeathConfirmations as DeathConfirmations
 from ._fetches import Fetches as Fetches, MissingParts as MissingParts
 from ._first_copy import FirstCopy as FirstCopy

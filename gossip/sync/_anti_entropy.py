@@ -96,7 +96,7 @@ class ContactPings(Component):
 
 # Digests are compared with the probed members. Under constant change they never agree, so after
 # this number of settling times without agreement, a sync is due in any case.
-_UNSETTLED = 8
+UNSETTLED = 8
 # A whole zone can lack a change, so agreement inside it proves too little. The same time without
 # agreement with another zone makes a sync due with this chance; one member syncs for its zone.
 _FAR_CHANCE = 1 / 8
@@ -247,8 +247,8 @@ class AntiEntropy(Component):
     def _sync_if_due(self, row: Member, now: float, *, quiet: bool, far: bool) -> None:
         """Sync with a member whose digest differs, unless rumors may still close the gap."""
         settle = self._config.settle
-        overdue = now - self._patient_since >= _UNSETTLED * settle
-        if far and now - self._patient_with_far_since >= _UNSETTLED * settle:
+        overdue = now - self._patient_since >= UNSETTLED * settle
+        if far and now - self._patient_with_far_since >= UNSETTLED * settle:
             overdue = overdue or self._rng.random() < _FAR_CHANCE
         # One sync at a time: on a slow link, a second one would fetch the same changes again.
         if self._mass_return.is_active(now) and not self._exchanges:

@@ -9,6 +9,7 @@ accused, and for each peer how many refutations it lacks. Each step is a rule of
 3. The refutations flood the mesh in bursts, which miss some peers (gossip/dissemination).
    Each peer needs CPU time for each of them.
 4. Rounds and anti-entropy close the gaps, at a fast pace after a mass return (gossip/sync).
+   Otherwise a peer syncs when its digest is quiet, or has differed for too long.
 """
 
 from collections import defaultdict
@@ -20,7 +21,7 @@ from numpy.typing import NDArray
 
 from gossamer.gossip import GossipConfig
 from gossamer.gossip.dissemination import BURST, LONGEST_PAUSE, MEMBERSHIP, STORM, burst_fanout
-from gossamer.gossip.sync import MASS_RETURN, MASS_RETURN_LASTS, MASS_RETURN_PACE
+from gossamer.gossip.sync import MASS_RETURN, MASS_RETURN_LASTS, MASS_RETURN_PACE, UNSETTLED
 from gossamer.simulations.mesh import Costs
 from gossamer.simulations.scenario import Scenario
 
@@ -144,7 +145,7 @@ class Healing:
         )
         gaps = self._rng.binomial(refutations, missed, self._n)
         is_mass_return = accusations.accused * accusations.dead_share >= MASS_RETURN
-        return flood_ends + self._close_gaps(gaps, refutations, is_mass_return, limit - flood_ends)
+        return flood_ends + self._close_gaps(gaps, refutations, is_mass_return, flood_ends, limit)
 
     def _refuting(self, accusations: Accusations) -> float:
         """Return the time until all accused members have refuted."""
@@ -191,7 +192,12 @@ class Healing:
         return max(0, sends) / per_round
 
     def _close_gaps(
-        self, gaps: NDArray[np.int64], refutations: int, is_mass_return: bool, limit: float
+        self,
+        gaps: NDArray[np.int64],
+        refutations: int,
+        is_mass_return: bool,
+        flood_ends: float,
+        limit: float,
     ) -> float:
         """Return the time from the end of the flood until no peer lacks a refutation."""
         config, rng, n = self._config, self._rng, self._n
@@ -201,6 +207,9 @@ class Healing:
         # When each peer last got a refutation, and until when it syncs at the fast pace.
         changed_at = np.zeros(n)
         fast_until = np.full(n, MASS_RETURN_LASTS * config.settle if is_mass_return else -inf)
+        # When each peer syncs even if its digest is not quiet; digests differ since the cut ended.
+        patience = UNSETTLED * config.settle
+        overdue_at = np.full(n, patience - flood_ends)
         # No sync starts while flushes are at their longest pause.
         now = 2 * self._pause if gaps.any() else 0.0
         compares_at = now + self._waits(fast_until > now) * rng.random(n)
@@ -209,7 +218,7 @@ class Healing:
         steps = 0
         while gaps.any():
             steps, now = steps + 1, now + step
-            if now > limit:
+            if flood_ends + now > limit:
                 return inf
             before = gaps
             gaps = rng.binomial(gaps, survives) if now <= rounds_end else gaps.copy()
@@ -217,7 +226,9 @@ class Healing:
             is_fast = fast_until[due] > now
             compares_at[due] = now + self._waits(is_fast)
             may_sync = changed_at[due] + np.where(is_fast, 0.0, config.settle) <= now
-            pairs, seconds = self._start_syncs(due[may_sync], gaps)
+            syncing = due[may_sync | (overdue_at[due] <= now)]
+            overdue_at[syncing] = now + patience
+            pairs, seconds = self._start_syncs(syncing, gaps)
             ends = steps + np.rint(seconds / step).astype(int)
             for end in np.unique(ends).tolist():
                 syncs[end].append(pairs[:, ends == end])

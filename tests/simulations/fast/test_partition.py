@@ -36,6 +36,14 @@ def test_a_large_mesh_heals_and_says_what_is_extrapolated():
     assert "calls" in report.not_modelled
 
 
+def test_peers_that_are_never_quiet_sync_anyway():
+    """Without deaths there is no mass return, and rounds bring single refutations for long."""
+    report = run(10_000, cut_for=12, **{"workload.registrations": 0})
+
+    assert report.healing.first_death.censored
+    assert report.recovery.times.max.seconds < 20
+
+
 @pytest.mark.parametrize("changes", [{"cut_for": 1000}, {"duration": 30.1}, {"loss": 1}])
 def test_a_recovery_that_the_run_does_not_see_is_unknown(changes):
     report = run(200, **changes)

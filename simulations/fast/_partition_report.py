@@ -13,7 +13,7 @@ from ._supported_faults import Cut
 # The largest meshes in comparison.md.
 _CHANGES_COMPARED = 2048
 _CRASHES_COMPARED = 32
-_PARTITIONS_COMPARED = 256
+_PARTITIONS_COMPARED = 512
 _SAMPLES = 600
 
 

@@ -16,7 +16,7 @@ from statistics import fmean
 from gossamer.simulations import Costs, Scenario, load_scenario, simulate
 from gossamer.simulations.report import SimulationReport, report_of
 
-_SIZES = ("64:4", "128:3", "256:2", "512:1")
+_SIZES = ("64:5", "128:3", "256:2", "512:1")
 _FAST_SEEDS = 20
 _CUT_AT = 1
 _FIGURES = ("first death", "last death", "recovery")

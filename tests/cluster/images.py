@@ -1,6 +1,6 @@
 """Builds deploy/Containerfile without a registry, on a base that is made from this Python.
 
-Like `python:3.13-slim`, the base has pip, and no bytecode for the standard library.
+Like `python:3.13-slim`, the base has pip and bash, and no bytecode for the standard library.
 """
 
 import re
@@ -68,7 +68,7 @@ def build(directory, scratch):
 
 def _write_base(path):
     python, stdlib = Path(sys.executable).resolve(), Path(sysconfig.get_path("stdlib"))
-    tools = {f"bin/{name}": shutil.which(name) for name in ("sh", "sleep", "install")}
+    tools = {f"bin/{name}": shutil.which(name) for name in ("sh", "bash", "sleep", "install")}
     binaries = [python, *tools.values(), *stdlib.glob("lib-dynload/*.so")]
     # Wheels may expect these of the system.
     system = r"=> (\S+/lib(?:stdc\+\+|gcc_s|pthread|dl|rt|util)\.so\.\d+)$"

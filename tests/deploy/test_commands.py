@@ -1,13 +1,8 @@
 """The command lines in units, containers and manifests."""
 
-import subprocess
-from pathlib import Path
-
 import click
 import pytest
-from real.command_line import LIMIT
-from real.processes import GOSSAMER, peers_in
-from samples.deployed import DEPLOY, command_lines, health_check
+from samples.deployed import DEPLOY, command_lines
 
 from gossamer.cli import main
 from gossamer.peers import PeerConfig
@@ -37,24 +32,3 @@ def test_the_settings_are_accepted() -> None:
     settings = PeerConfig.from_toml(DEPLOY / "gossamer.toml")
     assert len(settings.seeds) == 2
     assert settings.key_file == "/var/lib/gossamer/mesh.key"
-
-
-@pytest.mark.processes
-def test_the_health_check_follows_the_peer(tmp_path: Path) -> None:
-    """The check succeeds once the peer has joined, and fails before that and after its end."""
-    program, *words = health_check()
-    assert program == "gossamer"
-
-    def healthy(http: str) -> bool:
-        asked = subprocess.run(
-            [*GOSSAMER, *words, "--http", http], check=False, capture_output=True, timeout=LIMIT
-        )
-        return asked.returncode == 0
-
-    with peers_in(tmp_path) as peers:
-        first = peers.start("first")
-        assert healthy(first.http)
-        alone = peers.start("alone", "--join", "127.0.0.1:1")
-        assert not healthy(alone.http)
-        first.kill()
-        assert not healthy(first.http)

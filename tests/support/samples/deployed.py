@@ -46,10 +46,10 @@ def composed() -> Json:
 
 
 def health_check() -> list[str]:
-    """Return the command that a container engine runs to check the peer's health."""
-    found = re.search(r"^HEALTHCHECK .*?CMD (\[.*\])$", _CONTAINERFILE.read_text(), re.MULTILINE)
-    assert found
-    return [str(word) for word in json.loads(found[1])]
+    """Return the command that checks a container's health, with the paths of this checkout."""
+    check = re.search(r"^HEALTHCHECK [^[]*CMD (\[.*\])$", _CONTAINERFILE.read_text(), re.MULTILINE)
+    assert check
+    return [word.replace("/opt/gossamer", str(DEPLOY)) for word in json.loads(check[1])]
 
 
 def blocks(language: str = "", page: Path = _PAGES[0]) -> list[str]:
@@ -85,7 +85,6 @@ def command_lines() -> Iterator[tuple[str, list[str]]]:
     for page in _PAGES:
         for block in blocks(page=page):
             yield from ((page.name, words) for words in shell_commands(block))
-    yield _CONTAINERFILE.name, health_check()[1:]
     for start in re.findall(r"^CMD (\[.*\])$", _CONTAINERFILE.read_text(), re.MULTILINE):
         yield _CONTAINERFILE.name, json.loads(start)
     for name, service in composed().items():

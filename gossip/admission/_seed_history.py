@@ -9,7 +9,7 @@
 """
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from math import inf
 from typing import NamedTuple
 
@@ -26,6 +26,9 @@ _NAMES_LIMIT = 256
 _SET_STARTS_WITHIN = 300.0
 # In seconds. A peer that starts later than this after its seeds may have missed a `gossamer part`.
 _RESTARTED_TOGETHER = 3600.0
+
+Lines = Sequence[tuple[str, Sequence[Address]]]
+"""The text and the addresses of each line of a seed file."""
 
 
 class _Sighting(NamedTuple):
@@ -46,17 +49,31 @@ class _Seed:
         self.is_name = _IP_ADDRESS.fullmatch(text) is None
         self.addresses: frozenset[Address] = frozenset()
         self.first_led_at = inf
-        # Whether a peer has spoken from one of its addresses, even if the two did not meet.
-        self.has_responded = False
+        # Its name, and those in its file, until a peer has spoken from one of their addresses.
+        self.silent_names: dict[str, Sequence[Address]] = {}
+        self._responded = set[str]()
         # The members at its addresses, as of the last time that it led to any.
         self.sightings: dict[Address, _Sighting] = {}
         self.names = BoundedMap[str, None](_NAMES_LIMIT)
         self._is_outdated = False
 
-    def resolve(self, addresses: Sequence[Address]) -> None:
+    def resolve(self, addresses: Sequence[Address], lines: Lines) -> None:
         self.addresses, self._is_outdated = frozenset(addresses), True
+        texts = {self.text: addresses, **dict(lines)}
+        self._responded.intersection_update(texts)
+        self.silent_names = {
+            text: its_addresses
+            for text, its_addresses in texts.items()
+            if text not in self._responded and not _IP_ADDRESS.fullmatch(text)
+        }
+
+    def heard_from(self, address: Address) -> None:
+        for name in [name for name, addresses in self.silent_names.items() if address in addresses]:
+            del self.silent_names[name]
+            self._responded.add(name)
 
     def led_to(self, address: Address, member: Member, now: float) -> None:
+        self.heard_from(address)
         if self._is_outdated:
             self._is_outdated = False
             self.sightings = {
@@ -107,11 +124,11 @@ class SeedHistory(Component):
         context.signals.contact_answered.listen(self.met)
         context.signals.joined.listen(self._find_members)
 
-    def resolve(self, addresses: Mapping[str, Sequence[Address]], now: float) -> None:
-        """Take the present addresses of all seeds."""
+    def resolve(self, addresses: Mapping[str, tuple[Sequence[Address], Lines]], now: float) -> None:
+        """Take the present addresses of all seeds, and those of their lines."""
         self._seeds = {text: self._seeds.get(text) or _Seed(text) for text in addresses}
         for text, seed in self._seeds.items():
-            seed.resolve(addresses[text])
+            seed.resolve(*addresses[text])
         self._find_members(now)
 
     def _find_members(self, now: float) -> None:
@@ -135,12 +152,12 @@ class SeedHistory(Component):
     def heard_from(self, address: Address) -> None:
         """Note that a peer is at an address, even if it is no member."""
         for seed in self._seeds.values():
-            seed.has_responded |= address in seed.addresses
+            seed.heard_from(address)
 
-    def is_silent_name(self, text: str) -> bool:
-        """Whether a seed is a name behind which no other peer has appeared yet."""
-        seed = self._seeds[text]
-        return seed.is_name and not (seed.has_responded or seed.sightings)
+    def silent_names(self) -> Iterator[tuple[str, Sequence[Address]]]:
+        """Yield each name behind which no other peer has appeared yet, with its addresses."""
+        for seed in self._seeds.values():
+            yield from seed.silent_names.items()
 
     @property
     def has_led_to_member(self) -> bool:

@@ -28,7 +28,7 @@ from gossamer.gossip.util import BoundedMap, Signal, slotted
 
 from ._decision import SeedRole
 from ._earlier_mesh import EarlierMesh
-from ._seed_history import SeedHistory
+from ._seed_history import Lines, SeedHistory
 
 # In seconds.
 _RETRY_FIRST = 0.5
@@ -59,6 +59,7 @@ class Resolved(NamedTuple):
     absence: Absence = Absence.NOBODY
     is_optional: bool = False
     """Whether it is only a port to try, so that a refused connection shows that nobody is there."""
+    lines: Lines = ()
 
 
 Given = Mapping[str, Resolved]
@@ -192,10 +193,9 @@ class Seeds(Component):
     def silent_names(self) -> list[str]:
         """Return the seed names that have led to no peer so far, not even to this one."""
         return [
-            text
-            for text, resolved in self._given.items()
-            if self.history.is_silent_name(text)
-            and not any(self._seeds[address].is_self for address in resolved.addresses)
+            name
+            for name, addresses in self.history.silent_names()
+            if not any(self._seeds[address].is_self for address in addresses)
         ]
 
     def replace(self, given: Given, joined: Collection[str], now: float) -> bool:
@@ -212,7 +212,8 @@ class Seeds(Component):
         self._inviting = (self._inviting & {*given}) | {*joined}
         self._given = dict(given)
         self._seeds = {}
-        self.history.resolve({text: resolved.addresses for text, resolved in given.items()}, now)
+        addresses = {text: (resolved.addresses, resolved.lines) for text, resolved in given.items()}
+        self.history.resolve(addresses, now)
         for text, found in given.items():
             # Unlike the addresses of a name, the lines of a file are an operator's own words.
             is_wanted = text.startswith("file:") or self.history.is_starting_set(text, now)

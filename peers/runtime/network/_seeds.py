@@ -195,7 +195,8 @@ class SeedAddresses:
         addresses = dict.fromkeys(at for each in found for at in each.addresses)
         if addresses:
             unknown = (line for line in found if line.absence is Absence.UNKNOWN)
-            return next(unknown, Resolved(()))._replace(addresses=tuple(addresses))
+            by_line = tuple((line.text, resolved.addresses) for line, resolved in lines.items())
+            return next(unknown, Resolved(()))._replace(addresses=tuple(addresses), lines=by_line)
         if complaint and not is_missing:
             return Resolved((), complaint, Absence.UNKNOWN)
         # A sign that there may be a peer counts more than a sign that there is none.

@@ -191,3 +191,14 @@ async def test_peers_whose_names_all_respond_do_not_wait(autojump_clock):
             town.network.name(host, f"10.0.0.{number}")
         peers = [await town.start(number, join=hosts, bootstrap_wait=DAY) for number in (1, 2, 3)]
         await until(lambda: all(alive(peer) == 3 for peer in peers), 15)
+
+
+async def test_each_name_in_a_seed_file_is_awaited(tmp_path, autojump_clock):
+    (tmp_path / "names").write_text("\n".join([*NAMES, "10.0.0.200"]))
+    async with open_town() as town:
+        fleet = Fleet(town, tmp_path)
+        nodes = await start_nodes(fleet, join=[f"file:{tmp_path}/names"])
+        await trio.sleep(20)
+        assert [codes(node) for node in nodes] == [["not-joined"]] * 2
+        await fleet.start("seed-0")
+        await until(lambda: fleet.is_one_mesh(3), 15)

@@ -5,21 +5,6 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: gossamer-http
-  labels:
-    app.kubernetes.io/component: node
-    app.kubernetes.io/name: gossamer
-    app.kubernetes.io/version: 0.15.0
-spec:
-  selector:
-    app: gossamer-node
-  ports:
-    - {name: http, port: 8761, protocol: TCP, targetPort: http}
-  internalTrafficPolicy: Local
----
-apiVersion: v1
-kind: Service
-metadata:
   name: gossamer-node
   labels:
     app.kubernetes.io/component: node
@@ -35,6 +20,21 @@ spec:
   ports:
     - {name: gossip-udp, port: 7940, protocol: UDP}
     - {name: gossip-tcp, port: 7940, protocol: TCP}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: gossamer-http
+  labels:
+    app.kubernetes.io/component: node
+    app.kubernetes.io/name: gossamer
+    app.kubernetes.io/version: 0.15.0
+spec:
+  selector:
+    app: gossamer-node
+  ports:
+    - {name: http, port: 8761, protocol: TCP, targetPort: http}
+  internalTrafficPolicy: Local
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -119,7 +119,6 @@ spec:
       enableServiceLinks: false
       securityContext:
         fsGroup: 7940
-        fsGroupChangePolicy: OnRootMismatch
         runAsGroup: 7940
         runAsNonRoot: true
         runAsUser: 7940

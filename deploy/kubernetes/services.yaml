@@ -141,7 +141,6 @@ spec:
       enableServiceLinks: false
       securityContext:
         fsGroup: 7940
-        fsGroupChangePolicy: OnRootMismatch
         runAsGroup: 7940
         runAsNonRoot: true
         runAsUser: 7940

@@ -55,11 +55,6 @@ spec:
             - --probes=0.0.0.0:8762
             - --probes=[::]:8762
             - --data-dir=/var/lib/gossamer
-          env:
-            - name: GOSSAMER_NAME
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.name
           ports:
             - {name: gossip-udp, containerPort: 7940, protocol: UDP}
             - {name: gossip-tcp, containerPort: 7940, protocol: TCP}
@@ -105,7 +100,6 @@ spec:
       enableServiceLinks: false
       securityContext:
         fsGroup: 7940
-        fsGroupChangePolicy: OnRootMismatch
         runAsGroup: 7940
         runAsNonRoot: true
         runAsUser: 7940

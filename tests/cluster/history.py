@@ -14,12 +14,14 @@ from .images import REPOSITORY
 from .node import NAME, cgroup_mounts, kubectl
 from .shell import ROOT, Failure, run, say, wait_for
 
-STEPS = ("upgrade", "rotation", "change", "refusals", "cold-start", "idle")
+STEPS = ("upgrade", "rotation", "change", "refusals", "cold-start", "no-seeds", "idle")
 _CHART = "deploy/helm/gossamer"
 _WORKLOADS = ("statefulset/gossamer", "deployment/gossamer-services", "daemonset/gossamer-node")
 _PEERS = "--selector=app.kubernetes.io/name=gossamer"
 _VOLUMES = Path("/var/lib/volumes")
 _SEEDS = 3
+# `--reuse-values` would keep the policy of the last release.
+_OTHER_USER = ("podSecurityContext.runAsUser=1000", "podSecurityContext.fsGroupChangePolicy=Always")
 # In seconds.
 _VOLUMES_LATE_BY = 40
 _IDLE_TIME = 60
@@ -80,10 +82,11 @@ class History:
 
     def _change(self):
         switches = [f"nodes.{name}.enabled=true" for name in ("dns", "consul", "nacos", "xds")]
-        values = ",".join(["clusterName=eu", "seeds.consul.enabled=true", *switches])
+        values = ",".join(["clusterName=eu", "seeds.consul.enabled=true", *_OTHER_USER, *switches])
         with self._judged("changed values"):
             _helm("upgrade", ROOT / _CHART, "--reuse-values", f"--set={values}")
-        for port in (8600, 8500, 8848, 9848, 15010):
+        socket.create_connection((_cluster_ip("gossamer-dns"), 8600), timeout=10).close()
+        for port in (8500, 8848, 9848, 15010):
             socket.create_connection((_cluster_ip("gossamer-http"), port), timeout=10).close()
         url = f"http://{_cluster_ip('gossamer-central')}:8500/v1/health/service/orders?passing"
         with urllib.request.urlopen(url, timeout=10) as response:
@@ -107,14 +110,14 @@ class History:
             self._violations.append(f"the new StatefulSet is {policy}")
 
     def _cold_start(self):
-        """All volumes are late, and that of the first seed is later than the others."""
+        """All volumes are late, the first one most; the new release has another `clusterName`."""
         volumes = [_VOLUMES / str(number) for number in range(_SEEDS)]
         with self._judged("cold start with late volumes", may_fail=True):
             run("helm", "uninstall", "gossamer")
             wait_for("all peers have stopped", lambda: not _peers())
             for volume in volumes:
                 volume.rename(volume.with_suffix(".detached"))
-            _helm("install")
+            _helm("install", ROOT / _CHART, "--set=clusterName=us")
             wait_for("the node's peer runs", lambda: _has_started("gossamer-node"))
             time.sleep(_VOLUMES_LATE_BY)
             for volume in volumes[1:]:
@@ -123,7 +126,17 @@ class History:
             say("  the calls work without the first seed's volume")
             volumes[0].with_suffix(".detached").rename(volumes[0])
 
+    def _no_seeds(self):
+        with self._judged("seeds turned off"):
+            _helm("upgrade", ROOT / _CHART, "--reuse-values", "--set=seeds.enabled=false")
+        with self._judged("seeds turned on again"):
+            run("helm", "rollback", "gossamer")
+
     def _idle(self):
+        # Kubernetes ignores the image's health check.
+        health = kubectl("exec", "gossamer-0", "--", "sh", "/opt/gossamer/healthcheck.sh")
+        if not health.startswith("{"):
+            self._violations.append(f"the health check has started Python: {health}")
         kubectl("delete", "pod", "orders", "--grace-period=1")
         time.sleep(15)
         pods = {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in _peers()}
@@ -193,7 +206,7 @@ def _await_right_calls():
 
 
 def _await_rollout():
-    for workload in _WORKLOADS:
+    for workload in kubectl("get", "statefulsets,deployments,daemonsets", "--output=name").split():
         kubectl("rollout", "status", "--timeout=10m", workload)
     wait_for(
         "the old pods have stopped",

@@ -78,8 +78,8 @@ def test_all_values_together_give_valid_objects_and_command_lines():
             run.make_context("run", peer["args"][1:])
 
 
-def ports(items, number="port"):
-    return {(item[number], item.get("protocol", "TCP")) for item in items}
+def ports(items):
+    return {(item["port"], item.get("protocol", "TCP")) for item in items}
 
 
 @needs_helm
@@ -87,18 +87,19 @@ def ports(items, number="port"):
 def test_one_switch_sets_the_flag_the_port_and_the_policy(interface):
     switch = {interface: {"enabled": True}}
     release = objects({"nodes": switch, "seeds": switch})
-    for workload, service, others in (
-        ("DaemonSet/gossamer-node", "Service/gossamer-http", {(8761, "TCP")}),
-        ("StatefulSet/gossamer", "Service/gossamer-central", set()),
+    for workload, services, others in (
+        ("DaemonSet/gossamer-node", ("gossamer-http", "gossamer-dns"), {(8761, "TCP")}),
+        ("StatefulSet/gossamer", ("gossamer-central", "gossamer-central-dns"), set()),
     ):
         peer, expected = peer_container(release[workload]), INTERFACES[interface] | others
         policy = release[f"NetworkPolicy/{workload.partition('/')[2]}"]
         assert f"--{interface}=0.0.0.0:{min(INTERFACES[interface])[0]}" in peer["args"]
-        assert ports(release[service]["spec"]["ports"]) == expected
-        assert ports(policy["spec"]["ingress"][1]["ports"]) == expected
-        targets = {port["targetPort"] for port in release[service]["spec"]["ports"]}
-        named = [port for port in peer["ports"] if port["name"] in targets]
-        assert ports(named, "containerPort") == expected
+        names = release.keys() & {f"Service/{name}" for name in services}
+        served = [port for name in names for port in release[name]["spec"]["ports"]]
+        assert ports(served) == ports(policy["spec"]["ingress"][1]["ports"]) == expected
+        numbers = {port["name"]: port["containerPort"] for port in peer["ports"]}
+        for port in served:
+            assert numbers.get(port["targetPort"], port["targetPort"]) == port["port"]
 
 
 @needs_helm
@@ -126,7 +127,8 @@ def test_the_defaults_of_the_last_chart_give_the_same_objects(tmp_path):
         pytest.skip("needs the history of the repository")
     chart = shutil.copytree(CHART, tmp_path / "gossamer")
     (chart / "values.yaml").write_text(old.stdout)
-    assert helm("template", "gossamer", str(chart), "--namespace=default") == render()
+    expected = render({"podSecurityContext": {"fsGroupChangePolicy": "OnRootMismatch"}})
+    assert helm("template", "gossamer", str(chart), "--namespace=default") == expected
 
 
 @needs_helm
@@ -156,9 +158,13 @@ def test_releases_share_no_object():
 @needs_helm
 @pytest.mark.parametrize(
     ("values", "seed"),
-    [({}, "gossamer-node:7940"), ({"join": ["10.0.0.7"]}, "10.0.0.7")],
+    [
+        ({}, "gossamer-node:7940"),
+        ({"seeds": {"replicas": 0}}, "gossamer-node:7940"),
+        ({"join": ["10.0.0.7"]}, "10.0.0.7"),
+    ],
 )
-def test_replicas_have_seeds_without_the_statefulset(values, seed):
+def test_replicas_wait_for_no_seed_that_is_turned_off(values, seed):
     replicas = objects({"seeds": {"enabled": False}, **values})["Deployment/gossamer-services"]
     seeds = [word for word in peer_container(replicas)["args"] if word.startswith("--join")]
     assert seeds == [f"--join={seed}"]

@@ -41,9 +41,9 @@ podSecurityContext:
   runAsNonRoot: true
   runAsUser: 7940
   runAsGroup: 7940
-  # The peer reads the Secrets and writes to its volume through this group.
+  # The peer reads the Secrets and writes to its volume through this group.  With the
+  # fsGroupChangePolicy OnRootMismatch, a seed could not open its files after runAsUser changes.
   fsGroup: 7940
-  fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
 podAnnotations: {}
@@ -68,7 +68,7 @@ seeds:
   storageClassName: ""
   # Default: that of the running StatefulSet, or else Parallel.
   podManagementPolicy: ""
-  # To use the seeds as central peers, at NAME-central.NAMESPACE.  The ports are as for `nodes`.
+  # To use the seeds as central peers, at NAME-central and NAME-central-dns, with the ports of `nodes`.
   http: {enabled: false}
   dns: {enabled: false}
   consul: {enabled: false}
@@ -104,7 +104,7 @@ services:
 # A peer on each node, where pods look up and register: http://NAME-http.NAMESPACE:8761
 nodes:
   enabled: true
-  # More interfaces of the same Service.
+  # More interfaces of the same Service; DNS has its own, NAME-dns.
   dns: {enabled: false}     # 8600, UDP and TCP
   consul: {enabled: false}  # 8500
   nacos: {enabled: false}   # 8848 and 9848

@@ -36,8 +36,9 @@ metadata:
     {{- include "gossamer.labels" . | nindent 4 }}
 {{- end }}
 
+{{/* The metadata of a workload's pods; optionally takes more `podLabels`. */}}
 {{- define "gossamer.podMetadata" -}}
-{{- $labels := merge (dict "app" .app) (.root.Values.podLabels | default dict) -}}
+{{- $labels := merge (dict "app" .app) (.podLabels | default dict) (.root.Values.podLabels | default dict) -}}
 labels:
   {{- include "gossamer.labels" (dict "root" .root "component" .component "labels" $labels) | nindent 2 }}
 {{- with .root.Values.podAnnotations }}
@@ -145,7 +146,9 @@ securityContext:
 {{- define "gossamer.joinArgs" -}}
 {{- $values := .root.Values -}}
 {{- $name := include "gossamer.name" .root -}}
-{{- $hasSeeds := $values.seeds.enabled -}}
+{{- /* Peers would wait in vain for seeds that are scaled to 0, while the nodes have a mesh. */ -}}
+{{- $skipsSeeds := and (not $values.seeds.replicas) $values.nodes.enabled (ne .component "seed") -}}
+{{- $hasSeeds := and $values.seeds.enabled (not $skipsSeeds) -}}
 {{- $seeds := $values.join | default list -}}
 {{- if $hasSeeds }}{{ $seeds = prepend $seeds (printf "%s:7940" $name) }}{{ end -}}
 {{- $follows := and $hasSeeds (ne .component "seed") -}}
@@ -158,13 +161,13 @@ securityContext:
 - --join={{ . }}
 {{- end }}
 {{- /* A replica that founded a mesh of its own would be ready, and replace one that has joined. */}}
-{{- if or (and $follows $values.seeds.replicas) (eq .component "services") }}
+{{- if or $follows (eq .component "services") }}
 # Wait for the seeds' stored data, instead of founding an empty mesh.
 - --bootstrap-wait=24h
 {{- end }}
 {{- end }}
 
-{{/* The peer's container; takes `args`, and optionally `namePrefix` in place of clusterName. */}}
+{{/* The peer's container; takes `args`. */}}
 {{- define "gossamer.peer" -}}
 {{- $values := .root.Values -}}
 {{- $interfaces := include "gossamer.interfaces" . | fromYaml -}}
@@ -172,6 +175,17 @@ name: peer
 image: {{ include "gossamer.image" .root | quote }}
 {{- with $values.image.pullPolicy }}
 imagePullPolicy: {{ . }}
+{{- end }}
+{{- /* Without GOSSAMER_NAME, a seed takes the name on its volume, or else the host name. */}}
+{{- $isSeed := eq .component "seed" }}
+{{- $needsName := or (not $isSeed) $values.clusterName (.values.podSpec).hostNetwork }}
+{{- if and $isSeed $needsName }}
+# The name is only for a new volume, since a peer refuses a volume that has another name.
+command:
+  - sh
+  - -c
+  - '[ ! -e /var/lib/gossamer/peer.json ] || unset GOSSAMER_NAME; exec gossamer "$@"'
+  - sh
 {{- end }}
 args:
   - run
@@ -192,26 +206,30 @@ args:
   {{- with concat .args ($values.extraArgs | default list) (.values.extraArgs | default list) }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
+{{- if or $needsName $values.extraEnv }}
 env:
   {{- $podName := dict "fieldRef" (dict "fieldPath" "metadata.name") }}
-  {{- with hasKey . "namePrefix" | ternary .namePrefix $values.clusterName }}
+  {{- if $values.clusterName }}
   - name: LOCAL_NAME
     valueFrom: {{- toYaml $podName | nindent 6 }}
   - name: GOSSAMER_NAME
-    value: "{{ . }}-$(LOCAL_NAME)"
-  {{- else }}
+    value: "{{ $values.clusterName }}-$(LOCAL_NAME)"
+  {{- else if $needsName }}
   - name: GOSSAMER_NAME
     valueFrom: {{- toYaml $podName | nindent 6 }}
   {{- end }}
   {{- with $values.extraEnv }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
+{{- end }}
 ports:
   - {name: gossip-udp, containerPort: 7940, protocol: UDP}
   - {name: gossip-tcp, containerPort: 7940, protocol: TCP}
   {{- range $interfaces }}
   {{- range . }}
+  {{- if not .isUnnamed }}
   - {name: {{ .name }}, containerPort: {{ .port }}, protocol: {{ .protocol }}}
+  {{- end }}
   {{- end }}
   {{- end }}
   - {name: probes, containerPort: 8762}
@@ -243,7 +261,7 @@ volumeMounts:
   {{- if $values.tokenSecret }}
   - {name: tokens, mountPath: /etc/gossamer-tokens, readOnly: true}
   {{- end }}
-  {{- if eq .component "seed" }}
+  {{- if $isSeed }}
   - {name: data, mountPath: /var/lib/gossamer}
   {{- end }}
   {{- with $values.extraVolumeMounts }}

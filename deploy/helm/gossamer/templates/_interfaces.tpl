@@ -3,11 +3,14 @@ The interfaces of a peer. One switch sets the flag, the container's ports, the S
 the NetworkPolicy. Templates here take a workload (see _helpers.tpl).
 */}}
 
-{{/* The enabled interfaces as YAML, each with its ports; the flag gets the first port. */}}
+{{/*
+The enabled interfaces as YAML, each with its ports; the flag gets the first port.
+The container does not declare an unnamed port, because its number is there already.
+*/}}
 {{- define "gossamer.interfaces" -}}
 {{- $all := `
 http: [{name: http, port: 8761, protocol: TCP}]
-dns: [{name: dns-udp, port: 8600, protocol: UDP}, {name: dns-tcp, port: 8600, protocol: TCP}]
+dns: [{name: dns-udp, port: 8600, protocol: UDP}, {name: dns-tcp, port: 8600, protocol: TCP, isUnnamed: true}]
 consul: [{name: consul, port: 8500, protocol: TCP}]
 nacos: [{name: nacos, port: 8848, protocol: TCP}, {name: nacos-grpc, port: 9848, protocol: TCP}]
 xds: [{name: xds, port: 15010, protocol: TCP}]
@@ -19,15 +22,34 @@ xds: [{name: xds, port: 15010, protocol: TCP}]
 {{ toYaml $enabled }}
 {{- end }}
 
-{{/* The ports of the Service through which clients reach the peers. */}}
-{{- define "gossamer.clientPorts" -}}
-ports:
-  {{- range include "gossamer.interfaces" . | fromYaml }}
-  {{- range . }}
-  {{- /* By name: during a rollout, a pod that does not have the port yet gets no calls. */}}
-  - {name: {{ .name }}, port: {{ .port }}, protocol: {{ .protocol }}, targetPort: {{ .name }}}
-  {{- end }}
-  {{- end }}
+{{/*
+The Services through which clients reach the peers; takes their names `service` and `dnsService`,
+and more fields of their `spec`.
+
+DNS has one of its own. Helm 3 and `kubectl apply` identify a port by its number alone, so they can
+neither add 8600 for two protocols to an existing list, nor remove it.
+*/}}
+{{- define "gossamer.clientServices" -}}
+{{- $interfaces := include "gossamer.interfaces" . | fromYaml -}}
+{{- range $name, $served := dict .service (omit $interfaces "dns") .dnsService (pick $interfaces "dns") -}}
+{{- if $served }}
+---
+apiVersion: v1
+kind: Service
+{{ include "gossamer.metadata" (merge (dict "name" $name) $) }}
+spec:
+  selector:
+    app: {{ $.app }}
+  ports:
+    {{- range $served }}
+    {{- range . }}
+    {{- /* By name: during a rollout, a pod that does not have the port yet gets no calls. */}}
+    - {name: {{ .name }}, port: {{ .port }}, protocol: {{ .protocol }}, targetPort: {{ .isUnnamed | default false | ternary .port .name }}}
+    {{- end }}
+    {{- end }}
+  {{- toYaml $.spec | nindent 2 }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "gossamer.networkPolicy" -}}

@@ -7,16 +7,10 @@
 # One peer on each node.  The pods of a node register and look up at http://{{ $name }}-http:8761.
 # These peers join the seeds and each other, and need the same Secret.
 # To run them without seeds, delete their option --bootstrap-wait.
-apiVersion: v1
-kind: Service
-{{ include "gossamer.metadata" (merge (dict "name" (printf "%s-http" $name)) $workload) }}
-spec:
-  selector:
-    app: {{ $app }}
-  {{- include "gossamer.clientPorts" $workload | nindent 2 }}
-  internalTrafficPolicy: {{ $values.internalTrafficPolicy }}
----
 {{ include "gossamer.gossipService" $workload }}
+{{- $names := dict "service" (printf "%s-http" $name) "dnsService" (printf "%s-dns" $name) }}
+{{- $spec := pick $values "internalTrafficPolicy" }}
+{{- include "gossamer.clientServices" (merge $names (dict "spec" $spec) $workload) }}
 ---
 apiVersion: apps/v1
 kind: DaemonSet

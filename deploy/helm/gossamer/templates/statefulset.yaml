@@ -1,8 +1,7 @@
 {{- if .Values.seeds.enabled }}
-{{- include "gossamer.refuseRenaming" . }}
-{{- $kept := include "gossamer.keptBySeeds" . | fromYaml }}
 {{- $app := include "gossamer.name" . }}
-{{- $workload := dict "root" . "values" .Values.seeds "component" "seed" "app" $app "namePrefix" $kept.namePrefix }}
+{{- $workload := dict "root" . "values" .Values.seeds "component" "seed" "app" $app }}
+{{- with include "gossamer.seedsLackPrefix" . }}{{ $_ := set $workload "podLabels" (dict "gossamer/lacks-prefix" .) }}{{ end }}
 {{- $_ := set $workload "args" (list "--data-dir=/var/lib/gossamer") }}
 {{- $_ := set $workload "fields" (include "gossamer.spread" $app | fromYaml) -}}
 # Peers that always run: the seeds of all others.  They need a Secret with the key of the mesh:
@@ -16,7 +15,7 @@ spec:
   serviceName: {{ $app }}
   # With Parallel, a seed whose volume is lost does not block the others.  If Kubernetes refuses to
   # change this field, first run: kubectl delete statefulset {{ $app }} --cascade=orphan
-  podManagementPolicy: {{ $kept.podManagementPolicy }}
+  podManagementPolicy: {{ include "gossamer.seedPolicy" . }}
   replicas: {{ .Values.seeds.replicas }}
   selector:
     matchLabels:
@@ -42,17 +41,10 @@ spec:
 ---
 {{ include "gossamer.disruptionBudget" $workload }}
 {{- if include "gossamer.interfaces" $workload | fromYaml }}
----
-# The seeds as central peers.
-apiVersion: v1
-kind: Service
-{{ include "gossamer.metadata" (merge (dict "name" (printf "%s-central" $app)) $workload) }}
-spec:
-  selector:
-    app: {{ $app }}
-  {{- include "gossamer.clientPorts" $workload | nindent 2 }}
-  # Consul clients expect the same agent for each request.
-  sessionAffinity: ClientIP
+{{- /* The seeds as central peers. Consul clients expect the same agent for each request. */}}
+{{- $names := dict "service" (printf "%s-central" $app) "dnsService" (printf "%s-central-dns" $app) }}
+{{- $spec := dict "sessionAffinity" "ClientIP" }}
+{{- include "gossamer.clientServices" (merge $names (dict "spec" $spec) $workload) }}
 {{- if dig "networkPolicy" "enabled" true .Values.seeds }}
 ---
 {{ include "gossamer.networkPolicy" $workload }}

@@ -1,0 +1,3 @@
+{{- include "gossamer.refuseRenaming" . -}}
+{{- include "gossamer.refuseOtherKey" . -}}
+{{- include "gossamer.refuseSharedNames" . -}}

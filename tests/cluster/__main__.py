@@ -56,6 +56,8 @@ def _child_cgroups():
 def _run_outside(options):
     if os.geteuid() != 0:
         raise Failure("a kubelet needs root")
+    if not cgroup_mounts():
+        raise Failure("a kubelet needs /sys/fs/cgroup, which `ip netns exec` hides")
     if missing := [name for name in (*_FROM_CONDA, *_FROM_DEBIAN) if not shutil.which(name)]:
         raise Failure(f"missing: {', '.join(missing)}; see 'A real kubelet' in tests/README.md")
     settings = {path: path.read_text() for path in GLOBAL_SETTINGS}

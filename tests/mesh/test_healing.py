@@ -1,0 +1,147 @@
+"""How fast a partition heals, and at what cost, beside a release without the fast anti-entropy.
+
+`pytest -s` prints the figures.
+"""
+
+import sys
+from importlib import import_module
+from math import sqrt
+from random import Random
+from statistics import fmean, variance
+from typing import NamedTuple
+
+import pytest
+from releases.versions import importable_version
+
+from gossamer.simulations import Bandwidth, Costs, Loss, Mesh
+from gossamer.simulations.mesh import host_address
+
+pytestmark = [pytest.mark.long, pytest.mark.processes, pytest.mark.outside_ci]
+
+RELEASE = "3008464a"
+RECORD_BYTES = 150
+# In seconds: how long the partition lasts, and for how long after it bytes count at least.
+CUT_FOR = 20
+COUNTED_FOR = 4
+
+
+class Conditions(NamedTuple):
+    peers: int = 40
+    seeds: int = 4
+    records: int = 40
+    loss: float = 0.0
+    bits_per_second: float = 0.0
+    flaps: tuple[tuple[float, float], ...] = ()
+    """The seconds for which the link is up, and then down again, before it stays up."""
+    older_share: float = 0.0
+
+
+class MixedMesh(Mesh):
+    """A mesh in which some peers run the code of the release."""
+
+    def __init__(self, seed, older_share):
+        super().__init__(seed, trace=False, keep_history=False)
+        self.rng, self._older_share = Random(seed), older_share
+
+    def add(self, name=None, *, zone, **_):
+        number = len(self)
+        is_older = number % 10 < 10 * self._older_share
+        package = importable_version(RELEASE) if is_older else "gossamer"
+        config = import_module(f"{package}.gossip").GossipConfig
+        peer = import_module(f"{package}.simulations.mesh").SimulatedPeer(
+            self,
+            config.profile("lan", name=f"p{number}", zone=zone),
+            host_address(number),
+            Random(self.rng.getrandbits(64)),
+            skew=0.0,
+        )
+        self.peers[peer.name] = peer
+        peer.start()
+        return peer
+
+    def publish(self, peer, keys):
+        for key in keys:
+            peer.gossip.publish(f"i{key}", self.rng.randbytes(RECORD_BYTES), self.now)
+        peer.drain()
+
+    def has_recovered(self):
+        # Each version has its own `Status`, so `complete` does not work here.
+        members = (member for peer in self for member in peer.gossip.members.values())
+        return self.converged() and all(member.status.name == "ALIVE" for member in members)
+
+    @property
+    def bytes_sent(self):
+        return self.fabric.datagram_bytes + self.fabric.stream_bytes
+
+
+def partitioned_mesh(conditions, seed):
+    """Return a mesh and its two zones, which are cut apart and have made changes."""
+    mesh = MixedMesh(seed, conditions.older_share)
+    half, per_peer = conditions.peers // 2, max(1, conditions.records // conditions.peers)
+    peers = mesh.settle(conditions.peers, zone_of=lambda number: "ab"[number // half])
+    for peer in peers:
+        mesh.publish(peer, range(per_peer))
+        mesh.run_for(0.05)
+    mesh.run_until(mesh.converged, 120, 0.1)
+    mesh.charge(Costs.builtin(), 2)
+    zones = peers[:half], peers[half:]
+    mesh.cut(*zones)
+    for _ in range(CUT_FOR):
+        changes = max(1, conditions.records // (10 * CUT_FOR))
+        mesh.publish(mesh.rng.choice(peers), mesh.rng.sample(range(per_peer), changes))
+        mesh.run_for(1)
+    return mesh, zones
+
+
+def heal(conditions, seed):
+    """Return the seconds of the recovery, and the kB that a peer sent."""
+    mesh, zones = partitioned_mesh(conditions, seed)
+    sent_before = mesh.bytes_sent
+    if conditions.loss:
+        mesh.fabric.add(Loss(conditions.loss))
+    if conditions.bits_per_second:
+        mesh.fabric.add(Bandwidth(conditions.bits_per_second, 256 * 1024))
+    for up, down in conditions.flaps:
+        mesh.heal()
+        mesh.run_for(up)
+        mesh.cut(*zones)
+        mesh.run_for(down)
+    mesh.heal()
+    seconds = mesh.run_until(mesh.has_recovered, 120, 0.02)
+    mesh.run_for(max(1, COUNTED_FOR - seconds))
+    return seconds, (mesh.bytes_sent - sent_before) / conditions.peers / 1000
+
+
+def measure(conditions):
+    """Return the recovery of each seed, and the mean kB."""
+    seconds, sent = zip(*(heal(conditions, seed) for seed in range(conditions.seeds)), strict=True)
+    times = ", ".join(f"{value:.2f}" for value in seconds)
+    sys.stdout.write(f"\n{conditions}: {fmean(seconds):.2f} s ({times}), {fmean(sent):.0f} kB\n")
+    return seconds, fmean(sent)
+
+
+CONDITIONS = {
+    "loss": Conditions(loss=0.2),
+    "slow link": Conditions(seeds=3, records=1000, bits_per_second=256e3),
+    "large registry": Conditions(peers=20, seeds=2, records=50_000),
+    "flapping link": Conditions(flaps=((0.3, 2), (0.5, 1), (1, 14))),
+    "older peers": Conditions(older_share=0.5),
+}
+
+
+@pytest.mark.parametrize("name", CONDITIONS)
+def test_recovery_is_no_slower_and_sends_at_most_a_fifth_more(name):
+    seconds, sent = measure(CONDITIONS[name])
+    seconds_before, sent_before = measure(CONDITIONS[name]._replace(older_share=1))
+
+    # Where the link is the limit, both versions are equally fast, and seeds decide which is ahead.
+    standard_error = sqrt((variance(seconds) + variance(seconds_before)) / len(seconds))
+    assert fmean(seconds) <= fmean(seconds_before) + standard_error
+    assert sent <= 1.2 * sent_before
+
+
+def test_a_large_mesh_heals_in_a_second():
+    """Above 128 members, the flood of refutations has a smaller fanout, and misses more peers."""
+    seconds, _ = measure(Conditions(peers=130, seeds=2))
+
+    assert max(seconds) < 1

@@ -14,6 +14,7 @@ instance for Gossamer, and in its own metadata for the others.
   Occasional changes are about a second apart; frequent ones come four times a second.
 - killed, silent: from SIGKILL or SIGSTOP until the last member has reacted. A cell has the median
   and the range of 20 faults, since single ones differ by over a second.
+  A new member replaces each victim, and a new mesh starts after two silent ones.
   Callers can avoid a member once it is suspect. memberlist tells applications only of removals.
 - start: the CPU time of a process until it has joined, with the interpreter and the imports.
 - idle: the CPU time and the private memory of one member, after the mesh has formed.
@@ -29,7 +30,7 @@ import sys
 import time
 from argparse import Namespace
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from statistics import median
 
@@ -44,6 +45,8 @@ LIBRARIES = ("gossamer", "kinship", "memberlist")
 # In seconds.
 CHANGE_TIMEOUT, FAULT_TIMEOUT = 3.0, 15.0
 SETTLE, IDLE = 1.5, 2.0
+# Gossamer takes a third silent member within a minute for a partition, and keeps its instances.
+SILENT_PER_MESH = 2
 
 TUNED_GOSSAMER = {"probe_interval": 0.2, "probe_timeout": 0.1}
 # Twice the default retransmissions, so that gossip hardly ever misses a member.
@@ -142,10 +145,22 @@ def measure_changes(mesh: Mesh, kind: str, changes: int, interval: float) -> dic
     }
 
 
-def measure_faults(mesh: Mesh, options: Namespace) -> dict[str, str]:
-    """Return the rows of killed and silent processes; a new member replaces each victim."""
+@contextmanager
+def open_mesh(contender: Contender, members: int) -> Iterator[Mesh]:
+    """Run a mesh that has formed."""
+    with ExitStack() as stack:
+        mesh = Mesh(stack, contender)
+        for _ in range(members):
+            mesh.add_member()
+        mesh.converge()
+        time.sleep(SETTLE)
+        yield mesh
 
-    def trial(fault: signal.Signals, phase: float) -> tuple[Delays, Delays]:
+
+def measure_faults(contender: Contender, options: Namespace) -> tuple[dict[str, str], int]:
+    """Return the rows of killed and silent processes, and the removals of healthy members."""
+
+    def trial(mesh: Mesh, fault: signal.Signals, phase: float) -> tuple[Delays, Delays]:
         if len(mesh.members) < options.members:
             mesh.add_member()
         mesh.converge()
@@ -154,31 +169,33 @@ def measure_faults(mesh: Mesh, options: Namespace) -> dict[str, str]:
 
     # Spread evenly over the default probe period of a second.
     phases = [number / options.faults for number in range(options.faults)]
-    rows = {}
-    for kind, fault in (("killed", signal.SIGKILL), ("silent", signal.SIGSTOP)):
-        avoided, removed = zip(*(trial(fault, phase) for phase in phases), strict=True)
+    rows, false_removals = {}, 0
+    for kind, fault, per_mesh in (
+        ("killed", signal.SIGKILL, options.faults),
+        ("silent", signal.SIGSTOP, SILENT_PER_MESH),
+    ):
+        trials = []
+        for first in range(0, options.faults, per_mesh):
+            with open_mesh(contender, options.members) as mesh:
+                trials += [trial(mesh, fault, phase) for phase in phases[first : first + per_mesh]]
+                false_removals += mesh.false_removals()
+        avoided, removed = zip(*trials, strict=True)
         rows[f"{kind} process: all avoid it"] = format_faults(avoided)
         rows[f"{kind} process: all remove it"] = format_faults(removed)
-    return rows
+    return rows, false_removals
 
 
 def measure(contender: Contender, options: Namespace) -> dict[str, str]:
     """Return one column of the table."""
     log(contender.label)
-    with ExitStack() as stack:
-        mesh = Mesh(stack, contender)
-        for _ in range(options.members):
-            mesh.add_member()
-        mesh.converge()
-        time.sleep(SETTLE)
+    with open_mesh(contender, options.members) as mesh:
         costs = measure_idle(mesh)
-        return {
-            **measure_changes(mesh, "occasional", options.changes, 1.1),
-            **measure_changes(mesh, "frequent", 2 * options.changes, 0.25),
-            **measure_faults(mesh, options),
-            "removals of healthy members": str(mesh.false_removals()),
-            **costs,
-        }
+        occasional = measure_changes(mesh, "occasional", options.changes, 1.1)
+        frequent = measure_changes(mesh, "frequent", 2 * options.changes, 0.25)
+        removed_before_faults = mesh.false_removals()
+    faults, false_removals = measure_faults(contender, options)
+    removals = {"removals of healthy members": str(removed_before_faults + false_removals)}
+    return occasional | frequent | faults | removals | costs
 
 
 def main() -> None:

@@ -10,13 +10,14 @@ The rule judges a *sample*: the requests of the last 2 s, or the last ten if tho
    report them.
 3. A mark is a lease, since a marked server gets no requests that could show a recovery. It ends 4 s
    after the last such failure. If the mark returns within 30 s, the lease doubles, up to 30 s.
-4. Requests that still come 10 s after a first mark show that the fault is shared. The servers will
-   recover one by one, and each is needed at once, so for the next 30 s the lease does not double.
+4. A fault is shared if requests still come 10 s after a first mark, or if all siblings of a busy
+   server are marked too. The servers will recover one by one, and each is needed at once, so for
+   the next 30 s the lease stays at 4 s.
 5. A sample without a failure ends the mark, and 4 s later the report. Until then, siblings that
    recover a little later keep their traffic.
 6. A mark is *tentative* until a whole sample fails, for more than one caller.
 
-In rules 2 and 5, it takes ten requests in 8 s to show that a server works; a monitor sends fewer.
+It takes ten requests in 8 s to show that a server works or is busy; a monitor sends fewer.
 
 A server whose workers are all stuck for 2 s may never see ten requests. It is marked without them,
 until one succeeds. A server that has lost its workers is marked until one has loaded.
@@ -32,6 +33,7 @@ from gossamer.peers.inputs import read_duration
 
 from ._documents import FailingRequests
 from ._errors import BadInput
+from ._instance import Instance
 from ._validation import check_reason, check_seconds, clean_output
 
 DEFAULT_EXPIRES = 5.0
@@ -133,6 +135,12 @@ def add_counts(workers: Iterable[Counts]) -> Counts:
     )
 
 
+def fail_everywhere(instances: Iterable[Instance]) -> bool:
+    """Return whether several of a service's instances are in service, and all are marked."""
+    serving = [instance for instance in instances if instance.status == "UP" and instance.verified]
+    return len(serving) > 1 and all(instance.failing for instance in serving)
+
+
 class _History:
     """The latest outcomes, with their times."""
 
@@ -184,14 +192,22 @@ class FailingRule:
         self._marked_until = -inf
         self._lease = _FIRST_LEASE
         # For rule 4.
-        self._looks_shared_at, self._doubles_from = inf, -inf
+        self._looks_shared_at, self._shared_until = inf, -inf
         self._most_fail_until = -inf
         self._blocked_since = inf
 
-    def update(self, now: float, counts: Counts, *, has_worker: bool = True) -> Mark | None:
-        """Take the counts since the last call, and return the mark that the server has now."""
+    def update(
+        self, now: float, counts: Counts, *, has_worker: bool = True, is_shared: bool = False
+    ) -> Mark | None:
+        """Take the counts since the last call, and return the mark that the server has now.
+
+        `is_shared` is the result of `fail_everywhere`.
+        """
         if not has_worker:
             return NO_WORKER
+        is_first_mark = now < self._marked_until and self._looks_shared_at < inf
+        if is_shared and is_first_mark and self._is_busy(now):
+            self._shared_until = now + MAX_LEASE
         for outcome in counts.outcomes:
             self._history.add(now, outcome)
         if any(map(_is_failure, counts.outcomes)):
@@ -222,6 +238,9 @@ class FailingRule:
         others = self._history.sample(now, _MAX_AGE_OF_PROOF, without=worst)
         return len(others) >= _MIN_SAMPLE and _failure_share(others) < _NEARLY_ALL
 
+    def _is_busy(self, now: float) -> bool:
+        return len(self._history.sample(now, _MAX_AGE_OF_PROOF)) >= _MIN_SAMPLE
+
     def _has_recovered(self, now: float) -> bool:
         sample = self._history.sample(now, _MAX_AGE_OF_PROOF)
         return len(sample) >= _MIN_SAMPLE and not _failure_share(sample)
@@ -240,8 +259,8 @@ class FailingRule:
         if now >= self._marked_until:
             self._begin_mark(now, reason)
         elif now >= self._looks_shared_at:
-            self._doubles_from = now + MAX_LEASE
-        self._marked_until = now + self._lease
+            self._shared_until = now + MAX_LEASE
+        self._marked_until = now + (_FIRST_LEASE if now < self._shared_until else self._lease)
 
     def _begin_mark(self, now: float, reason: str) -> None:
         self._mark = Mark(reason, tentative=True, requests="all")
@@ -250,8 +269,7 @@ class FailingRule:
             return
         # Only a first mark: rare bad requests would otherwise keep a short lease flapping.
         self._looks_shared_at = inf
-        if now >= self._doubles_from:
-            self._lease = min(2 * self._lease, MAX_LEASE)
+        self._lease = min(2 * self._lease, MAX_LEASE)
 
     def _confirm_mark(self, failures: Iterable[Outcome]) -> None:
         if len({failure.caller for failure in failures}) > 1:

@@ -12,6 +12,7 @@ from gossamer.peers.model.failing import (
     FailingRule,
     Mark,
     Outcome,
+    fail_everywhere,
 )
 
 from ._tcp_call import Result, Server
@@ -82,10 +83,12 @@ class Applications:
             return
         world.mesh.clock.call_at(world.now + COUNT_INTERVAL, self._update, helper)
         counts = Counts(tuple(helper.outcomes))
-        before, helper.mark = helper.mark, helper.rule.update(world.now, counts)
+        before, peer = helper.mark, provider.renewed_at
+        has_peer = world.active[peer] and world.connects(provider.place, peer)
+        is_shared = bool(before and has_peer) and self._fail_everywhere(provider)
+        helper.mark = helper.rule.update(world.now, counts, is_shared=is_shared)
         helper.outcomes.clear()
-        peer = provider.renewed_at
-        if (before or helper.mark) and world.active[peer] and world.connects(provider.place, peer):
+        if (before or helper.mark) and has_peer:
             with suppress(GossamerError):  # the peer has lost the instance, or is full
                 world.act(
                     peer,
@@ -93,3 +96,8 @@ class Applications:
                         *provider.subject, helper.mark, DEFAULT_EXPIRES, now=now
                     ),
                 )
+
+    def _fail_everywhere(self, provider: Provider) -> bool:
+        registry = self._world.registries[provider.renewed_at]
+        assert registry is not None
+        return fail_everywhere(registry.lookup(provider.service))

@@ -213,7 +213,9 @@ class KeptService:
             self._had_worker_at = now
         elif self._is_loaded:  # the worker may have died before this saw it serve
             self._had_worker_at = min(self._had_worker_at, now)
-        mark = self._rule.update(now, counts, has_worker=now - self._had_worker_at < _WORKER_GAP)
+        has_worker = now - self._had_worker_at < _WORKER_GAP
+        is_shared = self.reconciler.is_fault_shared
+        mark = self._rule.update(now, counts, has_worker=has_worker, is_shared=is_shared)
         self.reconciler.set_mark(mark if self.hello.mark_failing else None)
 
     def _handle(self, worker: Worker, kind: str, value: Any) -> None:

@@ -116,7 +116,8 @@ class Listing:
             if self.link is not None:
                 self.link.send_counts(counts)
             elif self._reconciler is not None:
-                self._reconciler.set_mark(rule.update(now, counts))
+                is_shared = self._reconciler.is_fault_shared
+                self._reconciler.set_mark(rule.update(now, counts, is_shared=is_shared))
             time.sleep(COUNT_INTERVAL)
 
     def _open_link(self) -> None:

@@ -36,7 +36,7 @@ from gossamer.peers.model import (
     Unavailable,
     own_override,
 )
-from gossamer.peers.model.failing import MAX_LEASE, Mark
+from gossamer.peers.model.failing import MAX_LEASE, Mark, fail_everywhere
 from gossamer.peers.system.log import logger
 
 from .desired_state import Decisions, PeerSource, Phase, Removal, Spec
@@ -84,6 +84,8 @@ class Reconciler:
         self._mark: Mark | None = None
         self._written_mark: Mark | None = None
         self._marked_at = -inf
+        self.is_fault_shared = False
+        """Whether this server and all its siblings are marked as failing."""
         # The open handles with their sources; all but the last are about to be released.
         self._handles: list[tuple[PeerSource, ThreadedPeer]] = []
         # Each service and id that this loop has to deregister some day.
@@ -130,6 +132,7 @@ class Reconciler:
             try:
                 self._reconcile()
                 self._apply_mark(now)
+                self.is_fault_shared = self._mark is not None and self._fail_everywhere()
             except Exception as error:  # noqa: BLE001 - nothing else would register the server
                 self._log(f"cannot update its registration, and keeps trying: {error}")
                 return self._backoff.next_delay()
@@ -432,6 +435,12 @@ class Reconciler:
                     self._log(f"is failing: {mark.reason}")
                 elif written is not None and written.is_failing:
                     self._log("is no longer failing")
+
+    def _fail_everywhere(self) -> bool:
+        if self.peer is not None:
+            with suppress(AccessDenied):  # a token may allow only registrations
+                return fail_everywhere(self.peer.lookup(self._spec.name, all=True))
+        return False
 
     def _deregister_all(self, peer: "ThreadedPeer", but: Instance | None = None) -> None:
         kept = set() if but is None else {(but.service, but.id)}

@@ -181,7 +181,8 @@ class SimulatedListing(Listing):
         rule = FailingRule()
         while not self.is_closed and self.peer.is_running:
             now = trio.current_time()
-            self._reconciler.set_mark(rule.update(now, self._counter.take(now)))
+            counts, is_shared = self._counter.take(now), self._reconciler.is_fault_shared
+            self._reconciler.set_mark(rule.update(now, counts, is_shared=is_shared))
             self._reconciler.step(now)
             await trio.sleep(COUNT_INTERVAL)
         self._host.listings.remove(self)

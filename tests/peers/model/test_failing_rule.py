@@ -57,8 +57,8 @@ def test_a_server_that_keeps_its_requests_stays_marked_until_a_sample_succeeds()
 
 
 def test_the_lease_stays_short_for_a_while_after_a_shared_fault():
-    periods = marked_periods(lambda now, mark: counts(failed=10 * (now < 20 or not mark)), 62)
-    assert [length for _, length in periods] == [23.75, *[4] * 7, 8]
+    periods = marked_periods(lambda now, mark: counts(failed=10 * (now < 20 or not mark)), 84)
+    assert [length for _, length in periods] == [23.75, *[4] * 7, 30]
 
 
 def test_a_server_that_has_recovered_is_marked_as_fast_as_before():

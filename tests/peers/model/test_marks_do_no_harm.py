@@ -26,6 +26,14 @@ def shared_outage(rng, size):
     )  # fmt: skip
 
 
+def short_shared_outage(rng, size):
+    """The first instance recovers before the requests to the others show that all were broken."""
+    first, spread = rng.uniform(13, 20), rng.uniform(8, 24)
+    ends = [first + spread * number / (size - 1) for number in range(size)]
+    rng.shuffle(ends)
+    return replace(shared_outage(rng, size), broken_until=ends, load=0.8, counted_from=first)
+
+
 def working_route(rng, size, load):
     return Scenario(
         size, 8 * size, load, broken_until=[inf], working_share=rng.choice([0, 0.1, 0.3]),
@@ -69,6 +77,7 @@ AMBIGUOUS = {
         is_pinned=True, **rng.choice([{"shares_address": True}, {"bad_callers": (0, 1)}]),
     ),
     "a route that works, at high load": lambda rng, size: working_route(rng, size, load=0.9),
+    "short shared outage": short_shared_outage,
 }  # fmt: skip
 
 
@@ -143,8 +152,9 @@ def test_no_more_calls_fail_than_with_the_first_rule(kind, seed):
 
 
 @pytest.mark.parametrize("seed", sampled(range(25), in_ci=range(4)))
-def test_a_mark_ends_within_five_seconds_of_a_recovery_from_a_shared_outage(seed):
-    world = World(generate("shared outage", seed), seed, NOW)
+@pytest.mark.parametrize("kind", ["shared outage", "short shared outage"])
+def test_a_mark_ends_within_five_seconds_of_a_recovery_from_a_shared_outage(kind, seed):
+    world = World(generate(kind, seed), seed, NOW)
     for changes, recovered_at in zip(world.changes, world.scenario.broken_until, strict=True):
         assert len(changes) % 2 == 0
         assert changes[-1] <= recovered_at + 5, world.scenario

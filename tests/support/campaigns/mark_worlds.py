@@ -70,6 +70,11 @@ class Release:
         results = ((caller, "succeeded" if ok else "failed") for caller, ok in requests)
         return failing.Counts(tuple(map(failing.Outcome._make, results)))
 
+    def siblings(self, listing):
+        """Return the rule's arguments about the other instances, if it has any."""
+        is_shared = getattr(self.failing, "fail_everywhere", None)
+        return {"is_shared": is_shared(listing)} if is_shared else {}
+
 
 class World:
     """One run of a scenario; equal seeds give equal calls, whatever the release."""
@@ -159,8 +164,9 @@ class World:
 
     def _mark(self, requests):
         arrives_at = self._now + self.scenario.delay
+        siblings = self._release.siblings(self._listing)
         for number, rule in enumerate(self._rules):
-            mark = rule.update(self._now, self._release.counts(requests[number]))
+            mark = rule.update(self._now, self._release.counts(requests[number]), **siblings)
             # Any change is a write, even one that only confirms a tentative mark.
             if mark == self._marks[number]:
                 continue

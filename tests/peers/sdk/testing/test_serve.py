@@ -237,6 +237,29 @@ async def test_a_broken_release_is_marked_and_the_next_one_is_not(autojump_clock
 
 
 @pytest.mark.long
+async def test_the_last_to_recover_from_a_short_outage_gets_calls_within_5_s(autojump_clock):
+    def broken_until(end):
+        async def misbehave(_):
+            if trio.current_time() < end:
+                raise ZeroDivisionError
+
+        return asgi(200, misbehave)
+
+    async def call_often(client):
+        while True:
+            await outcome(client, "http://orders/")
+            await trio.sleep(0.05)
+
+    async with memory_mesh(3) as mesh, async_client(mesh.peers[0], eject_after=0) as client:
+        began = trio.current_time()
+        for number, seconds in ((1, 2), (2, 13)):
+            await mesh.serve(number, broken_until(began + seconds), "orders")
+        with trio.move_on_at(began + 13 + 5):
+            await call_often(client)
+        assert [instance.failing for instance in mesh.peers[0].lookup("orders")] == [False] * 2
+
+
+@pytest.mark.long
 async def test_a_seed_repeats_the_choices_of_clients(autojump_clock):
     async def statuses(seed):
         async with memory_mesh(2, seed=seed) as mesh, async_client(mesh.peers[0]) as client:

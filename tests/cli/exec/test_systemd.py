@@ -28,13 +28,15 @@ LIMIT = 60.0
 
 # Starts a service as systemd does: sockets from 3 on, and the process's own id in the variables.
 START = """
-import os, sys
-sockets, words = int(sys.argv[1]), sys.argv[2:]
-for number in range(sockets):
-    os.dup2(20 + number, 3 + number)
+import fcntl, os, sys
+sockets, words = list(map(int, sys.argv[1].split())), sys.argv[2:]
+copies = [fcntl.fcntl(given, fcntl.F_DUPFD_CLOEXEC, 3 + len(sockets)) for given in sockets]
+for given in sockets:
+    os.close(given)
+for number, copy in enumerate(copies, 3):
+    os.dup2(copy, number)
 for name in ("LISTEN_PID", "WATCHDOG_PID", "SYSTEMD_EXEC_PID"):
     os.environ[name] = str(os.getpid())
-os.closerange(20, 20 + sockets)
 os.execv(words[0], words)
 """
 
@@ -100,9 +102,7 @@ def start(
     stack: ExitStack, systemd: Systemd | None, listeners: dict[str, socket.socket], *command: str
 ) -> subprocess.Popen[bytes]:
     """Start a service under `exec`, as systemd does."""
-    for number, listener in enumerate(listeners.values()):
-        os.dup2(listener.fileno(), 20 + number)
-        stack.callback(os.close, 20 + number)
+    sockets = [listener.fileno() for listener in listeners.values()]
     environment: dict[str, Any] = {
         **os.environ,
         "GOSSAMER_HTTP": "",
@@ -114,11 +114,11 @@ def start(
     if systemd is not None:
         environment["NOTIFY_SOCKET"] = str(systemd.path)
     flags = ["--port", "8080", "--grace", "0", "--bind", "127.0.0.1:0", "--profile", "local"]
-    starter = [sys.executable, "-c", START, str(len(listeners))]
+    starter = [sys.executable, "-c", START, " ".join(map(str, sockets))]
     process = subprocess.Popen(
         [*starter, *GOSSAMER, "exec", "orders", *flags, "--", *command],
         env=environment,
-        pass_fds=[20 + number for number in range(len(listeners))],
+        pass_fds=sockets,
     )
     stack.enter_context(process)
     stack.callback(process.kill)
@@ -167,7 +167,6 @@ def test_only_the_command_keeps_a_socket(stack: ExitStack) -> None:
     stack.callback(ours.close)
     process = start(stack, None, {"connection": theirs}, "sh", "-c", "exec 3>&-; exec sleep 60")
     theirs.close()
-    os.dup2(0, 20)  # this process's last copy
     ours.settimeout(LIMIT)
     assert ours.recv(1) == b""
     assert process.poll() is None

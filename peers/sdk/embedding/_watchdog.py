@@ -21,7 +21,8 @@ from gossamer.peers.system.log import logger
 MAX_STALL = 20.0
 MAX_CLEANUP = 60.0
 MAX_DISK_WAIT = 600.0
-_CHECK_INTERVAL = 2.0
+# Each check wakes two threads, which an idle peer would notice at a shorter interval.
+_CHECK_INTERVAL = 4.0
 
 
 class Watched(Protocol):

@@ -12,7 +12,7 @@ The rule judges a *sample*: the requests of the last 2 s, or the last ten if tho
    after the last such failure. If the mark returns within 30 s, the lease doubles, up to 30 s.
 4. A fault is shared if requests still come 10 s after a first mark, or if all siblings of a busy
    server are marked too. The servers will recover one by one, and each is needed at once, so for
-   the next 30 s the lease stays at 4 s.
+   the next 30 s a mark ends after 4 s. Its returns still double the lease for the time after that.
 5. A sample without a failure ends the mark, and 4 s later the report. Until then, siblings that
    recover a little later keep their traffic.
 6. A mark is *tentative* until a whole sample fails, for more than one caller.
@@ -135,7 +135,7 @@ def add_counts(workers: Iterable[Counts]) -> Counts:
     )
 
 
-def fail_everywhere(instances: Iterable[Instance]) -> bool:
+def all_are_failing(instances: Iterable[Instance]) -> bool:
     """Return whether several of a service's instances are in service, and all are marked."""
     serving = [instance for instance in instances if instance.status == "UP" and instance.verified]
     return len(serving) > 1 and all(instance.failing for instance in serving)
@@ -201,7 +201,7 @@ class FailingRule:
     ) -> Mark | None:
         """Take the counts since the last call, and return the mark that the server has now.
 
-        `is_shared` is the result of `fail_everywhere`.
+        `is_shared` is the result of `all_are_failing`.
         """
         if not has_worker:
             return NO_WORKER

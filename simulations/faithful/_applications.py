@@ -12,7 +12,7 @@ from gossamer.peers.model.failing import (
     FailingRule,
     Mark,
     Outcome,
-    fail_everywhere,
+    all_are_failing,
 )
 
 from ._tcp_call import Result, Server
@@ -85,7 +85,7 @@ class Applications:
         counts = Counts(tuple(helper.outcomes))
         before, peer = helper.mark, provider.renewed_at
         has_peer = world.active[peer] and world.connects(provider.place, peer)
-        is_shared = bool(before and has_peer) and self._fail_everywhere(provider)
+        is_shared = bool(before and has_peer) and self._all_are_failing(provider)
         helper.mark = helper.rule.update(world.now, counts, is_shared=is_shared)
         helper.outcomes.clear()
         if (before or helper.mark) and has_peer:
@@ -97,7 +97,7 @@ class Applications:
                     ),
                 )
 
-    def _fail_everywhere(self, provider: Provider) -> bool:
+    def _all_are_failing(self, provider: Provider) -> bool:
         registry = self._world.registries[provider.renewed_at]
         assert registry is not None
-        return fail_everywhere(registry.lookup(provider.service))
+        return all_are_failing(registry.lookup(provider.service))

@@ -36,7 +36,7 @@ from gossamer.peers.model import (
     Unavailable,
     own_override,
 )
-from gossamer.peers.model.failing import MAX_LEASE, Mark, fail_everywhere
+from gossamer.peers.model.failing import MAX_LEASE, Mark, all_are_failing
 from gossamer.peers.system.log import logger
 
 from .desired_state import Decisions, PeerSource, Phase, Removal, Spec
@@ -132,7 +132,7 @@ class Reconciler:
             try:
                 self._reconcile()
                 self._apply_mark(now)
-                self.is_fault_shared = self._mark is not None and self._fail_everywhere()
+                self.is_fault_shared = self._all_are_failing()
             except Exception as error:  # noqa: BLE001 - nothing else would register the server
                 self._log(f"cannot update its registration, and keeps trying: {error}")
                 return self._backoff.next_delay()
@@ -436,10 +436,10 @@ class Reconciler:
                 elif written is not None and written.is_failing:
                     self._log("is no longer failing")
 
-    def _fail_everywhere(self) -> bool:
-        if self.peer is not None:
-            with suppress(AccessDenied):  # a token may allow only registrations
-                return fail_everywhere(self.peer.lookup(self._spec.name, all=True))
+    def _all_are_failing(self) -> bool:
+        if self.peer is not None and self._mark is not None and self._mark.is_failing:
+            with suppress(GossamerError):  # for example, a token may allow only registrations
+                return all_are_failing(self.peer.lookup(self._spec.name, all=True))
         return False
 
     def _deregister_all(self, peer: "ThreadedPeer", but: Instance | None = None) -> None:

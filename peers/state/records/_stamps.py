@@ -168,6 +168,6 @@ def key_copy_stamp(copied: int) -> int:
     """For a copy of a key's write, such as one that expires at a corrected time.
 
     A peer that lacks the copy may end the write with the next stamp, and each renewal of that
-    tombstone takes one more.
+    tombstone takes one more. The copy beats the first three, and leaves most of `_ROOM`.
     """
     return min(copied + 4, STAMP_LIMIT)

@@ -72,7 +72,7 @@ class Release:
 
     def siblings(self, listing):
         """Return the rule's arguments about the other instances, if it has any."""
-        is_shared = getattr(self.failing, "fail_everywhere", None)
+        is_shared = getattr(self.failing, "all_are_failing", None)
         return {"is_shared": is_shared(listing)} if is_shared else {}
 
 

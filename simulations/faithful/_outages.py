@@ -9,7 +9,7 @@ after a call would have succeeded, so it is only the upper end of a range.
 from __future__ import annotations
 
 from array import array
-from bisect import bisect_left
+from bisect import bisect_left, insort
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from math import inf
@@ -71,10 +71,12 @@ class CallLog:
         """Record a call that is over."""
         self.began.append(began)
         self.outcomes.append(outcome)
+        is_prompt = outcome == FIRST and now - began < SHORTEST_OUTAGE
         if outcome != UNREACHED:
-            self.reached.append(now)
+            # A prompt success shows that the service worked when the call began.
+            insort(self.reached, began if is_prompt else now)
             self.history.connected_until = now + self.caller.plan.keep_alive
-        if outcome != FIRST or now - began >= SHORTEST_OUTAGE:
+        if not is_prompt:
             self.troubled.append(Trouble(began, now, outcome, cause, instance))
 
 

@@ -106,11 +106,10 @@ class Placement:
         for name in self._holders.get(record, ()):
             # The part may have changed since it was read, or be the one from this peer's disk.
             part, member = self._mesh.parts.get(name), self._mesh.members.get(name)
-            if (
-                part is not None
-                and record in part.records
-                and not isinstance(member, MemberFromDisk)
-            ):
+            if part is None or record not in part.records or isinstance(member, MemberFromDisk):
+                continue
+            # That of an earlier life is about to be replaced, and no peer sends it to the new one.
+            if member is None or member.epoch == part.epoch:
                 return False
         return True
 

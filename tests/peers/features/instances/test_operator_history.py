@@ -15,7 +15,8 @@ async def test_history_does_not_matter(autojump_clock, monkeypatch, tmp_path, se
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", trial_seeds(200, quick=2))
+# In 92087, a peer with an empty disk lacked its earlier keys, and had no mark.
+@pytest.mark.parametrize("seed", [*trial_seeds(200, quick=2), 92087])
 async def test_no_restore_loses_or_revives_data(autojump_clock, monkeypatch, tmp_path, seed):
     schedule_by_seed(monkeypatch, seed)
     await run_history(tmp_path, seed, steps=15, kind=RestoreSite)

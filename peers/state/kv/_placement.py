@@ -108,7 +108,7 @@ class Placement:
             part, member = self._mesh.parts.get(name), self._mesh.members.get(name)
             if part is None or record not in part.records or isinstance(member, MemberFromDisk):
                 continue
-            # That of an earlier life is about to be replaced, and no peer sends it to the new one.
+            # The part of an earlier life is about to be replaced, so its records are not shared.
             if member is None or member.epoch == part.epoch:
                 return False
         return True

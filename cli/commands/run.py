@@ -35,7 +35,9 @@ if TYPE_CHECKING:
 
 _SECTIONS = {
     "Common options": ("name", "join", "bind", "http", "data_dir", "key_file", "zone", "config"),
-    "Mesh and network": ("advertise", "cluster", "profile", "bootstrap_wait", "restart_grace"),
+    "Mesh and network": (
+        "advertise", "cluster", "profile", "bootstrap_wait", "restart_grace", "keep_name",
+    ),
     "Regions": (
         "region", "bridge", "bridge_key_file", "bridge_join", "bridge_advertise", "export",
         "export_keys", "routed",
@@ -300,6 +302,12 @@ _SECTIONS = {
     metavar="DIR",
     shell_complete=suggest_directories,
     help="Persist the registry and the key-value store here across restarts.",
+)
+@click.option(
+    "--keep-name",
+    is_flag=True,
+    default=None,
+    help="Use --name only for a new data directory.",
 )
 @click.option(
     "--restart-grace",

@@ -55,6 +55,14 @@ spec:
             - --probes=0.0.0.0:8762
             - --probes=[::]:8762
             - --data-dir=/var/lib/gossamer
+          env:
+            - name: GOSSAMER_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            # A volume outlives a change of names.
+            - name: GOSSAMER_KEEP_NAME
+              value: "true"
           ports:
             - {name: gossip-udp, containerPort: 7940, protocol: UDP}
             - {name: gossip-tcp, containerPort: 7940, protocol: TCP}

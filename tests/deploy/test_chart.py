@@ -75,6 +75,7 @@ def test_all_values_together_give_valid_objects_and_command_lines():
             assert "runAsUser" not in item["spec"]["template"]["spec"]["securityContext"]
             peer = peer_container(item)
             assert peer["image"] == "registry.example/gossamer:20261228"
+            assert "command" not in peer, "it would replace the entry point of a user's image"
             run.make_context("run", peer["args"][1:])
 
 

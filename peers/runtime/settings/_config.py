@@ -29,6 +29,7 @@ from ._validation import (
     parse_bind,
     parse_seed,
     read_recursor,
+    stored_name,
 )
 from ._variables import name_variables, read_fields, read_variable
 
@@ -211,6 +212,9 @@ class PeerConfig:
     """Show the indexes of Consul keys in 31 bits, as Micronaut needs; they lose their order.
     Upgrade all peers first."""
 
+    keep_name: bool = False
+    """Take the name in `data_dir`, if it has one, so that `name` is only for a new directory."""
+
     if not TYPE_CHECKING:  # type checkers find a wrong name themselves
 
         def __new__(cls, *_, **given):
@@ -303,10 +307,12 @@ class PeerConfig:
         return self.merge(name=default_name(self.data_dir, ports[0] if len(ports) == 1 else 0))
 
     def for_one_peer(self) -> Self:
-        """Return these settings with the name as given, or with a unique one."""
-        if not isinstance(self.name, DefaultName):
-            return self
-        return replace(self, name=self.name.claim(self.data_dir))
+        """Return these settings with the name as given or stored, or with a unique one."""
+        if isinstance(self.name, DefaultName):
+            return replace(self, name=self.name.claim(self.data_dir))
+        if self.keep_name:
+            return replace(self, name=stored_name(self.data_dir) or self.name)
+        return self
 
     def beside_others(self) -> Self:
         """Return these settings with the ports 7941 to 7960, or else any, unless `bind` was given.

@@ -85,13 +85,13 @@ class DefaultName(str):
 
     def claim(self, data_dir: str | os.PathLike[str] | None) -> str:
         """Return the name for one more peer: from its data directory, this one, or a new one."""
-        kept = _kept_name(data_dir)
+        kept = stored_name(data_dir)
         # `pop` is atomic, so only one of several threads gets the name.
         free = self._free_in.pop() if self._free_in else None
         return kept or (str(self) if free == os.getpid() else default_name(None))
 
 
-def _kept_name(data_dir: str | os.PathLike[str] | None) -> str | None:
+def stored_name(data_dir: str | os.PathLike[str] | None) -> str | None:
     """Return the name of the peer that used a data directory last."""
     if data_dir is None:
         return None
@@ -105,7 +105,7 @@ def default_name(data_dir: str | os.PathLike[str] | None, port: int = 0) -> str:
 
     With port 0, eight random digits replace the port, because one host may run many peers.
     """
-    kept = _kept_name(data_dir)
+    kept = stored_name(data_dir)
     if kept is not None:
         return kept
     # Leave room for the port or the digits.

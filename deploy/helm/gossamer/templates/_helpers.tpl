@@ -146,14 +146,16 @@ securityContext:
 {{- define "gossamer.joinArgs" -}}
 {{- $values := .root.Values -}}
 {{- $name := include "gossamer.name" .root -}}
+{{- $isSeed := eq .component "seed" -}}
 {{- /* Peers would wait in vain for seeds that are scaled to 0, while the nodes have a mesh. */ -}}
-{{- $skipsSeeds := and (not $values.seeds.replicas) $values.nodes.enabled (ne .component "seed") -}}
-{{- $hasSeeds := and $values.seeds.enabled (not $skipsSeeds) -}}
+{{- $onlyNodesRun := and $values.nodes.enabled (not $values.seeds.replicas) -}}
+{{- $hasSeeds := and $values.seeds.enabled (or $isSeed (not $onlyNodesRun)) -}}
 {{- $seeds := $values.join | default list -}}
 {{- if $hasSeeds }}{{ $seeds = prepend $seeds (printf "%s:7940" $name) }}{{ end -}}
-{{- $follows := and $hasSeeds (ne .component "seed") -}}
+{{- $follows := and $hasSeeds (not $isSeed) -}}
 {{- /* The nodes' peers still have the mesh when no seed can start. */ -}}
-{{- if and $values.nodes.enabled (or $follows (eq .component "node") (not $seeds)) -}}
+{{- $needsNodes := or $follows (eq .component "node") (not $seeds) -}}
+{{- if and $values.nodes.enabled $needsNodes -}}
 {{- $seeds = append $seeds (printf "%s-node:7940" $name) -}}
 {{- end -}}
 {{- if not $seeds }}{{ fail "The peers need seeds: set seeds.enabled, nodes.enabled or join." }}{{ end -}}
@@ -171,21 +173,11 @@ securityContext:
 {{- define "gossamer.peer" -}}
 {{- $values := .root.Values -}}
 {{- $interfaces := include "gossamer.interfaces" . | fromYaml -}}
+{{- $isSeed := eq .component "seed" -}}
 name: peer
 image: {{ include "gossamer.image" .root | quote }}
 {{- with $values.image.pullPolicy }}
 imagePullPolicy: {{ . }}
-{{- end }}
-{{- /* Without GOSSAMER_NAME, a seed takes the name on its volume, or else the host name. */}}
-{{- $isSeed := eq .component "seed" }}
-{{- $needsName := or (not $isSeed) $values.clusterName (.values.podSpec).hostNetwork }}
-{{- if and $isSeed $needsName }}
-# The name is only for a new volume, since a peer refuses a volume that has another name.
-command:
-  - sh
-  - -c
-  - '[ ! -e /var/lib/gossamer/peer.json ] || unset GOSSAMER_NAME; exec gossamer "$@"'
-  - sh
 {{- end }}
 args:
   - run
@@ -206,7 +198,6 @@ args:
   {{- with concat .args ($values.extraArgs | default list) (.values.extraArgs | default list) }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
-{{- if or $needsName $values.extraEnv }}
 env:
   {{- $podName := dict "fieldRef" (dict "fieldPath" "metadata.name") }}
   {{- if $values.clusterName }}
@@ -214,14 +205,18 @@ env:
     valueFrom: {{- toYaml $podName | nindent 6 }}
   - name: GOSSAMER_NAME
     value: "{{ $values.clusterName }}-$(LOCAL_NAME)"
-  {{- else if $needsName }}
+  {{- else }}
   - name: GOSSAMER_NAME
     valueFrom: {{- toYaml $podName | nindent 6 }}
+  {{- end }}
+  {{- if $isSeed }}
+  # A volume outlives a change of names.
+  - name: GOSSAMER_KEEP_NAME
+    value: "true"
   {{- end }}
   {{- with $values.extraEnv }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
-{{- end }}
 ports:
   - {name: gossip-udp, containerPort: 7940, protocol: UDP}
   - {name: gossip-tcp, containerPort: 7940, protocol: TCP}

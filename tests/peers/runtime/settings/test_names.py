@@ -77,3 +77,13 @@ def test_a_data_directory_keeps_the_name(tmp_path: Path) -> None:
     assert PeerConfig(data_dir=tmp_path).named_by_port().name == "web-1"
     (tmp_path / "peer.json").write_text("[]")
     assert PeerConfig(data_dir=tmp_path).name != "web-1"
+
+
+def test_with_keep_name_a_given_name_is_only_for_a_new_directory(tmp_path: Path) -> None:
+    config = PeerConfig(name="eu-web-1", data_dir=tmp_path, keep_name=True)
+    assert config.for_one_peer().name == "eu-web-1"
+    storage = DataDirectory.open(tmp_path, "web-1")
+    storage.save(5)
+    storage.close()
+    assert config.for_one_peer().name == "web-1"
+    assert config.merge(keep_name=False).for_one_peer().name == "eu-web-1"

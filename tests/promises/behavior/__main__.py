@@ -8,6 +8,7 @@ examples are unpacked from the git history, with today's source in place of the 
 import argparse
 import io
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -34,10 +35,20 @@ def prepare(release, tree):
         shutil.copytree(ROOT / name, tree / name, symlinks=True)
 
 
-def run(release, paths, options):
+def amend(tree, amendments):
+    for amendment in amendments:
+        path = tree / amendment["file"]
+        text, count = re.subn(amendment["old"], amendment["new"], path.read_text())
+        if not count:
+            sys.exit(f"{path} has no match for {amendment['old']}")
+        path.write_text(text)
+
+
+def run(release, table, paths, options):
     """Return whether the tests of a release pass; `paths` are in its tree."""
     tree = ROOT / "build" / "behavior" / release
     prepare(release, tree)
+    amend(tree, table.get("amended", ()))
     environment = {
         **os.environ,
         "CI": "true",  # the same examples in each run, and no campaigns
@@ -45,7 +56,7 @@ def run(release, paths, options):
     }
     command = [sys.executable, "-m", "pytest", "-p", "earlier_tests", f"--release={release}"]
     command += ["--continue-on-collection-errors", *END_IF_HANGING, *options]
-    for path in paths:
+    for path in paths or table["tests"]:
         command += sorted(tree.glob(path)) if "*" in path else [path]
     sys.stderr.write(f"The tests of {release}, in {tree}:\n")
     return subprocess.run(command, cwd=tree, env=environment, check=False).returncode == 0
@@ -63,7 +74,7 @@ def main():
     parser.add_argument("--only", nargs="+", metavar="PATH", help="only these tests of its tree")
     given, options = parser.parse_known_args()
     chosen = [given.release] if given.release else releases
-    results = [run(name, given.only or releases[name]["tests"], options) for name in chosen]
+    results = [run(name, releases[name], given.only, options) for name in chosen]
     return 0 if all(results) else 1
 
 

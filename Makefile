@@ -135,13 +135,9 @@ durations: $(VENV)/.installed-test
 # Code that runs only in other processes counts as not covered.
 coverage: $(VENV)/.installed-coverage
 	CI=true $(BIN)/pytest -n auto $(BY_FILE) -m "not (processes or sockets or outside_ci)" \
-		--cov --cov-context=test --cov-report=term --cov-report=html \
-		--durations-file=build/coverage.csv $(TESTS)
+		--cov --cov-report=term --cov-report=html $(TESTS)
 
-.coverage: $(shell find peers/state gossip -name '*.py')
-	@$(MAKE) --no-print-directory coverage
-
-mutants: .coverage
+mutants: $(VENV)/.installed-coverage
 	@$(BIN)/python tests/mutation.py --count $${COUNT:-100} --seed $${SEED:-1} --jobs $${JOBS:-2}
 
 # The wheel is built from the archive, and then run in an environment of its own.

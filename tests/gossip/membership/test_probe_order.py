@@ -1,6 +1,8 @@
 from random import Random
 
+import pytest
 from hypothesis import given, strategies as st
+from virtual.detector import Detector, members_of, zone_of
 
 from gossamer.gossip.membership import ProbeOrder
 
@@ -147,3 +149,108 @@ def test_churn_within_one_round_keeps_the_order_bounded() -> None:
         planner.remove("returning")
 
     assert sorted({str(planner.next()) for _ in range(10)}) == names_of(10)
+
+
+def test_churn_gives_nobody_a_second_turn_in_a_round_and_takes_none_away() -> None:
+    planner = planner_of(names_of(10), 1)
+    probed = [planner.next() for _ in range(4)]
+    assert planner.left_in_round == 6
+
+    for number in range(200):
+        planner.add(f"passing {number}")
+        planner.remove(f"passing {number}")
+
+    assert sorted(probed + [planner.next() for _ in range(6)]) == names_of(10)
+
+
+def test_the_scheduled_member_comes_after_the_hastened_and_before_the_round() -> None:
+    planner = planner_of(names_of(6), 1)
+    planner.hasten("2")
+    planner.hasten("3")
+    assert planner.hastened == ["2", "3"]
+    assert [planner.next("5") for _ in range(4)] == ["2", "5", "3", "5"]
+    assert planner.left_in_round == 6
+    assert planner.next("nobody") in names_of(6)
+
+
+def test_the_last_scheduled_member_misses_one_turn_unless_it_is_the_only_one() -> None:
+    planner = planner_of(["a", "b", "c"], 1)
+    planner.next("a")
+    assert sorted(planner.next() for _ in range(2)) == ["b", "c"]
+    assert sorted(planner.next() for _ in range(3)) == ["a", "b", "c"]
+
+    planner = planner_of(["a"], 1)
+    assert [planner.next("a"), planner.next()] == ["a", "a"]
+
+
+def test_unverified_members_get_16_saved_turns_and_then_one_in_four() -> None:
+    planner = planner_of(["verified", "rumored"], 1)
+    planner.unverified.add("rumored")
+    for _ in range(100):
+        planner.next("verified")
+
+    turns = [planner.next("rumored") == "rumored" for _ in range(24)]
+
+    assert turns == [True] * 16 + [False, False, False, True] * 2
+
+
+def test_unverified_members_get_all_turns_that_nobody_else_needs() -> None:
+    planner = planner_of(["a", "b"], 1)
+    for name in "ba":
+        planner.unverified.add(name)
+    assert None not in [planner.next() for _ in range(20)]
+    assert planner.unverified.names == ["b", "a"]
+    planner.remove("b")
+    assert len(planner.unverified) == 1
+
+
+@pytest.mark.parametrize(
+    ("home", "far", "share"),
+    [(2, 1, 1), (2, 2, 2 / 3), (2, 9, 1 / 2), (9, 4, 2 / 5), (20, 20, 1 / 8)],
+)
+def test_a_far_member_keeps_fewer_path_tests_the_larger_both_zones_are(home, far, share) -> None:
+    """Members of this peer's zone take the others; members without a zone keep all of theirs."""
+    rng = Random(1)
+    planner = ProbeOrder(rng, "home")
+    for name in [*members_of(home=home, far=far), "zoneless"]:
+        planner.add(name, "far")  # a member counts only in its latest zone
+        planner.add(name, zone_of(name))
+    planner.add("former", "far")
+    planner.remove("former")
+
+    rng.random = lambda: share - 0.01
+    assert planner.stand_ins("far-0", 2) == []
+    rng.random = lambda: min(share + 0.01, 0.999)
+    assert [zone_of(name) for name in planner.stand_ins("far-0", 2)] == ["home"] * 2 * (share < 1)
+    rng.random = lambda: 0.999
+    assert planner.stand_ins("home-0", 2) == planner.stand_ins("zoneless", 2) == []
+
+
+@pytest.mark.parametrize("zone", ["home", ""])
+def test_draws_are_from_the_present_members_of_the_mesh_or_the_zone(zone: str) -> None:
+    rng, zones = Random(1), {}
+    planner = ProbeOrder(Random(2), zone)
+    for _ in range(60):
+        name = str(rng.randrange(6))
+        if rng.random() < 0.3:
+            planner.remove(name)
+            zones.pop(name, None)
+        else:
+            zones[name] = rng.choice(["home", "far", ""])
+            planner.add(name, zones[name])
+        waiting = planner.left_in_round
+        assert set(planner.draw(99)) == zones.keys()
+        assert set(planner.draw_at_home(99)) == {n for n in zones if zone and zones[n] == zone}
+        assert planner.left_in_round == waiting
+
+
+def test_a_filled_order_is_shuffled_and_knows_the_zones_of_members_that_probe_by_zones() -> None:
+    peer = Detector(*members_of(far=6, home=2))
+    peer.add("home-old", tail=b"")
+    planner = ProbeOrder(Random(1), "home")
+
+    planner.fill(peer.rows.values())
+
+    assert sorted(planner.draw(99)) == sorted(peer.rows)
+    assert sorted(planner.draw_at_home(99)) == members_of(home=2)
+    assert [planner.next() for _ in peer.rows] != list(peer.rows)

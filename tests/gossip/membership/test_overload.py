@@ -2,10 +2,11 @@
 
 import pytest
 from virtual.cores import Bench, about, address_of, context
+from virtual.detector import Detector
 
 from gossamer.gossip import ConditionChanged, Member, Status
-from gossamer.gossip.membership._overload import OverloadGrace
-from gossamer.gossip.state import OWN_TAIL, MemberFlags, decode_member_update, write_tail
+from gossamer.gossip.membership._overload import Overload, OverloadGrace
+from gossamer.gossip.state import OWN_TAIL, MemberFlags, decode_member_update, read_tail, write_tail
 
 OVERLOADED = write_tail(OWN_TAIL, marks=MemberFlags.OVERLOADED)
 
@@ -66,6 +67,38 @@ def test_others_are_told_at_most_once_in_ten_minutes() -> None:
     assert list(dict.fromkeys(told)) == [(1, True), (2, False), (3, True)]
 
 
+@pytest.mark.parametrize("state", ["left", "aside"])
+def test_a_peer_outside_the_mesh_announces_no_overload(state: str) -> None:
+    peer = Detector()
+    overload = Overload(peer.context, peer.local_member)
+    setattr(peer.me, state, True)
+    overload.note(1.0, peer.now)
+    assert overload.reason is not None
+    peer.run(31)
+    assert (peer.me.incarnation, peer.broadcaster.rumors) == (0, {})
+
+
+def test_a_peer_that_has_left_does_not_announce_the_end_of_its_overload() -> None:
+    peer = Detector()
+    Overload(peer.context, peer.local_member).note(1.0, peer.now)
+    peer.me.left = True
+    peer.run(31)
+    assert peer.me.incarnation == 1
+
+
+def test_an_announcement_keeps_other_marks_and_the_next_waits_ten_minutes() -> None:
+    peer = Detector()
+    peer.me.say(marks=MemberFlags.PATH_FAULT)
+    overload = Overload(peer.context, peer.local_member)
+    for pause, is_announced in ((599, True), (31, False), (31, True)):
+        overload.note(1.0, peer.now)
+        mark = MemberFlags.OVERLOADED if is_announced else 0
+        assert read_tail(peer.me.tail).marks == MemberFlags.PATH_FAULT | mark
+        peer.run(pause)
+        assert read_tail(peer.me.tail).marks == MemberFlags.PATH_FAULT
+    assert peer.me.incarnation == 4
+
+
 def time_to_refute(bench: Bench, tail: bytes, incarnation: int) -> float:
     """Return how long `x` has to refute an accusation after it announced this tail."""
     bench.hear("x", updates=[about("x", tail=tail, incarnation=incarnation).encode()])
@@ -118,3 +151,11 @@ def test_grants_are_bounded_and_none_is_forgotten_early(patience: OverloadGrace)
     assert [patience.factor(row(name), 0.0) for name in ("x", "y", "z")] == [2, 2, 1]
     assert [patience.factor(row(name), 599.0) for name in ("x", "y", "z")] == [1, 1, 1]
     assert [patience.factor(row(name), 600.0) for name in ("z", "y", "x")] == [2, 2, 1]
+
+
+def test_each_refusal_is_counted_and_a_member_with_a_grant_needs_no_free_place() -> None:
+    peer = Detector(member_limit=2)
+    grace = OverloadGrace(peer.context)
+    requests = [("x", 1000), ("y", 1001), ("z", 1002), ("x", 1060), ("y", 1601), ("z", 1602)]
+    assert [grace.factor(row(name), now) for name, now in requests] == [2, 2, 1, 1, 2, 2]
+    assert peer.counts("patience_") == {"granted": 4, "refused": 2}

@@ -61,6 +61,20 @@ def test_half_of_the_way_is_gone_at_the_first_of_three() -> None:
     assert suspicion.ends_at == pytest.approx(17.5)
 
 
+def test_a_single_expected_confirmation_removes_the_whole_difference() -> None:
+    """The profile `local` expects one."""
+    suspicion = start_suspicion("a", 0.0, members=3, multiplier=3, longest=6, interval=1.0)
+
+    assert suspicion.ends_at == pytest.approx(18.0)
+    assert confirmed(suspicion, 1).ends_at == pytest.approx(3.0)
+
+
+def test_a_fixed_timeout_needs_no_confirmations() -> None:
+    suspicion = start_suspicion("a", 0.0, members=10, multiplier=4, longest=1, interval=1.0)
+
+    assert not suspicion.needs("b")
+
+
 def test_only_distinct_accusers_count() -> None:
     """A repeated accuser does not shorten the suspicion again, nor does the first one."""
     suspicion = Suspicion("a", 0.0, shortest=5.0, longest=30.0, k=3)

@@ -10,8 +10,8 @@ from gossamer.gossip.membership._round_trips import RoundTrips
 class Measured:
     """The round trips of one peer; a member's zone is its name without the last letter."""
 
-    def __init__(self) -> None:
-        self.context = context()
+    def __init__(self, **config: float) -> None:
+        self.context = context(**config)
         self.trips = RoundTrips(self.context)
         self.now = NOW
 
@@ -37,6 +37,9 @@ class Measured:
         ((0.001, 0.9), 0),
         ((0.9, 0.9, 0.001), 0),
         ((0.6, 0.8), 0.75),
+        ((0.8, 0.6), 0.75),
+        ((0.21, 0.21), 0.2625),
+        ((3, 3), 3.75),
         ((60, 60), 0),
     ],
 )
@@ -72,3 +75,19 @@ def test_members_without_a_zone_are_far_if_several_are() -> None:
         assert peer.patience("z") == 0
         peer.answers(name, 0.6)
     assert peer.patience("z") == pytest.approx(0.75)
+
+
+@pytest.mark.parametrize(("timeout", "longest_near"), [(0.2, 0.16), (0.8, 0.08)])
+def test_a_member_is_near_while_a_ping_and_a_stream_fit_their_times(timeout, longest_near) -> None:
+    """A ping has the timeout for one round trip, and a stream the rest of the period for two."""
+    peer = Measured(probe_timeout=timeout)
+    peer.answers("near1", longest_near - 0.01)
+    peer.answers("far1", longest_near + 0.01)
+    assert peer.patience("near1") == 0 < peer.patience("far1")
+
+
+def test_a_slow_answer_of_a_near_member_in_a_far_zone_counts_only_if_it_repeats() -> None:
+    peer = Measured()
+    peer.answers("far1", 0.6, 0.6)
+    peer.answers("far2", 0.01, 0.6)
+    assert peer.patience("far2") == 0

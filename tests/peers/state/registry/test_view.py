@@ -1,0 +1,300 @@
+"""The questions that the other packages ask of `RegistryView`, and the limits of its tables."""
+
+from dataclasses import replace
+from math import inf
+from random import Random
+
+import pytest
+from virtual.planted import collecting
+from virtual.scripted_core import (
+    ONE,
+    START,
+    ScriptedCore,
+    encoded,
+    ms,
+    record,
+    remote_op,
+    stamp,
+)
+
+from gossamer.gossip import STRICT, PartChanged, PartDropped
+from gossamer.peers.model import Override, RegistryConfig
+from gossamer.peers.state.records import NO_PEER
+from gossamer.peers.state.registry.entries import (
+    NO_DECISION,
+    Decision,
+    InstanceTombstones,
+    Maintenances,
+    Manner,
+    report_tail,
+)
+from gossamer.peers.state.registry.view import RegistryView
+from gossamer.peers.state.registry.view._record_reader import SLICE
+
+DOWN = Override("DOWN", None, "ann", None)
+LIMIT = 2
+LARGE = {"tags": tuple(f"tag{number}" for number in range(60)), "port": 0}
+
+
+class ViewedCore(ScriptedCore):
+    """A core with a view alone, so that nothing reacts to the records."""
+
+    def __init__(self, quarantine=STRICT):
+        super().__init__()
+        self.preserved, self.observed, self.arrived = set(), [], []
+        self.view = RegistryView(
+            self,
+            wall=lambda: 1.0,
+            observe=lambda stamp, _: self.observed.append(stamp),
+            arrived=lambda owner, stamp, _: self.arrived.append((owner.name, stamp)),
+            is_preserved=lambda _, service: service in self.preserved,
+            may_be_ready=lambda: True,
+            followed=(),
+            tombstones=InstanceTombstones(self, RegistryConfig()),
+            maintenances=Maintenances(self),
+            owners_limit=LIMIT,
+            writers_limit=LIMIT,
+            quarantine=quarantine,
+        )
+        self.follower = self._handle
+        self.join(*"abcd")
+
+    def _handle(self, events, now):
+        for event in events:
+            if isinstance(event, PartChanged | PartDropped):
+                self.view.reader.apply(event.owner, dict(getattr(event, "changes", ())), now)
+            else:
+                self.view.reader.member_changed(event.member.name, now)
+        self.view.reader.end_turn()
+
+    def read_backlog(self):
+        for _ in range(20):
+            self.view.reader.read_on(self.now)
+        assert not self.view.backlog
+
+
+@pytest.fixture
+def core():
+    return ViewedCore()
+
+
+def many(service, count, item):
+    subjects = [(service, f"i{number}") for number in range(count)]
+    return dict(pair for subject in subjects for pair in encoded(item, subject).items())
+
+
+@pytest.mark.parametrize("carrier", ["record", "remote op"])
+@pytest.mark.parametrize("copy", ["current", "changed", "gone"])
+@pytest.mark.parametrize("is_permanent", [False, True])
+@pytest.mark.parametrize("registered_at", [START - 1, START, START + 1])
+def test_an_override_from_before_a_registration_needs_the_confirmation_of_the_mesh(
+    core, carrier, copy, is_permanent, registered_at
+):
+    core.put("a", record(50, held_since=int(is_permanent)))
+    carrying = record(40, override=DOWN, override_stamp=stamp(START))
+    core.put("b", carrying if carrier == "record" else remote_op("status", START, override=DOWN))
+    if copy == "changed":
+        core.parts["b"].records = {}
+    elif copy == "gone":
+        del core.parts["b"]
+    counts = copy == "current" or is_permanent or registered_at <= START
+    decision = core.view.decision_for(ONE, core.view.entry(ONE), ms(registered_at))
+    assert decision == (Decision(stamp(START), DOWN) if counts else NO_DECISION)
+
+
+def test_a_cleared_override_needs_no_confirmation(core):
+    core.put("a", record(50, override_stamp=stamp(60)))
+    del core.parts["a"]
+    assert core.view.decision_for(ONE, core.view.entry(ONE), inf) == Decision(stamp(60), None)
+
+
+@pytest.mark.parametrize(
+    ("override", "is_over_at"),
+    [(None, START), (DOWN, inf), (replace(DOWN, expires_at=ms(START + 5) / 1000), START + 5)],
+)
+def test_an_override_is_over_when_it_expires_or_an_owner_says_so(core, override, is_over_at):
+    assert not core.view.is_over(ONE, 7, START)
+    core.put("me", record(override=override, override_stamp=7))
+    for now in (START, START + 4, START + 6):
+        assert core.view.is_over(ONE, 7, now) == (now >= is_over_at)
+        assert not core.view.is_over(ONE, 6, now)
+
+
+@pytest.mark.parametrize(
+    ("end", "preserved", "staying"),
+    [
+        ("fail", (), 3),
+        ("fail", ("orders",), SLICE + 4),
+        ("drop_part", (), 2),
+        (None, (), SLICE + 4),
+    ],
+)
+def test_instances_that_only_wait_for_their_slice_do_not_stay(core, end, preserved, staying):
+    """Those of other owners stay, and so does a lease while its part exists."""
+    core.preserved = preserved
+    core.write("a", many("orders", SLICE + 2, record()) | encoded(record(ttl_ms=30_000)))
+    core.read_backlog()
+    core.put("b", record(START + 1), ("orders", "i0"))
+    core.put("b", record(), ("payments", "one"))
+    if end is None:
+        core.write("a", many("orders", SLICE + 2, record(weight=2)))
+    else:
+        getattr(core, end)("a")
+    assert (core.view.services.instances, "a" in core.view.backlog) == (SLICE + 4, True)
+    assert core.view.staying(core.now) == staying
+    core.read_backlog()
+    assert core.view.services.instances == staying
+
+
+def test_a_failed_slice_without_keys_is_reported_for_its_owner():
+    quarantine, reported = collecting()
+    view = ViewedCore(quarantine).view
+    view.quarantined.skip(ValueError(), "a", [])
+    view.quarantined.skip(ValueError(), "b", ["x", "y"])
+    assert [(item.owner, item.key) for item in reported] == [("a", ""), ("b", "x"), ("b", "y")]
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_dead", "may_return"),
+    [
+        ({}, True, True),
+        ({"ttl_ms": 1000}, True, False),
+        ({"ttl_ms": 1000}, False, False),
+        ({"ttl_ms": 1000, "outdated_by": "a", "is_standby": True}, False, True),
+        ({"ttl_ms": 1000, "outdated_by": "a", "is_standby": True}, True, False),
+    ],
+)
+def test_which_hidden_instances_may_return(core, fields, is_dead, may_return):
+    assert core.view.absent(ONE) is None
+    core.put("a", record(**fields))
+    if is_dead:
+        core.fail("a")
+    absent = core.view.absent(ONE)
+    assert (absent and (absent.owner, absent.verified)) == (
+        ("a", not is_dead) if may_return else None
+    )
+
+
+def test_each_owner_has_its_instance_until_that_is_removed(core):
+    def statuses():
+        instances = [core.view.find_at(ONE, name) for name in "abc"]
+        return [instance and instance.status for instance in instances]
+
+    core.put("a", record(90, port=1, status="DOWN"))
+    core.put("b", record(91, port=2))
+    assert (statuses(), core.view.absent(ONE).owner) == (["DOWN", "UP", None], "b")
+    core.put("c", remote_op("remove", START, tail=Manner(drain_ms=5000).tail(None)))
+    assert statuses() == [None, "OUT_OF_SERVICE", None]
+    core.view.tick(START + 6)
+    assert statuses() == [None, None, None]
+
+
+def test_the_spelling_of_an_owner_comes_before_the_one_that_is_shown(core):
+    composed, decomposed = ("orders", "caf\u00e9"), ("orders", "cafe\u0301")
+    core.put("a", record(90), composed)
+    core.put("b", record(91), decomposed)
+    spelled = [core.view.spelled(composed, owner) for owner in ("a", "b", "c", None)]
+    assert spelled == [composed, decomposed, decomposed, decomposed]
+    assert [core.view.find(subject).owner for subject in (composed, decomposed)] == ["a", "b"]
+    assert core.view.services.find(composed).owner == "b"
+    core.take_back("b", record(), decomposed)
+    assert core.view.services.find(composed).owner == "a"
+    assert core.view.variants.spellings(decomposed) == [composed]
+
+
+def test_a_permanent_instance_outlives_the_life_of_its_owner_as_an_orphan(core):
+    view = core.view
+    core.put("a", record(held_since=1, weight=2))
+    core.restart("a")
+    assert (view.find(ONE).owner, view.permanent()) == (NO_PEER, [ONE])
+    for at, weight, shown in ((START - 1, 3, 2), (START, 4, 2), (START + 1, 5, 5)):
+        view.keep_orphan(ONE, record(at, held_since=1, weight=weight), core.now)
+        assert view.find(ONE).weight == shown
+    for _ in range(2):
+        view.drop_orphan(ONE, core.now)
+        assert (view.find(ONE), view.owner(NO_PEER), view.entry(ONE)) == (None, None, None)
+
+
+def test_stamps_are_observed_and_each_registration_of_another_peer_arrives_once(core):
+    core.put("a", record(90))
+    core.put("a", record(90, report_stamp=stamp(91)))
+    core.put("a", record(90, override_stamp=stamp(92)))
+    core.put("b", remote_op("clear", 93))
+    core.put("me", record(94))
+    core.put("a", record(95))
+    assert core.observed == [stamp(at) for at in range(90, 96)]
+    assert core.arrived == [("a", stamp(90)), ("a", stamp(95))]
+
+
+def test_only_decisions_on_the_instances_of_absent_owners_raise_the_hidden_index(core):
+    services = core.view.services
+    core.put("a", record())
+    core.put("b", remote_op("remove", START + 1))
+    core.take_back("b", remote_op("remove", START + 1))
+    core.fail("a")
+    assert services.hidden_index == 0
+    core.put("b", remote_op("clear", START + 2))
+    assert services.hidden_index == 1
+
+
+def test_a_record_in_the_wrong_family_is_refused(core):
+    report = remote_op("report", START, tail=report_tail("DOWN", ""))
+    items = report, remote_op("remove", START + 1), record(**LARGE), record()
+    keys, values = zip(*(encoded(item).popitem() for item in items), strict=True)
+    core.put("a", record())
+    core.write("b", {keys[0]: values[1], keys[1]: values[0], keys[3]: values[2]})
+    assert (core.view.counts()["refused_records"], core.view.find(ONE).status) == (3, "UP")
+    core.write("b", dict.fromkeys(keys))
+    assert core.view.counts()["refused_records"] == 3
+
+
+def _random_item(rng, at):
+    return rng.choice(
+        [
+            record(at),
+            record(at, **LARGE),
+            remote_op("clear", at, owner="gone"),
+            remote_op("status", at, owner="gone", override=DOWN),
+            remote_op("remove", at - 1000, owner="gone"),
+            remote_op("report", at, owner="gone", tail=report_tail("DOWN", "")),
+        ]
+    )
+
+
+def _competing(items):
+    """Return this peer's item, and the latest ones of the others."""
+    latest = sorted(items.keys() - {"me"}, key=lambda name: items[name].stamp)[-LIMIT:]
+    return {name: item for name, item in items.items() if name in (*latest, "me")}
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_an_entry_has_the_latest_records_of_the_parts_within_its_limits(core, seed):
+    """Removals have a limit of their own. A damaged record counts as none."""
+    rng, view, published = Random(seed), core.view, {}
+    for at in rng.sample(range(1, 900), 120):
+        name, item = rng.choice(["me", *"abcd"]), _random_item(rng, at / 10)
+        ((key, value),) = encoded(item).items()
+        published.pop((name, key), None)
+        if rng.random() < 0.7:
+            published[name, key] = item
+        else:
+            value = rng.choice([None, value[:-1]])
+        core.write(name, {key: value})
+        groups = {"record": {}, "remove": {}, "report": {}, "override": {}}
+        for (writer, _), item in sorted(published.items(), key=lambda pair: pair[1].stamp):
+            groups.get(getattr(item, "kind", "record"), groups["override"])[writer] = item
+        records, removals, reports, overrides = map(_competing, groups.values())
+        entry = view.entry(ONE)
+        actual = (entry.records, entry.remote_ops, entry.reports) if entry else ({}, {}, {})
+        assert actual == (records, removals | overrides, reports)
+        assert view.kept()["waiting"] == sum(map(len, groups.values())) - sum(map(len, actual))
+        latest = max(records, key=lambda owner: records[owner].stamp, default=None)
+        assert getattr(view.find(ONE), "owner", None) == latest
+        assert {owner for owner in "abcd" if view.is_registered(ONE, owner)} == {
+            *groups["record"]
+        } - {"me"}
+    for name in ["me", *"abcd"]:
+        core.drop_part(name)
+    view.services.commit()
+    assert {table for table, size in view.kept().items() if size} <= {"emptied", "standbys"}
+    assert not view.has_others

@@ -5,7 +5,7 @@ import pytest
 
 from gossamer.gossip import Member, Status
 from gossamer.peers.model import Override
-from gossamer.peers.state.records._record_format import Record
+from gossamer.peers.state.records import MemberFromDisk, Record
 from gossamer.peers.state.registry.entries._conflict_resolution import shown_until
 from gossamer.peers.state.registry.entries._entry import (
     NO_DECISION,
@@ -13,7 +13,9 @@ from gossamer.peers.state.registry.entries._entry import (
     Entry,
     Owner,
     OwnerStatus,
+    Variants,
 )
+from gossamer.peers.state.registry.entries._overrides import show
 from gossamer.peers.state.registry.entries._remote_op_format import RemoteOp, RemoteOpKind
 
 DOWN = Override("DOWN", None, "x", None)
@@ -161,3 +163,68 @@ def test_grace_is_counted_from_the_verdict() -> None:
     assert owner.update_status(member(Status.ALIVE), inf, 116.0)
     assert owner.update_status(None, inf, 130.0)
     assert shown_until(owner, RECORD) == 160.0
+
+
+@pytest.mark.parametrize(
+    ("state", "departed_at", "gone_at"),
+    [
+        (member(Status.DEAD), 70.0, 70.0),
+        (member(Status.DEAD), inf, 90.0),
+        (member(Status.DEAD, since=110.0), inf, 100.0),
+        # Only the end of the life that wrote the part dates its departure.
+        (member(Status.DEAD, epoch=6), inf, 100.0),
+        (member(Status.ALIVE, epoch=6), inf, 100.0),
+        (None, inf, 100.0),
+        (member(Status.ALIVE), 70.0, inf),
+    ],
+)
+def test_since_when_an_owner_is_gone(state, departed_at, gone_at):
+    owner = Owner("a", 5)
+    owner.update_status(state, departed_at, 100.0)
+    assert owner.gone_at == gone_at
+
+
+@pytest.mark.parametrize(("departed_at", "is_here"), [(inf, True), (90.0, True), (80.0, False)])
+def test_a_member_from_the_disk_verifies_nothing_and_yields_to_the_mesh(departed_at, is_here):
+    owner = Owner("a", 5)
+    from_disk = MemberFromDisk("a", 5, 0, Status.ALIVE, ("10.0.0.1", 7940), "", 1, 90.0)
+    assert owner.update_status(from_disk, departed_at, 100.0)
+    assert (owner.status is OwnerStatus.HERE, owner.is_verified) == (is_here, False)
+    assert owner.update_status(member(Status.ALIVE), departed_at, 100.0)
+    assert owner.is_verified
+
+
+def test_a_restart_grace_does_not_cover_the_sources_that_have_ended():
+    owner = Owner("a", 5, grace=20.0, ended_sources=frozenset({"kubernetes"}))
+    assert (owner.grace_for("http"), owner.grace_for("kubernetes")) == (20.0, 0.0)
+
+
+def test_records_beyond_the_limit_wait_in_their_own_entry():
+    entry = Entry()
+    arrivals = [("a", 3), ("b", 2), ("me", 0), ("c", 1), ("d", 4)]
+    fits = [entry.admit(name, replace(RECORD, stamp=stamp), "me", 2) for name, stamp in arrivals]
+    assert (fits, Entry().waiting) == ([True, True, True, False, False], [])
+    assert [name for name in "abcde" if entry.has_owner(name)] == [*"abcd"]
+    assert [entry.discard(name, 0, "me") for name in ("me", "a", "d")] == [None, "b", "c"]
+
+
+@pytest.mark.parametrize("position", [0, 1], ids=["service", "id"])
+def test_of_several_spellings_the_latest_verified_one_is_shown(position):
+    composed, decomposed = (
+        ("orders", name) if position else (name, "one") for name in ("caf\u00e9", "cafe\u0301")
+    )
+    variants = Variants()
+
+    def shown(subject, stamp, *, verified=True, exists=True):
+        instance = show(subject, "a", replace(RECORD, stamp=stamp), None, NO_DECISION, verified)
+        name, winner = variants.show(subject, instance if stamp else None, exists=exists)
+        assert name == composed
+        return winner and int(winner.stamp)
+
+    assert [shown(composed, 2), shown(decomposed, 1), shown(decomposed, 3)] == [2, 2, 3]
+    assert {*variants.services(composed[0])} == {composed[0], decomposed[0]}
+    assert variants.services("payments") == ["payments"]
+    assert variants.spellings(("payments", "one")) == (("payments", "one"),)
+    assert [shown(decomposed, 3, verified=False), shown(composed, 0)] == [2, 3]
+    assert [shown(decomposed, 0, exists=False), shown(composed, 0, exists=False)] == [None, None]
+    assert variants.services(decomposed[0]) == [decomposed[0]]

@@ -278,8 +278,10 @@ class LostServices:
         if time <= self._accepted_at.get(name, 0):
             return
         self._accepted_at.keep(name, time)
-        for loss, *_ in list(self._losses.values()):
-            if name in ("", accepted_name(loss.service)) and loss.since <= time + _SLACK * 1000:
+        for loss, adopted_at, _ in list(self._losses.values()):
+            # Another peer's loss may have followed this acceptance, which a joiner can read last.
+            slack = _SLACK if adopted_at == -inf else 0
+            if name in ("", accepted_name(loss.service)) and loss.since <= time + slack * 1000:
                 self._merge(KnownEnding(self._acceptance(loss)), now)
 
     def is_accepted(self, service: str, since: float) -> bool:

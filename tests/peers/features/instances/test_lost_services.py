@@ -316,3 +316,19 @@ async def test_a_lease_that_got_only_edits_logs_that_cause(autojump_clock, caplo
                 peers[editor].register_or_replace(instance.change(metadata={"load": str(second)}))
     [line] = [message for message in caplog.messages if "has expired" in message]
     assert ("an edit renews no lease" in line) == (editor is not None)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("acceptor", range(3))
+async def test_a_joiner_does_not_apply_an_acceptance_to_the_next_loss(autojump_clock, acceptor):
+    """It reads the reports and the acceptance in any order."""
+    async with open_town() as town:
+        peers = await town.start_many(3)
+        peers[acceptor].accept_loss("db")
+        await trio.sleep(1)
+        peers[0].register("db", id="1", port=80, ttl=1)
+        await until(lambda: all(lost(peer) for peer in peers), 5)
+        await trio.sleep(3)
+        peers.append(await town.start(4))
+        await trio.sleep(5)
+        assert [lost(peer) for peer in peers] == [{"db": "lease-over"}] * 4

@@ -1,9 +1,12 @@
 """Wrong clocks are reported as events, once each."""
 
+from types import SimpleNamespace
+
 import pytest
-from virtual.cores import EPOCH, NOW, Bench
+from virtual.cores import EPOCH, NOW, Bench, context
 
 from gossamer.gossip import ClockDiffers, TimeCorrected
+from gossamer.gossip.membership import ClockSkewMonitor
 from gossamer.gossip.messages import Ack, Greeting, Ping, PingFlags
 
 MINUTE = 60.0
@@ -84,3 +87,31 @@ def test_the_first_contact_tells_how_far_the_own_time_was_off() -> None:
     assert bench.events(TimeCorrected) == [TimeCorrected(-90.0)]
     gate.compare_clocks(Greeting(wall, wall + 90_000), "a", bench.now, newcomer=True)
     assert bench.events(TimeCorrected) == []
+
+
+def test_a_clock_is_reported_again_only_if_its_error_changes_by_half_or_is_nearly_gone() -> None:
+    """Nothing is reported in the first ten seconds, while the mesh's time may still shift."""
+    offsets: dict[str, float | None] = {}
+    clock = SimpleNamespace(offset=0.0, offset_of=offsets.get)
+    peer = SimpleNamespace(clock=clock, events=[], signals=context().signals)
+    ClockSkewMonitor(peer)
+    for seconds, ahead, agrees in [
+        (0, 60.0, None),
+        (9, 60.0, None),
+        (11, None, None),
+        (12, 4.0, None),
+        (13, 6.0, False),
+        (14, 10.0, None),
+        (15, 3.0, None),
+        (16, -60.0, False),
+        (17, -85.0, None),
+        (18, -95.0, False),
+        (19, 2.0, True),
+        (20, 4.0, None),
+        (21, 6.0, False),
+        (22, 2.0, True),
+    ]:
+        offsets["a"] = ahead
+        peer.signals.clock_heard("a", NOW + seconds)
+        assert peer.events == ([] if agrees is None else [ClockDiffers("a", ahead, agrees)])
+        peer.events.clear()

@@ -1,8 +1,12 @@
 """Leaving: members get a notice, until enough have acknowledged it or the time is over."""
 
-from virtual.cores import ROOT, Bench, about
+from functools import partial
+
+from virtual.cores import EPOCH, NOW, ROOT, Bench, about, address_of
+from virtual.stage import Stage
 
 from gossamer.gossip import LeaveCompleted, MemberLeft, Status
+from gossamer.gossip.membership import GracefulLeave
 from gossamer.gossip.messages import Ack, LeaveNotice, Ping
 
 NAMES = [f"m{number}" for number in range(20)]
@@ -129,3 +133,35 @@ def test_the_digest_tells_nothing_of_who_has_left() -> None:
     other = Bench("a")
     other.meet("b")
     assert bench.core.root[:8] == other.core.root[:8]
+
+
+def test_only_reachable_members_that_have_not_acknowledged_are_told_again() -> None:
+    """The leave is complete when all of them have, and then no question stays open."""
+    peer = Stage()
+    leave = GracefulLeave(peer.context, peer.broadcaster, is_meeting=lambda: False)
+    for name in "ab":
+        peer.put(name)
+    peer.put("foreign", address=("fd00::1", 7940))
+    leave.announce_leave(NOW)
+    for name, told in [("a", "ab"), ("b", "b")]:
+        notices = {address: notice.sequence for address, _, [notice], _ in peer.sent()}
+        assert notices.keys() == set(map(address_of, told))
+        assert leave.unanswered == len(peer.context.pending_acks) == 2
+        assert not leave.on_not_me(notices[address_of(name)], "x", address_of(name), EPOCH, NOW)
+        leave.on_ack(notices[address_of(name)], name, EPOCH, peer.now)
+        peer.run(0.06)
+    assert peer.events() == [LeaveCompleted(2)]
+    assert leave.unanswered == len(peer.context.pending_acks) == 0
+
+
+def test_a_lone_peer_waits_for_an_exchange_and_one_that_stands_aside_tells_nobody() -> None:
+    """The other side of an exchange may list this peer already."""
+    for is_aside, is_meeting in [(False, False), (False, True), (True, True)]:
+        peer = Stage(leave_timeout=0.12)
+        peer.me.aside = is_aside
+        leave = GracefulLeave(peer.context, peer.broadcaster, is_meeting=partial(bool, is_meeting))
+        leave.announce_leave(NOW)
+        peer.run(0.11)
+        assert leave.completed == (is_aside or not is_meeting)
+        peer.run(0.02)
+        assert peer.events() == [LeaveCompleted(0)]

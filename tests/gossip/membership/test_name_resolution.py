@@ -193,6 +193,7 @@ def test_a_loser_reports_once_and_follows_the_holders_address_until_it_comes_bac
     peer = Contest(has_joined=False)
     resolver = peer.resolver
     peer.signals.met_namesake(_rival(9), peer.now)
+    assert peer.me.aside
     resolver.stand_aside(RIVAL, peer.now)
     resolver.on_update(_rival(9, address=THIRD), peer.now)
     assert THIRD[0] in resolver.reason.text

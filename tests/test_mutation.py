@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from campaigns.mutant_runs import loaded_functions, patch_for
 from campaigns.source_mutations import mutations
 
 _SOURCE = """
@@ -37,11 +38,14 @@ def test_each_mutation_changes_one_place_in_a_function():
 
 
 @pytest.mark.long
-def test_the_mutants_of_a_real_file_compile():
-    """A mutant with a syntax error would count as caught."""
-    source = (Path(__file__).parents[1] / "peers/state/registry/ownership/_leases.py").read_bytes()
-    mutants = {mutation.apply(source) for mutation in mutations(source)}
-    assert len(mutants) > 50
-    assert source not in mutants
-    for mutant in mutants:
-        compile(mutant, "mutant", "exec")
+def test_each_mutant_of_a_real_file_is_other_code_for_its_function():
+    """A mutant that cannot be installed would count as caught, and an unchanged one as survivor."""
+    path = Path(__file__).resolve().parents[1] / "gossip/replication/_write_acks.py"
+    loaded = loaded_functions(["gossamer.gossip.replication._write_acks"])
+    changes = list(mutations(path.read_bytes()))
+    assert len(changes) > 40
+    for change in changes:
+        function, code = patch_for(path, change, loaded)
+        assert function.__qualname__ == change.function
+        assert code != function.__code__
+        assert code.co_freevars == function.__code__.co_freevars

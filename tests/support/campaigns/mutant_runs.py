@@ -40,6 +40,7 @@ class Patch(NamedTuple):
 def loaded_functions(modules: Iterable[str]) -> dict[tuple[Path, int], FunctionType]:
     """Import modules, and return their functions by file and first line, whatever wraps them."""
     files = {importlib.import_module(module).__file__ for module in modules}
+    gc.unfreeze()  # frozen objects are not listed
     functions = (item for item in gc.get_objects() if type(item) is FunctionType)
     return {
         (Path(function.__code__.co_filename).resolve(), function.__code__.co_firstlineno): function
@@ -59,11 +60,7 @@ def patch_for(path: Path, change: Mutation, loaded: dict[tuple[Path, int], Funct
         ),
         key=lambda code: code.co_firstlineno,
     )
-    function = loaded[path, code.co_firstlineno]
-    # A function keeps its closure, even if the mutation has removed its only call of `super()`.
-    if not code.co_freevars:
-        code = code.replace(co_freevars=function.__code__.co_freevars)
-    return Patch(function, code)
+    return Patch(loaded[path, code.co_firstlineno], code)
 
 
 def _nested(code: CodeType) -> Iterator[CodeType]:

@@ -76,6 +76,8 @@ def _replacements(node: ast.AST) -> Iterator[tuple[ast.AST, ast.AST]]:
             yield node, ast.Constant(not value)
         case ast.If(test) | ast.IfExp(test):
             yield test, ast.Constant(False)
+        case ast.Expr(ast.Call(ast.Attribute(ast.Call(ast.Name("super"))))):
+            pass  # without it, the code would not fit the closure of the loaded function
         case (
             ast.Expr(ast.Call())
             | ast.Assign([ast.Attribute() | ast.Subscript()])

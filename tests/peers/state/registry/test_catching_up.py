@@ -80,6 +80,15 @@ def test_keys_that_are_being_restored_delay_the_join():
     assert peer.readiness.deadline == inf
 
 
+def test_keys_of_an_earlier_life_delay_a_join_in_the_same_turn():
+    peer = LoadingPeer(joined=False)
+    peer.readiness.await_store(peer.now)
+    peer.change_core(joined=True)
+    assert peer.state == (False, ["not-joined"])
+    peer.tick()
+    assert peer.state == (True, [])
+
+
 def test_a_peer_is_ready_once_it_shows_its_disk_and_stays_so_while_it_joins():
     peer = LoadingPeer(joined=False)
     peer.write("a", instances(SLICE + 1))
@@ -110,6 +119,8 @@ def test_the_join_of_a_peer_with_a_disk_ends_in_the_next_tick():
     assert not peer.readiness.is_current(peer.now)
     peer.tick()
     assert peer.readiness.joined
+    peer.write("a", instances(SLICE + 1))
+    assert peer.state == (True, ["from-disk"]), "a burst is no longer a part of reading the disk"
 
 
 def end_isolation(peer):
@@ -155,6 +166,17 @@ def test_a_turn_reads_small_parts_until_its_allowance_is_used():
         assert peer.registry.statistics()["unread_records"] == SLICE
         peer.tick()
         assert (peer.shown, peer.registry.deadline > peer.now) == ((turn + 1) * 3 * SLICE, True)
+
+
+def test_a_tick_reads_about_as_much_as_a_turn():
+    peer, events = LoadingPeer(), []
+    peer.join("e", "f")
+    peer.follower = lambda batch, _: events.extend(batch)
+    for name in "abcdef":
+        peer.write(name, instances(SLICE, name))
+    peer.registry.handle_all(events, peer.now)
+    peer.tick()
+    assert peer.shown == 2 * TURN
 
 
 @pytest.mark.parametrize("joined", [False, True])

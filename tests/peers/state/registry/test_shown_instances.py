@@ -233,6 +233,15 @@ def test_the_latest_values_return_with_a_standby_that_was_cut_off(peer):
     assert_lasts(peer, 10, "weight", before=5, after=1)
 
 
+def test_withdrawn_values_do_not_return_with_a_standby(peer):
+    peer.put("a", record())
+    peer.put("b", record(START + 1, weight=5))
+    peer.fail("a")
+    peer.take_back("b", record())
+    peer.come_back("a")
+    assert peer.shown("weight") == 1
+
+
 @pytest.mark.parametrize("arrives", ["part", "death", "nothing"])
 def test_a_returning_owner_stays_hidden_while_a_part_is_behind(peer, arrives):
     leased = "orders", "leased"

@@ -1,5 +1,6 @@
 """The questions that the other packages ask of `RegistryView`, and the limits of its tables."""
 
+from copy import copy
 from dataclasses import replace
 from math import inf
 from random import Random
@@ -8,6 +9,7 @@ import pytest
 from virtual.planted import collecting
 from virtual.scripted_core import (
     ONE,
+    PLACE,
     START,
     ScriptedCore,
     encoded,
@@ -18,14 +20,16 @@ from virtual.scripted_core import (
 )
 
 from gossamer.gossip import STRICT, PartChanged, PartDropped
-from gossamer.peers.model import Override, RegistryConfig
-from gossamer.peers.state.records import NO_PEER
+from gossamer.peers.model import Drain, KeyValue, Override, RegistryConfig, Selector
+from gossamer.peers.state.records import NO_PEER, StateFromDisk
 from gossamer.peers.state.registry.entries import (
     NO_DECISION,
     Decision,
     InstanceTombstones,
     Maintenances,
     Manner,
+    dated_override,
+    removal_tail,
     report_tail,
 )
 from gossamer.peers.state.registry.view import RegistryView
@@ -42,6 +46,7 @@ class ViewedCore(ScriptedCore):
     def __init__(self, quarantine=STRICT):
         super().__init__()
         self.preserved, self.observed, self.arrived = set(), [], []
+        self.followed, self.tombstones = set(), InstanceTombstones(self, RegistryConfig())
         self.view = RegistryView(
             self,
             wall=lambda: 1.0,
@@ -49,8 +54,8 @@ class ViewedCore(ScriptedCore):
             arrived=lambda owner, stamp, _: self.arrived.append((owner.name, stamp)),
             is_preserved=lambda _, service: service in self.preserved,
             may_be_ready=lambda: True,
-            followed=(),
-            tombstones=InstanceTombstones(self, RegistryConfig()),
+            followed=self.followed,
+            tombstones=self.tombstones,
             maintenances=Maintenances(self),
             owners_limit=LIMIT,
             writers_limit=LIMIT,
@@ -68,9 +73,18 @@ class ViewedCore(ScriptedCore):
         self.view.reader.end_turn()
 
     def read_backlog(self):
-        for _ in range(20):
-            self.view.reader.read_on(self.now)
+        """Read all slices; return the owners that the reader has named as complete."""
+        owners = [self.view.reader.read_on(self.now) for _ in range(20)]
         assert not self.view.backlog
+        return [*filter(None, owners)]
+
+
+class PartFromDisk(StateFromDisk):
+    records = None
+
+    def __init__(self, owner, epoch, records):
+        super().__init__(owner, epoch)
+        self.records = records
 
 
 @pytest.fixture
@@ -84,20 +98,22 @@ def many(service, count, item):
 
 
 @pytest.mark.parametrize("carrier", ["record", "remote op"])
-@pytest.mark.parametrize("copy", ["current", "changed", "gone"])
+@pytest.mark.parametrize("part", ["current", "changed", "gone", "from disk"])
 @pytest.mark.parametrize("is_permanent", [False, True])
 @pytest.mark.parametrize("registered_at", [START - 1, START, START + 1])
 def test_an_override_from_before_a_registration_needs_the_confirmation_of_the_mesh(
-    core, carrier, copy, is_permanent, registered_at
+    core, carrier, part, is_permanent, registered_at
 ):
     core.put("a", record(50, held_since=int(is_permanent)))
     carrying = record(40, override=DOWN, override_stamp=stamp(START))
     core.put("b", carrying if carrier == "record" else remote_op("status", START, override=DOWN))
-    if copy == "changed":
+    if part == "changed":
         core.parts["b"].records = {}
-    elif copy == "gone":
+    elif part == "gone":
         del core.parts["b"]
-    counts = copy == "current" or is_permanent or registered_at <= START
+    elif part == "from disk":
+        core.parts["b"] = PartFromDisk("b", 1, core.parts["b"].records)
+    counts = part == "current" or is_permanent or registered_at <= START
     decision = core.view.decision_for(ONE, core.view.entry(ONE), ms(registered_at))
     assert decision == (Decision(stamp(START), DOWN) if counts else NO_DECISION)
 
@@ -246,6 +262,229 @@ def test_a_record_in_the_wrong_family_is_refused(core):
     assert (core.view.counts()["refused_records"], core.view.find(ONE).status) == (3, "UP")
     core.write("b", dict.fromkeys(keys))
     assert core.view.counts()["refused_records"] == 3
+
+
+@pytest.mark.parametrize("mine", [None, record(40, port=3), remote_op("clear", 40)])
+def test_a_peer_that_writes_an_instance_does_not_wait_for_the_end_of_its_override(core, mine):
+    """The others wait while any peer that has published the override is here."""
+    override = dated_override(replace(DOWN, expires_at=ms(START + 5) / 1000), ms(START - 15))
+    for name in "ab":
+        core.put(name, record(override=override, override_stamp=stamp(START)))
+    core.fail("b")
+    if mine is not None:
+        core.put("me", mine)
+    core.view.tick(START + 6)
+    assert core.view.find(ONE).status == ("UP" if mine else "DOWN")
+
+
+def test_the_own_record_has_no_grace_period(core):
+    core.put("me", record(ttl_ms=5000))
+    core.put("a", record(START + 1, ttl_ms=5000, weight=2))
+    core.take_back("a", record())
+    assert core.view.find(ONE).weight == 1
+    core.put("b", remote_op("remove", START + 2, tail=removal_tail(PLACE, lapsed_ms=1)))
+    assert core.view.find(ONE) is None
+
+
+@pytest.mark.parametrize("successor", [None, record(START + 1)])
+@pytest.mark.parametrize("cause", ["override", "dead owner", "expiry"])
+def test_the_deadlines_of_an_instance_end_with_their_cause(core, cause, successor):
+    override = replace(DOWN, expires_at=ms(START + 5) / 1000) if cause == "override" else None
+    core.put("a", record(override=override, ttl_ms=5000 if cause == "dead owner" else None))
+    expiry = remote_op("remove", START + 1, tail=removal_tail(PLACE, lapsed_ms=1))
+    if cause == "dead owner":
+        core.fail("a")
+    elif cause == "expiry":
+        core.put("b", expiry)
+    assert core.view.kept()["deadlines"] == (1 if cause == "dead owner" else 2)
+    core.take_back("b", expiry)
+    core.come_back("a")
+    core.write("a", encoded(successor) if successor else dict.fromkeys(encoded(record())))
+    assert core.view.kept()["deadlines"] == 0
+
+
+def test_packed_and_waiting_records_are_counted(core):
+    core.put("a", record(), ("orders", "two"))
+    for at, name in enumerate("abc"):
+        core.put(name, record(at))
+    for at, name in enumerate("abcd"):
+        core.put(name, remote_op("clear", at))
+    kept, counts = core.view.kept(), core.view.counts()
+    assert (kept["entries"], kept["competing"], kept["waiting"]) == (2, 3, 3)
+    assert (counts["refused_owners"], counts["refused_writers"]) == (1, 2)
+    registered = [core.view.is_registered(("orders", "two"), name) for name in ("a", "b", "none")]
+    assert registered == [True, False, False]
+    assert (core.view.instances_of("none"), core.view.is_here("none")) == ((), False)
+    assert core.view.find_at(("orders", "none"), "a") is None
+
+
+@pytest.mark.parametrize("owner", ["a", "me"])
+@pytest.mark.parametrize("is_followed", [False, True])
+def test_each_change_of_an_own_or_followed_instance_is_passed_on(core, owner, is_followed):
+    if is_followed:
+        core.followed.add(ONE)
+    steps = (lambda: core.put(owner, record()), lambda: core.view.update(ONE, core.now))
+    for step in (*steps, lambda: core.take_back(owner, record())):
+        step()
+        assert (ONE in core.view.touched) == (is_followed or owner == "me")
+        core.view.touched.clear()
+
+
+@pytest.mark.parametrize("is_drained_first", [False, True])
+def test_a_drain_covers_packed_instances_until_it_ends(core, is_drained_first):
+    view, key = core.view, Selector("host", PLACE[0]).key
+
+    def set_drain(value):
+        view.drains.update(KeyValue(key, value, "", "ann", 1.0, None, "1"))
+        for name in view.outdated_owners():
+            view.reader.refresh(name, core.now)
+
+    steps = [lambda: core.put("a", record()), lambda: set_drain(Drain.encode(None).encode())]
+    for step in reversed(steps) if is_drained_first else steps:
+        step()
+    core.put("b", record(address="10.9.0.2"), ("orders", "two"))
+    core.put("c", remote_op("clear", 1), ("orders", "none"))
+    assert view.find(ONE).status == "OUT_OF_SERVICE"
+    assert [drain.instances for drain in view.drains.current()] == [1]
+    set_drain(b"")
+    assert view.find(ONE).status == "UP"
+
+
+@pytest.mark.parametrize(("end", "is_kept"), [("fail", True), ("leave", False)])
+@pytest.mark.parametrize("is_edited", [False, True])
+def test_only_the_instances_of_a_lost_process_are_preserved(core, end, is_kept, is_edited):
+    core.preserved = {"orders"}
+    core.put("a", record())
+    if is_edited:
+        core.put("b", record(START + 1, lives_with="a"))
+    getattr(core, end)("a")
+    shown = core.view.find(ONE)
+    assert (shown and shown.owner) == (("b" if is_edited else "a") if is_kept else None)
+
+
+@pytest.mark.parametrize("is_withdrawn", [False, True])
+def test_only_what_ends_with_a_life_is_kept_for_a_handover(core, is_withdrawn):
+    items = [remote_op("clear", 1), remote_op("report", 2, tail=report_tail("UP", ""))]
+    records = encoded(record(override=DOWN, override_stamp=7))
+    for item in items:
+        records |= encoded(item)
+    core.write("a", records)
+    if is_withdrawn:
+        core.write("a", dict.fromkeys(records))
+    core.restart("a")
+    dropped = [*(core.view.owner("a").dropped_ops or {}).values()]
+    assert dropped == ([] if is_withdrawn else [(ONE, item) for item in items])
+    assert (core.tombstones.decided(ONE) is None) == is_withdrawn
+
+
+def test_a_dropped_part_withdraws_nothing(core):
+    core.put("a", record(ttl_ms=5000))
+    core.drop_part("a")
+    assert (core.view.find(ONE), core.view.owner("a")) == (None, None)
+    assert not core.tombstones.has(ONE)
+    core.emit(PartDropped("a"))
+
+
+def test_a_new_record_ends_a_tombstone_from_the_future(core):
+    core.tombstones.note_removal(ONE, stamp(START + 500), None, START - 1)
+    core.put("a", record())
+    assert core.view.find(ONE) is not None
+
+
+@pytest.mark.parametrize("item", [record(status="DOWN"), remote_op("status", START, override=DOWN)])
+def test_a_damaged_record_ends_the_effect_of_the_one_before(core, item):
+    core.put("a", record(50, port=1))
+    core.put("b", item)
+    assert core.view.find(ONE).status == "DOWN"
+    core.write("b", dict.fromkeys(encoded(item), b"\xff"))
+    assert core.view.find(ONE).status == "UP"
+
+
+@pytest.mark.parametrize("is_dead", [False, True])
+def test_a_large_part_of_a_new_life_is_complete_with_its_last_instance(core, is_dead):
+    reader = core.view.reader
+    core.put("a", record(), ("payments", "old"))
+    core.fail("a")
+    reader.new_lives.clear()
+    core.follower, handle = lambda *_: None, core.follower
+    others = {f"future\n{number}": b"x" for number in range(3 * SLICE)}
+    core.restart("a", many("orders", SLICE + 1, record()) | others)
+    if is_dead:
+        core.fail("a")
+    handle([PartChanged("a", ())], core.now)
+    assert (reader.read_on(core.now), [*reader.new_lives]) == (None, [])
+    assert core.view.services.instances == 0, "not even the instance of the earlier life"
+    assert (reader.read_on(core.now), [*reader.new_lives]) == ("a", ["a"])
+    assert core.view.services.instances == (0 if is_dead else SLICE + 1)
+    assert (core.read_backlog(), reader.lost_parts) == (["a"], is_dead)
+
+
+def test_a_slice_has_a_fixed_size_whatever_its_work_is(core):
+    core.write("a", many("orders", SLICE + 1, record(ttl_ms=5000)))
+    core.read_backlog()
+    core.fail("a")
+    assert core.view.counts()["unread_records"] > 0
+    core.write("a", {f"future\n{number}": b"x" for number in range(SLICE)} | encoded(record()))
+    unread = []
+    while core.view.backlog:
+        core.view.reader.end_turn()
+        core.view.reader.read_on(core.now)
+        unread.append(len(core.view.backlog))
+    assert unread == [SLICE + 2, 2, 0]
+    assert core.view.services.unverified == SLICE + 1
+
+
+def test_the_own_part_is_shown_at_once_at_any_size(core):
+    core.write("a", many("payments", SLICE + 1, record()))
+    core.view.reader.read_on(core.now)
+    core.write("me", many("orders", SLICE + 1, record()))
+    assert (core.view.services.instances, [*core.view.backlog]) == (SLICE + 1, ["a"])
+
+
+def test_an_instance_that_changes_during_a_backlog_shows_its_latest_state(core):
+    first = "orders", "i0"
+    core.write("a", many("orders", SLICE + 1, record()))
+    core.view.reader.read_on(core.now)
+    core.put("b", record(START + 1), first)
+    core.read_backlog()
+    assert core.view.find(first).owner == "b"
+
+
+def test_the_departure_of_a_part_dates_the_end_of_its_leases(core):
+    core.put("a", record(ttl_ms=30_000))
+    core.fail("a")
+    core.parts["a"].departed_at -= 10
+    core.write("a", {})
+    assert core.view.deadline == START + 20
+
+
+@pytest.mark.parametrize(
+    ("written", "part", "is_awaited"),
+    [(0, "missing", False), (1, "missing", True), (1, "read", False), (1, "unread", True)],
+)
+def test_returning_owners_wait_for_a_part_that_is_missing_or_unread(
+    core, written, part, is_awaited
+):
+    returns, member = core.view.returns, core.members["b"]
+    member.about = copy(member.about)
+    member.about.written = written
+    core.write("b", many("orders", SLICE + 1 if part == "unread" else 1, record()))
+    if part == "missing":
+        core.drop_part("b")
+    for name in ("b", "unknown"):
+        returns.note(name, START)
+    returns.hide("a", {ONE}, START + 5)
+    assert returns.release(START + 9) == ([] if is_awaited else ["a"])
+    assert returns.release(START + 11) == (["a"] if is_awaited else [])
+
+
+def test_members_that_keep_falling_behind_do_not_hide_an_owner_for_ever(core):
+    returns, member = core.view.returns, core.members["b"]
+    member.about = copy(member.about)
+    member.about.written = 5
+    returns.hide("a", {ONE}, START)
+    returns.note("b", START + 5)
+    assert (returns.release(START + 9), returns.release(START + 11)) == ([], ["a"])
 
 
 def _random_item(rng, at):

@@ -3,13 +3,20 @@
 import pytest
 from virtual.instant_mesh import InstantMesh
 
-from gossamer.gossip import encode
-from gossamer.peers.state.kv._chunks import split_into_chunks
+from gossamer.gossip import STAMP_LIMIT, encode
+from gossamer.peers.model import KV_KEY_BYTES, KV_VALUE_BYTES, MOMENT_MOST, TAIL_BYTES
+from gossamer.peers.state.kv._chunks import CHUNK_BYTES, check_chunk, chunk_key, split_into_chunks
+from gossamer.peers.state.kv._packed_tombstones import _digest, read_packed
 from gossamer.peers.state.kv._record_format import (
+    INLINE_BYTES,
     _id_of,
+    has_seen,
+    make_context,
     make_write,
+    read_deletion,
     read_write,
     record_key,
+    records_tied_to_namespace,
     split_record_key,
     with_content,
 )
@@ -88,6 +95,21 @@ def test_a_write_of_a_later_version_keeps_its_further_items() -> None:
         [1, b"", "a", "text/plain", b"", None, None, None, None, "no slash"],
         [2, b"", "a", "text/plain", [5000, b"d" * 17], None],
         [2, b"", "a", "text/plain", [512 * 1024 + 1, b"d" * 16], None],
+        [1, b"", "a", "text/plain", b"", None, None, b"p" * 9],
+        [1, b"", "a", "text/plain", b"", None, None, b"p" * (8 + 17 * 16)],
+        [1, b"", "a", "text/plain", b"", None, None, "8 chars."],
+        [1, b"", "a", "text/plain", b"", None, "text of 16 chars"],
+        [1, b"", "a", "text/plain", b"", None, None, None, "text of 16 chars"],
+        [1, b"", "a", "text/plain", b"", None, None, None, None, b"a/b"],
+        [1, b"", "a", "text/plain", b"", None, *[None] * 7, b"t" * (TAIL_BYTES + 1)],
+        [1, "", "a", "text/plain", b"", None],
+        [1, b"", "a", "text/plain", b"", True],
+        [1, b"", "a", "text/plain", b"", MOMENT_MOST + 1],
+        [0, b"", "a", "text/plain", b"", None],
+        [2, b"", "a", "text/plain", [0, b"d" * 16], None],
+        [2, b"", "a", "text/plain", [5000, b""], None],
+        [2, b"", "a", "text/plain", [5000, b"d" * 16 * 17], None],
+        [],
         [True, b"", "a", "text/plain", b"", None],
         7,
     ],
@@ -101,3 +123,124 @@ def test_damage_is_refused(items: object) -> None:
         read_write(_id_of(STAMP + 1, data), data)
     with pytest.raises(RecordUnknown):
         read_write(_id_of(STAMP, encode([3])), encode([3]))
+
+
+def written(value=b"1", stamp=STAMP, **fields):
+    fields = {"base": "", "by": "a", "content_type": "text/plain", **fields}
+    return make_write(stamp, value=value, **fields)
+
+
+@pytest.mark.parametrize("size", [0, INLINE_BYTES, INLINE_BYTES + 1, KV_VALUE_BYTES])
+def test_a_write_with_each_field_at_its_limit_is_read_as_it_was_made(size: int) -> None:
+    value, commit = b"v" * size, "c" * 32
+    fields = {
+        "base": "b" * 32,
+        "context": make_context("a", [(make_context(f"p{n}", ()), n) for n in range(20)]),
+        "kept_conflicts": tuple(f"{number:032x}" for number in range(10)),
+        "instance": "team/orders/one",
+        "request": b"r" * 12,
+        "writer_ms": MOMENT_MOST,
+    }
+    write = written(value, STAMP_LIMIT, ttl_ms=MOMENT_MOST, commit=commit, **fields)
+    assert {name: getattr(write, name) for name in fields} == fields
+    assert (write.stamp, write.ends_ms) == (STAMP_LIMIT, write.written_ms + MOMENT_MOST)
+    assert (bool(write.chunks), write.needs) == (size > INLINE_BYTES, (*write.chunks, commit))
+    chunks = split_into_chunks(value)
+    shown = with_content(write, map(chunks.get, write.chunks)).show("key")
+    assert (shown.value, shown.instance) == (value, "team/orders/one")
+    record = record_key("k" * KV_KEY_BYTES, write.id)
+    assert records_tied_to_namespace(record, write.data) == [record, *map(chunk_key, write.needs)]
+
+
+@pytest.mark.parametrize("ttl_ms", [-5000, 0, 1, 2])
+def test_a_write_can_end_before_its_stamp(ttl_ms: int) -> None:
+    value, deletion = written(ttl_ms=ttl_ms), written(None, ttl_ms=ttl_ms)
+    end_ms = (STAMP >> 16) + ttl_ms
+    assert (value.over_since(end_ms - 1), value.over_since(end_ms)) == (None, end_ms)
+    assert (value.expires, deletion.expires, deletion.over_since(0)) == (True, False, end_ms)
+    assert read_deletion(STAMP, deletion.data).ends_ms == end_ms
+    assert value.show("k").instance is None
+    assert (deletion.show("k").written_at, deletion.show("k").expires_at) == (end_ms / 1000, None)
+
+
+@pytest.mark.parametrize("item", ["twelve chars", b"short", -1, MOMENT_MOST + 1])
+def test_items_that_earlier_versions_do_not_check_are_ignored_if_invalid(item: object) -> None:
+    """All versions must keep the same writes."""
+    data = encode([1, b"", "a", "text/plain", b"", 1, None, None, None, None, item, item, item])
+    write = read_write(_id_of(STAMP, data), data)
+    assert (write.request, write.made_ms, write.ends_ms) == (b"", STAMP >> 16, (STAMP >> 16) + 1)
+
+
+@pytest.mark.parametrize("peers", [3, 16, 17])
+def test_a_context_has_the_latest_16_writers_and_counts_earlier_ones_as_seen(peers: int) -> None:
+    known = [(make_context(f"p{number}", ()), 100 + number) for number in range(peers)]
+    first = make_context("me", known)
+    context = make_context("me", [(first, 500), (known[-1][0], 1), (b"", 600)])
+    assert context == first
+    for other, stamp in known[-16:]:
+        assert has_seen(context, other, stamp)
+        assert not has_seen(context, other, stamp + 1)
+    stranger, lowest = make_context("stranger", ()), known[-16:][0][1]
+    assert has_seen(context, stranger, lowest) == (peers >= 16)
+    assert not has_seen(context, stranger, lowest + 1)
+    assert not has_seen(context, b"", 0)
+
+
+@pytest.mark.parametrize(
+    ("value", "later", "is_kept", "withholds"),
+    [
+        (None, 1, True, True),
+        (b"1", 1, True, False),
+        (None, 1 << 16, True, False),
+        (None, 1, False, False),
+    ],
+)
+def test_only_a_deletion_just_above_a_write_that_keeps_it_as_a_conflict_withholds_it(
+    value: bytes | None, later: int, is_kept: bool, withholds: bool
+) -> None:
+    write = written()
+    above = written(value, STAMP + later, kept_conflicts=[write.id] * is_kept)
+    assert above.withholds(write) == withholds
+
+
+@pytest.mark.parametrize(
+    "record",
+    ["v\nno id\nkey", record_key("", "0" * 32), record_key("k" * (KV_KEY_BYTES + 1), "0" * 32)],
+)
+def test_a_damaged_record_key_is_refused(record: str) -> None:
+    with pytest.raises(RecordRefused):
+        split_record_key(record)
+
+
+def test_a_record_must_match_its_digest_and_its_limits() -> None:
+    data, large = written().data, bytes(CHUNK_BYTES + 1)
+    packed = encode([1, [written(None).data, [STAMP_LIMIT, "k" * KV_KEY_BYTES]]])
+    assert len(list(read_packed(f"d\n{_digest(packed)}", packed))) == 1
+    for read in (
+        lambda: read_write("0" * 32, data),
+        lambda: read_write(_id_of(STAMP_LIMIT + 1, data), data),
+        lambda: check_chunk(chunk_key("0" * 32), b"chunk"),
+        lambda: check_chunk(chunk_key(_digest(large)), large),
+        lambda: list(read_packed(f"d\n{'0' * 32}", packed)),
+    ):
+        with pytest.raises(RecordRefused):
+            read()
+
+
+@pytest.mark.parametrize(
+    ("value", "pairs"),
+    [
+        (b"no deletion", [STAMP, "key"]),
+        (None, [STAMP]),
+        (None, [0, "key"]),
+        (None, ["1", "key"]),
+        (None, [STAMP, b"key"]),
+        (None, [STAMP, ""]),
+        (None, [STAMP, "k" * (KV_KEY_BYTES + 1)]),
+    ],
+)
+def test_damaged_packed_deletions_are_refused(value: bytes | None, pairs: list[object]) -> None:
+    for form, error in ((1, RecordRefused), (2, RecordUnknown)):
+        data = encode([form, [written(value).data, pairs]])
+        with pytest.raises(error):
+            list(read_packed(f"d\n{_digest(data)}", data))

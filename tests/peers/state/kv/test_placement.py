@@ -1,0 +1,349 @@
+"""When one peer takes over the records of others, gives up its own, and makes room."""
+
+import pytest
+from virtual.stub_store import START, StubStore, records_of, write_at
+
+from gossamer.gossip import Capability, MemberForgotten, MeshChanged, Status
+from gossamer.peers.model import RegistryConfig, TooLarge, Unavailable
+from gossamer.peers.state.kv import record_key
+from gossamer.peers.state.kv._chunks import CHUNK_BYTES
+from gossamer.peers.state.kv._packed_tombstones import pack, read_packed
+from gossamer.peers.state.records import rendezvous_weight, used_quota
+
+LARGE = b"a" * CHUNK_BYTES + b"b"
+HOUR = 3600
+VALUE = records_of("key", START)
+
+
+def metric(store, name):
+    [value] = [value for value in store.kv.metrics() if value.statistic.key == name]
+    return value.value
+
+
+def fill(store, room=0):
+    """Fill the part with records of another family, which the store cannot evict."""
+    count = store.part.limit.records - len(store.part.records) - room
+    store.core.publish_all({f"x\n{number}": b"" for number in range(count)}, store.now)
+
+
+def packed_deletions(store):
+    packed = [item for item in store.part.records.items() if item[0].startswith("d\n")]
+    return sorted(key for item in packed for key, _ in read_packed(*item))
+
+
+def lose(store, records, how):
+    if how == "withdrawn":
+        store.receive("b", dict.fromkeys(records))
+    elif how == "forgotten":
+        del store.core.members["b"]
+        store.handle(MemberForgotten("b"))
+    else:
+        store.set_status("b", Status.DEAD if how == "dead" else Status.LEFT)
+
+
+@pytest.mark.parametrize("ahead", ["", "xy"])
+@pytest.mark.parametrize(
+    ("how", "delay"), [("dead", 60), ("left", 0.5), ("withdrawn", 5), ("forgotten", 5)]
+)
+def test_records_without_a_living_holder_are_taken_over_after_a_delay(how, delay, ahead):
+    """Each peer that is ahead gets five seconds to do it first."""
+    store = StubStore()
+    for name in ahead:
+        store.add(name, has_disk=True)
+    records = {**records_of("key", START, LARGE), **records_of("gone", START, None)}
+    records |= dict([pack({"packed": write_at(START, None)})])
+    store.receive("b", records)
+    store.run(100)
+    lose(store, records, how)
+    store.run(delay + 5 * len(ahead) - 0.1)
+    assert not store.kv.has_own
+    assert store.kv.awaits_handover("b") == (how != "withdrawn")
+    store.run(0.2)
+    assert store.kv.has_own
+    assert store.holds(records)
+    assert not store.kv.awaits_handover("b")
+    assert store.values == {"key": LARGE}
+
+
+@pytest.mark.parametrize("holder", ["b", "c"])
+def test_a_takeover_starts_anew_after_a_living_holder_was_seen(holder):
+    store = StubStore("bc")
+    store.receive("b", VALUE)
+    store.set_status("b", Status.DEAD)
+    store.run(50)
+    store.set_status(holder, Status.ALIVE)
+    store.receive(holder, VALUE)
+    store.set_status("b", store.core.members["b"].status)
+    store.set_status(holder, Status.DEAD)
+    store.run(59)
+    assert store.held == []
+    store.run(2)
+    assert (store.held, metric(store, "kv_adopted")) == (["key"], 1)
+
+
+def test_the_holder_that_may_return_last_sets_the_delay():
+    store = StubStore("bc")
+    for name, status in (("b", Status.DEAD), ("c", Status.LEFT)):
+        store.receive(name, VALUE)
+        store.set_status(name, status)
+    store.run(59)
+    assert store.held == []
+
+
+def test_after_a_merge_of_meshes_records_in_no_part_are_taken_at_once():
+    store, others = StubStore("bc"), [records_of(key, START) for key in ("soon", "late")]
+    store.receive("b", VALUE | others[0] | others[1])
+    store.receive("c", records_of("of the dead", START))
+    store.set_status("c", Status.DEAD)
+    lose(store, VALUE, "withdrawn")
+    store.handle(MeshChanged())
+    assert store.held == ["key"]
+    for records in others:
+        store.run(4)
+        lose(store, records, "withdrawn")
+    assert store.held == ["key", "soon"]
+
+
+def test_of_two_living_holders_the_lower_one_withdraws_a_write_and_its_chunks_after_15_seconds():
+    outcomes = set()
+    for number in range(5):
+        store = StubStore()
+        stamp = store.put("key", LARGE + bytes([number])).stamp
+        records = dict(store.part.records)
+        store.receive("b", records)
+        store.run(14)
+        store.set_status("b", Status.ALIVE)
+        assert store.holds(records)
+        store.run(2)
+        # Peers of all versions must agree on this order.
+        is_first = rendezvous_weight(stamp[-2:], "m") > rendezvous_weight(stamp[-2:], "b")
+        assert dict(store.part.records) == (records if is_first else {})
+        outcomes.add(is_first)
+    assert outcomes == {False, True}
+
+
+def test_a_held_write_stays_for_five_minutes_beside_its_holder():
+    store = StubStore()
+    writes = {f"k{number}": write_at(START, bytes([number])) for number in range(8)}
+    for key, write in writes.items():
+        store.receive("b", {record_key(key, write.id): write.data})
+        assert store.kv.hold(key, write.id, store.now)
+    assert store.kv.hold("k0", "0" * 32, store.now), "a replaced write needs no holder"
+    store.run(299)
+    assert store.held == list(writes)
+    store.run(2)
+    assert 0 < len(store.held) < len(writes)
+
+
+@pytest.mark.parametrize("remedy", ["room", "another holder", "deletion"])
+def test_a_peer_without_room_for_a_takeover_says_so_until_the_value_is_safe(remedy):
+    store = StubStore("bc", part_records=100)
+    store.receive("b", VALUE)
+    store.put("own")
+    fill(store)
+    assert not store.kv.hold("key", store.kv.stamp("key"), store.now)
+    store.set_status("b", Status.LEFT)
+    store.run(301)
+    assert store.reason == "keys-without-room"
+    assert "capacity for 1 records of keys of b:" in store.core.doubt.text
+    assert store.held == ["own"]
+    if remedy == "room":
+        store.core.withdraw("x\n0", store.now)
+        store.run(58)
+        assert store.reason == "keys-without-room"
+        store.run(2)
+        assert store.held == ["key", "own"]
+    elif remedy == "another holder":
+        store.receive("c", VALUE)
+    else:
+        store.receive("c", dict([pack({"key": write_at(START + 1, None)})]))
+    assert store.reason is None
+
+
+@pytest.mark.parametrize(("room", "is_taken"), [(6, True), (5, False)])
+def test_an_earlier_value_is_taken_only_if_a_twentieth_of_the_part_stays_free(room, is_taken):
+    store = StubStore("bc", part_records=100)
+    store.receive("b", VALUE)
+    store.receive("c", records_of("key", START + 1, b"2"))
+    fill(store, room)
+    store.set_status("b", Status.LEFT)
+    assert not store.kv.awaits_handover("b")
+    store.run(10)
+    assert (store.holds(VALUE), len(store.kv.history("key")), store.reason) == (is_taken, 2, None)
+    lose(store, VALUE, "withdrawn")
+    store.run(10)
+    assert len(store.kv.history("key")) == 1 + is_taken
+
+
+@pytest.mark.parametrize("is_packed", [False, True])
+@pytest.mark.parametrize("keeper", [None, "its part", "a part that departed earlier"])
+def test_a_deletion_without_room_is_forgotten_when_no_part_can_have_an_older_value(
+    is_packed, keeper
+):
+    store, deletion = StubStore("bc", part_records=100), write_at(START, None)
+    records = dict([pack({"key": deletion})]) if is_packed else records_of("key", START, None)
+    store.receive("b", records)
+    fill(store)
+    lose(store, records, "left" if keeper == "its part" else "withdrawn")
+    if keeper == "a part that departed earlier":
+        store.core.parts["c"].departed_at = START - 1
+    store.run(HOUR)
+    assert (len(store.kv.history("key")), store.reason) == (1, None)
+    store.run(180)
+    assert bool(store.kv.history("key")) == bool(keeper)
+
+
+@pytest.mark.parametrize(("born", "written", "is_conflict"), [(9, 0, 1), (-9, 0, 0), (9, 1, 0)])
+def test_a_value_from_a_disk_is_a_conflict_if_its_deletion_may_have_been_forgotten(
+    born, written, is_conflict
+):
+    store, deletion = StubStore(part_records=100), records_of("other", START - 2 * HOUR, None)
+    store.receive("b", deletion)
+    fill(store)
+    lose(store, deletion, "withdrawn")
+    store.run(10)
+    store.core.publish_all({f"x\n{number}": None for number in range(9)}, store.now)
+    store.add("c", born=START - 2 * HOUR + born, has_disk=True)
+    at = START - 2 * HOUR + written
+    store.receive("b", records_of("known", at - 1))
+    store.receive("c", records_of("known", at) | records_of("key", at))
+    store.receive("c", records_of("deleted", at, None) | records_of("rewritten", at))
+    store.receive("b", records_of("rewritten", START))
+    store.run(1.9)
+    assert "key" in store.values
+    store.run(2)
+    assert store.held == [item.key for item in store.kv.conflicts("", store.now)]
+    assert store.held == ["key"] * is_conflict
+
+
+def test_the_oldest_earlier_values_go_when_the_store_exceeds_its_size():
+    store = StubStore(config=RegistryConfig(kv_bytes=2**20))
+    for number in range(5):
+        store.put(f"k{number % 2}", bytes([number]) * 300_000)
+    assert [[item.value[0] for item in store.kv.history(key)] for key in ("k0", "k1")] == [
+        [4, 2], [3],
+    ]  # fmt: skip
+    assert store.held == ["k0", "k0", "k1"]
+    assert len(store.part.records) == 9
+
+
+def test_earlier_values_are_evicted_before_deletions_and_deletions_before_values():
+    store = StubStore(part_records=100)
+    store.core.members["b"].capabilities = Capability(0)
+    for key in ("a", "a", "b", "c", "d"):
+        store.put(key)
+    store.kv.put_all({"b": None}, now=store.now)
+    store.run(0)
+    fill(store)
+    expected = ["abbcd", "abcd", "acd", "cd", "d"]
+    for number, keys in enumerate(expected):
+        store.core.publish(f"y\n{number}", b"", store.now)
+        store.run(0)
+        assert "".join(store.held) == keys
+    store.set_status("b", Status.DEAD)
+    with pytest.raises(ValueError, match="100"):
+        store.core.publish("y\nmore", b"", store.now)
+
+
+def test_an_evicted_value_takes_only_the_chunks_that_no_other_write_needs():
+    store = StubStore(part_records=100)
+    store.put("key", LARGE + b"old")
+    store.put("key", LARGE)
+    usage = used_quota(store.part)["earlier values"]
+    size = store.part.size
+    fill(store)
+    filler = store.part.size - size
+    store.core.publish("y\n0", b"", store.now)
+    store.core.withdraw("y\n0", store.now)
+    assert usage == (2, size + filler - store.part.size)
+    assert used_quota(store.part)["earlier values"] == (0, 0)
+    store.run(0)
+    assert store.holds(key for key in records_of("key", START, LARGE) if key.startswith("w"))
+
+
+@pytest.mark.parametrize("old_member", [None, Status.ALIVE, Status.DEAD, Status.LEFT])
+def test_deletions_are_packed_above_a_twentieth_of_the_part_if_all_members_can_read_them(
+    old_member,
+):
+    store = StubStore(part_records=100)
+    if old_member is not None:
+        store.add("c", status=old_member, capabilities=Capability(0))
+    store.put("expired", ttl=1)
+    store.put("expired", ttl=None)
+    store.put("expired", ttl=1)
+    store.run(2)
+    store.receive("b", records_of("conflict", START + 1))
+    store.receive("b", records_of("conflict", START, by="c"))
+    for key in ("conflict", "k1", "k2", "k3", "k4"):
+        assert packed_deletions(store) == []
+        store.kv.put_all({key: None}, now=store.now)
+        store.run(0)
+    if old_member in (Status.ALIVE, Status.DEAD):
+        del store.core.members["c"]
+        store.run(59)
+        assert packed_deletions(store) == []
+        store.run(2)
+        store.put("next")
+    assert packed_deletions(store) == ["k1", "k2", "k3", "k4"]
+    assert set(store.held) - {"next"} == {"conflict", "expired"}
+    assert used_quota(store.part)["deletions"].records == 3
+    assert all(store.kv.state(f"k{number}").stamp for number in range(1, 5))
+    store.run(48 * HOUR + 1)
+    assert store.held == list(store.values) == [key.split("\n")[-1] for key in store.part.records]
+
+
+def test_a_record_of_packed_deletions_has_at_most_40_kib():
+    store, keys = StubStore(part_records=2000), [f"{number:0500}" for number in range(101)]
+    for key in keys:
+        store.kv.put_all({key: None}, now=store.now)
+    store.run(0)
+    [size] = [len(data) for key, data in store.part.records.items() if key.startswith("d\n")]
+    assert 39 * 1024 < size <= 40 * 1024
+    assert packed_deletions(store) + store.held == keys
+
+
+@pytest.mark.parametrize("place", ["own part", "mesh"])
+@pytest.mark.parametrize(
+    ("values", "records"),
+    [({"new": b"1"}, 1), ({"new": LARGE + LARGE}, 4), ({"a": b"1", "b": b"1"}, 3)],
+)
+def test_a_write_needs_room_for_its_chunks_and_its_commit_marker(values, records, place):
+    """A part of 100 records has room for 86 of values; so has a mesh that may lose one of two."""
+    store = StubStore("b" if place == "mesh" else "bc", part_records=100)
+    for number in range(87 - records):
+        if place == "mesh":
+            store.receive("b", records_of(f"k{number}", START))
+        else:
+            store.put(f"k{number}")
+    with pytest.raises(Unavailable, match="capacity for 86 records") as refusal:
+        store.kv.put_all(values, now=store.now)
+    assert refusal.value.field == "records"
+    store.put("k1", "longer" * 50)
+    assert store.kv.delete("k0", now=store.now)
+    store.run(0)
+    assert len(store.kv.put_all(values, now=store.now)) == len(values)
+
+
+def test_a_store_above_its_size_takes_only_changes_that_do_not_grow_it():
+    store = StubStore(config=RegistryConfig(kv_bytes=2**20))
+    for key in "abc":
+        store.put(key, key * 300_000)
+    room = 2**20 - metric(store, "kv_bytes")
+    with pytest.raises(TooLarge, match="kv_bytes"):
+        store.put("d", "d" * (room + 1))
+    store.put("d", "d" * room)
+    store.put("a", "A" * 300_000)
+    store.kv.put_all({"b": None, "e": "1"}, now=store.now)
+
+
+def test_a_warning_comes_at_80_percent_and_again_only_after_the_use_was_below_70():
+    store = StubStore(part_records=100)
+    for count, warnings in ((68, 0), (69, 1), (61, 1), (69, 1), (60, 1), (69, 2)):
+        for number in range(69):
+            if (f"k{number}" in store.values) != (number < count):
+                value = b"1" if number < count else None
+                store.receive("b", records_of(f"k{number}", store.now, value))
+        store.run(1)
+        store.handle()
+        assert (len(store.warnings), len(store.kv.nearly_full)) == (warnings, count == 69)
+    assert store.warnings[0].startswith("values use 80% of their quota")

@@ -3,6 +3,7 @@
 It shows what a mesh seldom produces on request: any record, in any order, at an exact time.
 """
 
+from contextlib import contextmanager
 from dataclasses import replace
 from math import inf
 from random import Random
@@ -70,6 +71,13 @@ def encoded(item, subject=ONE):
     return {key_of(subject): encode_remote_op(item)}
 
 
+def many(service, count, item, prefix="i"):
+    """Return the records of so many instances, with the ids `i0`, `i1`, and so on."""
+    (value,) = encoded(item).values()
+    subjects = [(service, f"{prefix}{number}") for number in range(count)]
+    return {instance_record_key(subject, value): value for subject in subjects}
+
+
 class ScriptedMember(Member):
     """Its `born` and `about` can be set."""
 
@@ -132,6 +140,15 @@ class ScriptedCore:
 
     def emit(self, *events):
         self.follower(events, self.now)
+
+    @contextmanager
+    def one_turn(self):
+        """Deliver the events of the steps in the block together, at its end."""
+        follower, events = self.follower, []
+        self.follower = lambda batch, _: events.extend(batch)
+        yield
+        self.follower = follower
+        self.emit(*events)
 
     def join(self, *names):
         for name in names:

@@ -3,7 +3,7 @@
 from math import inf
 
 import pytest
-from virtual.scripted_core import ScriptedCore, encoded, ms, record
+from virtual.scripted_core import ScriptedCore, many, ms, record
 
 from gossamer.gossip import Reason, Refuted
 from gossamer.peers.state.registry import Registry
@@ -14,8 +14,7 @@ ISOLATED = Reason("isolated", "no peer responds")
 
 
 def instances(count, service="orders"):
-    value = encoded(record()).popitem()[1]
-    return {f"i\n{service}\ni{number}": value for number in range(count)}
+    return many(service, count, record())
 
 
 class LoadingPeer(ScriptedCore):
@@ -155,13 +154,11 @@ def test_only_a_backlog_soon_after_a_partition_has_a_reason_at_once(event, secon
 
 def test_a_turn_reads_small_parts_until_its_allowance_is_used():
     """The next tick reads the rest, and the next turn has a new allowance."""
-    peer, events = LoadingPeer(), []
-    peer.follower = lambda batch, _: events.extend(batch)
+    peer = LoadingPeer()
     for turn in range(2):
-        for name in "abc":
-            peer.write(name, instances(SLICE, f"{name}{turn}"))
-        peer.registry.handle_all(events, peer.now)
-        events.clear()
+        with peer.one_turn():
+            for name in "abc":
+                peer.write(name, instances(SLICE, f"{name}{turn}"))
         assert peer.shown == turn * 3 * SLICE + TURN
         assert peer.registry.statistics()["unread_records"] == SLICE
         peer.tick()
@@ -169,12 +166,11 @@ def test_a_turn_reads_small_parts_until_its_allowance_is_used():
 
 
 def test_a_tick_reads_about_as_much_as_a_turn():
-    peer, events = LoadingPeer(), []
+    peer = LoadingPeer()
     peer.join("e", "f")
-    peer.follower = lambda batch, _: events.extend(batch)
-    for name in "abcdef":
-        peer.write(name, instances(SLICE, name))
-    peer.registry.handle_all(events, peer.now)
+    with peer.one_turn():
+        for name in "abcdef":
+            peer.write(name, instances(SLICE, name))
     peer.tick()
     assert peer.shown == 2 * TURN
 

@@ -9,6 +9,7 @@ from virtual.scripted_core import (
     START,
     ScriptedPeer,
     encoded,
+    many,
     ms,
     record,
     remote_op,
@@ -20,6 +21,7 @@ from gossamer.peers.model import Override, Registration
 from gossamer.peers.state.records import FAILURE, FORM
 from gossamer.peers.state.registry._change_notifier import TOLD_APART
 from gossamer.peers.state.registry.entries import Manner, removal_tail
+from gossamer.peers.state.registry.ownership import Contested
 
 DOWN = Override("DOWN", None, "ann", None)
 FAILED = Manner(failed=True).tail(None)
@@ -100,6 +102,12 @@ def withdraw_after_a_failure(peer):
     peer.write("a", {FAILURE: encode([FORM])} | dict.fromkeys(encoded(record())))
 
 
+def withdraw_and_leave(peer):
+    with peer.one_turn():
+        peer.take_back("a", record())
+        peer.leave("a")
+
+
 def forget(peer):
     del peer.members["a"], peer.parts["a"]
     peer.emit(MemberForgotten("a"))
@@ -122,6 +130,7 @@ ENDS = {
     "forgotten": forget,
     "crash": crash,
     "withdrawal in a crash": withdraw_after_a_failure,
+    "withdrawal in a leave": withdraw_and_leave,
 }
 
 
@@ -166,14 +175,68 @@ def test_an_end_without_a_removal_is_explained_by_the_owner(peer, fields, end, e
 )
 def test_the_latest_removal_of_a_registration_explains_its_end(peer, removals, expected):
     peer.put("a", record())
-    events = []
-    peer.follower = lambda batch, _: events.extend(batch)
-    for writer, (later, tail) in zip("bc", removals, strict=False):
-        peer.put(writer, remote_op("remove", START + later, tail=tail))
-    peer.put("a", remote_op("clear", START + 3))
-    peer.fail("a")
-    peer.registry.handle_all(events, peer.now)
+    with peer.one_turn():
+        for writer, (later, tail) in zip("bc", removals, strict=False):
+            peer.put(writer, remote_op("remove", START + later, tail=tail))
+        peer.put("a", remote_op("clear", START + 3))
+        peer.fail("a")
     assert causes(peer)[1:] == [expected]
+
+
+@pytest.mark.parametrize(
+    ("fields", "end", "why"),
+    [
+        ({}, "withdrawal", None),
+        ({}, "leave", None),
+        ({}, "death", "peer-died"),
+        ({}, "crash", "failed"),
+        ({"source": "http"}, "leave", "peer-left"),
+        ({"source": "http"}, "withdrawal in a leave", None),
+        ({"ttl_ms": 5000}, "leave", None),
+        ({"ttl_ms": 5000}, "death", "lease-over"),
+        ({"ttl_ms": 5000}, "withdrawal", "lease-over"),
+        ({"ttl_ms": 5000, "source": "http"}, "leave", "lease-over"),
+    ],
+)
+def test_an_end_is_a_loss_unless_somebody_asked_for_it(fields, end, why):
+    """A program that leaves asks for the end of the instances that it has registered itself."""
+    peer = ScriptedPeer()
+
+    def losses():
+        lost, failed = peer.registry.lost_services, peer.registry.failed
+        return [loss.why for loss in lost.current(peer.now)], len([*failed.current(peer.now)])
+
+    peer.put("a", record(**fields))
+    ENDS[end](peer)
+    peer.run(6)
+    assert losses() == (([why], 1) if why else ([], 0))
+    peer.put("b", record(peer.now, port=81))
+    assert losses() == ([], 0)
+
+
+@pytest.mark.parametrize(("tail", "is_failed"), [(b"", False), (FAILED, True), (EXPIRED, True)])
+def test_only_a_deregistration_ends_the_failure_of_an_instance(tail, is_failed):
+    peer = ScriptedPeer()
+    peer.put("a", record(ttl_ms=5000))
+    peer.take_back("a", record())
+    peer.put("b", remote_op("remove", START + 1, tail=tail))
+    assert len([*peer.registry.failed.current(peer.now)]) == is_failed
+
+
+def test_a_conflict_of_ids_is_reported_although_lookups_do_not_change():
+    peer = ScriptedPeer()
+    peer.registry.register(Registration(service="orders", id="one", port=1), peer.now)
+    peer.changes.clear()
+    peer.put("a", record(START - 1))
+    assert [(type(change), change.by) for change in peer.changes] == [(Contested, "a")]
+
+
+def test_instances_that_come_and_go_in_one_turn_are_reported_apart(peer):
+    old, new = (many("orders", TOLD_APART + 1, record(), prefix) for prefix in ("old", "new"))
+    peer.write("a", old)
+    peer.changes.clear()
+    peer.write("a", dict.fromkeys(old) | new)
+    assert causes(peer) == [("deregistered", "a"), ("registered", None)]
 
 
 def test_an_edit_ends_with_the_peer_of_its_process(peer):
@@ -193,6 +256,26 @@ def test_a_leftover_of_a_dead_owner_does_not_explain_an_end(peer, fields):
     assert causes(peer)[-1] == ("deregistered", "b")
 
 
+def test_an_owner_deregisters_its_own_instance():
+    peer = ScriptedPeer()
+    peer.registry.register(Registration(service="orders", id="one", port=1), peer.now)
+    peer.registry.withdraw(*ONE, peer.now)
+    assert causes(peer) == [("registered", None), ("deregistered", "me")]
+
+
+def test_only_the_unverified_ones_of_the_returning_instances_are_named_so(peer):
+    two = "payments", "two"
+    peer.put("a", record())
+    peer.put("b", record(), two)
+    peer.fail("a")
+    peer.take_back("b", record(), two)
+    peer.changes.clear()
+    with peer.one_turn():
+        peer.put("a", record(ttl_ms=600_000))
+        peer.put("b", record(START + 1), two)
+    assert causes(peer) == [("unverified", None), ("registered", None)]
+
+
 def test_an_earlier_restart_does_not_explain_an_end(peer):
     peer.restart("a", encoded(record()))
     peer.take_back("a", record())
@@ -201,8 +284,7 @@ def test_an_earlier_restart_does_not_explain_an_end(peer):
 
 @pytest.mark.parametrize("count", [TOLD_APART, TOLD_APART + 1])
 def test_many_instances_of_one_owner_are_reported_together(peer, count):
-    subjects = [("orders", f"i{number}") for number in range(count)]
-    peer.write("a", dict(pair for name in subjects for pair in encoded(record(), name).items()))
+    peer.write("a", many("orders", count, record()))
     peer.fail("a")
     numbers = [1] * count if count == TOLD_APART else [count]
     expected = [(why, number) for why in ("registered", "peer-died") for number in numbers]
@@ -239,3 +321,13 @@ def test_subscribers_hear_of_their_services_and_of_new_reasons():
     peer.join("d")
     assert sorted(heard, key=str) == [("orders", "orders"), ("unknown",) * 2, (None, "orders")]
     assert peer.registry.statistics()["subscriptions"] == len(subscriptions)
+
+
+def test_a_subscription_hears_of_any_spelling_of_its_service():
+    peer, heard = ScriptedPeer(), []
+    subscription = peer.registry.subscribe("cafe\u0301", heard.append)
+    peer.put("a", record(), ("caf\u00e9", "one"))
+    assert heard == ["caf\u00e9"]
+    peer.put("a", record())
+    index_of, to_all = peer.registry.index_of, peer.registry.subscribe(None)
+    assert subscription.index == index_of("caf\u00e9") < to_all.index == index_of(None)

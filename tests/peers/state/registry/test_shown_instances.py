@@ -89,6 +89,15 @@ def test_an_edit_ends_with_its_editor_and_with_the_process_of_its_instance(peer,
     assert peer.shown("port") == (None if gone == "a" else 80)
 
 
+@pytest.mark.parametrize("field", ["held_since", "updated_ms"])
+def test_of_permanent_copies_without_a_live_owner_the_newest_wins(peer, field):
+    peer.put("a", record(**{"held_since": 1, field: ms(START + 2)}))
+    peer.put("b", record(held_since=ms(START + 1), updated_ms=ms(START + 1)))
+    for name in "ab":
+        peer.fail(name)
+    assert peer.shown("owner", "verified") == ("a", False)
+
+
 def test_an_outdated_lease_ends_with_its_owner(peer):
     peer.put("a", record(ttl_ms=30_000, outdated_by="a"))
     peer.fail("a")

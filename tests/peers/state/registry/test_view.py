@@ -6,13 +6,14 @@ from math import inf
 from random import Random
 
 import pytest
-from virtual.planted import collecting
+from virtual.planted import PlantedError, collecting
 from virtual.scripted_core import (
     ONE,
     PLACE,
     START,
     ScriptedCore,
     encoded,
+    many,
     ms,
     record,
     remote_op,
@@ -20,8 +21,16 @@ from virtual.scripted_core import (
 )
 
 from gossamer.gossip import STRICT, PartChanged, PartDropped
-from gossamer.peers.model import Drain, KeyValue, Override, RegistryConfig, Selector
-from gossamer.peers.state.records import NO_PEER, StateFromDisk
+from gossamer.peers.model import (
+    NO_HOST,
+    Drain,
+    KeyValue,
+    Override,
+    RegistryConfig,
+    Selector,
+    left_out,
+)
+from gossamer.peers.state.records import NO_PEER, MemberFromDisk, Record, StateFromDisk
 from gossamer.peers.state.registry.entries import (
     NO_DECISION,
     Decision,
@@ -37,6 +46,7 @@ from gossamer.peers.state.registry.view._record_reader import SLICE
 
 DOWN = Override("DOWN", None, "ann", None)
 LIMIT = 2
+POISONED_AT = 666
 LARGE = {"tags": tuple(f"tag{number}" for number in range(60)), "port": 0}
 
 
@@ -50,7 +60,7 @@ class ViewedCore(ScriptedCore):
         self.view = RegistryView(
             self,
             wall=lambda: 1.0,
-            observe=lambda stamp, _: self.observed.append(stamp),
+            observe=self._observe,
             arrived=lambda owner, stamp, _: self.arrived.append((owner.name, stamp)),
             is_preserved=lambda _, service: service in self.preserved,
             may_be_ready=lambda: True,
@@ -63,6 +73,11 @@ class ViewedCore(ScriptedCore):
         )
         self.follower = self._handle
         self.join(*"abcd")
+
+    def _observe(self, observed, _now):
+        if observed == stamp(POISONED_AT):
+            raise PlantedError
+        self.observed.append(observed)
 
     def _handle(self, events, now):
         for event in events:
@@ -90,11 +105,6 @@ class PartFromDisk(StateFromDisk):
 @pytest.fixture
 def core():
     return ViewedCore()
-
-
-def many(service, count, item):
-    subjects = [(service, f"i{number}") for number in range(count)]
-    return dict(pair for subject in subjects for pair in encoded(item, subject).items())
 
 
 @pytest.mark.parametrize("carrier", ["record", "remote op"])
@@ -160,6 +170,79 @@ def test_instances_that_only_wait_for_their_slice_do_not_stay(core, end, preserv
     assert core.view.staying(core.now) == staying
     core.read_backlog()
     assert core.view.services.instances == staying
+
+
+def left_out_of(view, service="orders"):
+    view.services.commit()
+    return [
+        reason
+        for reason in view.services.lookup(service, True).reasons
+        if reason.code == "set-aside"
+    ]
+
+
+@pytest.mark.parametrize("is_withdrawn", [False, True])
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda at: record(at, status="DOWN"),
+        lambda at: record(at, status="DOWN", **LARGE),
+        lambda at: remote_op("status", at, override=DOWN),
+        lambda at: remote_op("report", at, tail=report_tail("DOWN", "")),
+    ],
+    ids=["record", "large record", "override", "report"],
+)
+def test_a_record_that_fails_is_left_out_until_it_changes(make, is_withdrawn):
+    quarantine, _ = collecting()
+    core, poisoned = ViewedCore(quarantine), make(POISONED_AT)
+    view = core.view
+    core.put("a", record(50, port=poisoned.port if isinstance(poisoned, Record) else 80))
+    for name in "bcb":
+        core.put(name, poisoned)
+    view.quarantined.update()
+    assert (view.find(ONE).status, left_out_of(view)) == ("UP", [left_out(2)])
+    assert [(item.owner, item.version) for item in quarantine.listed] == [("b", 1), ("c", 1)]
+    assert left_out_of(view, "payments") == []
+    for name, remaining in (("b", [left_out(1)]), ("c", [])):
+        if is_withdrawn:
+            core.take_back(name, poisoned)
+        else:
+            core.put(name, make(60))
+        assert left_out_of(view) == remaining
+    assert (view.find(ONE).status, quarantine.listed) == ("UP" if is_withdrawn else "DOWN", ())
+
+
+def test_an_instance_that_fails_later_loses_all_its_records_until_they_change():
+    quarantine, _ = collecting()
+    core = ViewedCore(quarantine)
+    for at, name in enumerate("abc"):
+        core.put(name, record(at))
+    core.preserved = None  # so that the question raises
+    core.fail("c")
+    assert (core.view.entry(ONE), left_out_of(core.view)) == (None, [left_out(3)])
+    core.put("a", record())
+    assert (core.view.find(ONE).owner, left_out_of(core.view)) == ("a", [left_out(2)])
+
+
+def test_a_record_on_which_the_whole_registry_failed_degrades_its_service_while_it_exists():
+    quarantine, _ = collecting()
+    core, (key,) = ViewedCore(quarantine), encoded(record())
+    for name, by in (("a", "registry"), ("b", "dns")):
+        core.put(name, record())
+        quarantine.set_aside(PlantedError(), by, name, key)
+    core.view.quarantined.update()
+    assert left_out_of(core.view) == [left_out(1)]
+    core.parts["a"].records = {}
+    core.view.quarantined.update()
+    assert (left_out_of(core.view), [item.by for item in quarantine.listed]) == ([], ["dns"])
+
+
+@pytest.mark.parametrize("at", [START, POISONED_AT])
+def test_the_reader_pauses_only_after_a_slice_with_errors(at):
+    core = ViewedCore(collecting()[0])
+    core.write("a", encoded(record(at)) | many("payments", SLICE, record()))
+    core.view.reader.read_on(core.now)
+    assert (core.view.reader.deadline > core.now) == (at == POISONED_AT)
 
 
 def test_a_failed_slice_without_keys_is_reported_for_its_owner():
@@ -305,13 +388,13 @@ def test_the_deadlines_of_an_instance_end_with_their_cause(core, cause, successo
 
 def test_packed_and_waiting_records_are_counted(core):
     core.put("a", record(), ("orders", "two"))
-    for at, name in enumerate("abc"):
+    for at, name in enumerate("abcd"):
         core.put(name, record(at))
     for at, name in enumerate("abcd"):
         core.put(name, remote_op("clear", at))
     kept, counts = core.view.kept(), core.view.counts()
-    assert (kept["entries"], kept["competing"], kept["waiting"]) == (2, 3, 3)
-    assert (counts["refused_owners"], counts["refused_writers"]) == (1, 2)
+    assert (kept["entries"], kept["competing"], kept["waiting"]) == (2, 3, 4)
+    assert (counts["refused_owners"], counts["refused_writers"]) == (2, 2)
     registered = [core.view.is_registered(("orders", "two"), name) for name in ("a", "b", "none")]
     assert registered == [True, False, False]
     assert (core.view.instances_of("none"), core.view.is_here("none")) == ((), False)
@@ -330,6 +413,49 @@ def test_each_change_of_an_own_or_followed_instance_is_passed_on(core, owner, is
         core.view.touched.clear()
 
 
+@pytest.mark.parametrize(
+    ("fields", "is_packed"),
+    [
+        ({}, True),
+        ({"ttl_ms": 5000}, True),
+        ({"held_since": 1}, False),
+        ({"failing_by": "a"}, False),
+        ({"outdated_by": "a"}, False),
+        ({"override": DOWN}, False),
+        ({"lives_with": "b"}, False),
+        ({"address": NO_HOST}, False),
+        ({"source": "container", "address": "127.0.0.1"}, False),
+        ({"metadata": (("key", "x" * 5000),)}, False),
+    ],
+)
+def test_an_instance_is_packed_whenever_its_record_alone_says_what_to_show(core, fields, is_packed):
+    def state():
+        return core.view.owner("a").packed, [*core.view.instances_of("a")]
+
+    for at in (START, START + 1):
+        core.put("a", record(at, **fields))
+        assert state() == (is_packed, [ONE])
+    core.put("b", remote_op("clear", 1, owner="gone"))
+    assert state() == (False, [ONE])
+    core.take_back("b", remote_op("clear", 1))
+    core.put("a", record(START + 2, **fields))
+    assert state() == (is_packed, [ONE])
+    core.take_back("a", record(**fields))
+    assert (state(), core.view.entry(ONE)) == ((False, []), None)
+
+
+def test_the_damaged_record_of_another_owner_leaves_a_packed_instance_alone(core):
+    core.put("a", record())
+    core.put("b", record(), ("orders", "two"))
+    for value in (b"\xff", None):
+        core.write("b", dict.fromkeys(encoded(record()), value))
+        assert (core.view.find(ONE).owner, [*core.view.instances_of("b")]) == (
+            "a",
+            [("orders", "two")],
+        )
+        core.view.update(ONE, core.now)
+
+
 @pytest.mark.parametrize("is_drained_first", [False, True])
 def test_a_drain_covers_packed_instances_until_it_ends(core, is_drained_first):
     view, key = core.view, Selector("host", PLACE[0]).key
@@ -342,9 +468,9 @@ def test_a_drain_covers_packed_instances_until_it_ends(core, is_drained_first):
     steps = [lambda: core.put("a", record()), lambda: set_drain(Drain.encode(None).encode())]
     for step in reversed(steps) if is_drained_first else steps:
         step()
+    assert view.find(ONE).status == "OUT_OF_SERVICE"
     core.put("b", record(address="10.9.0.2"), ("orders", "two"))
     core.put("c", remote_op("clear", 1), ("orders", "none"))
-    assert view.find(ONE).status == "OUT_OF_SERVICE"
     assert [drain.instances for drain in view.drains.current()] == [1]
     set_drain(b"")
     assert view.find(ONE).status == "UP"
@@ -377,6 +503,50 @@ def test_only_what_ends_with_a_life_is_kept_for_a_handover(core, is_withdrawn):
     assert (core.tombstones.decided(ONE) is None) == is_withdrawn
 
 
+def test_a_waiting_override_takes_the_place_of_a_withdrawn_one(core):
+    core.put("a", record())
+    for at, name in enumerate("bcd", 101):
+        core.put(name, remote_op("status", at, override=replace(DOWN, by=name)))
+    core.take_back("d", remote_op("clear", 1))
+    assert core.view.find(ONE).override.by == "c"
+    core.take_back("c", remote_op("clear", 1))
+    assert core.view.find(ONE).override.by == "c", "none waits, so its adoption may be in flight"
+
+
+@pytest.mark.parametrize("owner", ["a", "me"])
+def test_a_permanent_record_of_this_peers_earlier_life_is_no_orphan(core, owner):
+    core.put(owner, record(held_since=1))
+    core.drop_part(owner)
+    assert (core.view.find(ONE) is None) == (owner == "me")
+
+
+def test_an_orphan_stays_when_another_is_dropped(core):
+    two = "orders", "two"
+    for subject in (ONE, two):
+        core.view.keep_orphan(subject, record(held_since=1), core.now)
+    for _ in range(2):
+        core.view.drop_orphan(two, core.now)
+        assert (core.view.find(ONE).owner, core.view.find(two)) == (NO_PEER, None)
+
+
+def test_a_packed_instance_follows_whether_its_owner_is_known_only_from_the_disk(core):
+    core.put("a", record())
+    live = core.members["a"]
+    from_disk = MemberFromDisk("a", live.epoch, 0, live.status, live.address, "", live.nonce, 0.0)
+    for member in (from_disk, live):
+        core.members["a"] = member
+        core.view.reader.member_changed("a", core.now)
+        assert core.view.find(ONE).verified == (member is live)
+
+
+def test_the_own_writes_do_not_wait_for_the_allowance_of_a_turn(core):
+    with core.one_turn():
+        for name in "abc":
+            core.write(name, many(name, SLICE, record()))
+        core.put("me", record())
+    assert ([*core.view.backlog], core.view.find(ONE).owner) == (["c"], "me")
+
+
 def test_a_dropped_part_withdraws_nothing(core):
     core.put("a", record(ttl_ms=5000))
     core.drop_part("a")
@@ -406,12 +576,11 @@ def test_a_large_part_of_a_new_life_is_complete_with_its_last_instance(core, is_
     core.put("a", record(), ("payments", "old"))
     core.fail("a")
     reader.new_lives.clear()
-    core.follower, handle = lambda *_: None, core.follower
     others = {f"future\n{number}": b"x" for number in range(3 * SLICE)}
-    core.restart("a", many("orders", SLICE + 1, record()) | others)
-    if is_dead:
-        core.fail("a")
-    handle([PartChanged("a", ())], core.now)
+    with core.one_turn():
+        core.restart("a", many("orders", SLICE + 1, record()) | others)
+        if is_dead:
+            core.fail("a")
     assert (reader.read_on(core.now), [*reader.new_lives]) == (None, [])
     assert core.view.services.instances == 0, "not even the instance of the earlier life"
     assert (reader.read_on(core.now), [*reader.new_lives]) == ("a", ["a"])

@@ -24,12 +24,9 @@ from gossamer.peers.model import Override, Registration, RegistryConfig
 from gossamer.peers.state.records import (
     Record,
     decode_record,
-    encode_instance,
     instance_key_in,
-    instance_record_key,
     remote_op_record_key,
     report_key,
-    stamp_at,
     write_tail,
 )
 from gossamer.peers.state.registry import Registry
@@ -37,26 +34,18 @@ from gossamer.peers.state.registry.entries import (
     RemoteOp,
     RemoteOpKind,
     decode_remote_op,
-    encode_remote_op,
     expiry_tail,
     removal_tail,
     report_tail,
 )
-from virtual.cores import EPOCH, OWN_TAIL, about, address_of
+from virtual import scripted_core
+from virtual.cores import OWN_TAIL, about, address_of
+from virtual.scripted_core import ONE, ms, stamp
 
 HOST = "192.0.2.1"
-ONE = "orders", "one"
 OUT = Override(status="OUT_OF_SERVICE", reason=None, by="operator", expires_at=None)
 _RECORD_FIELDS = {field.name for field in fields(Record)}
 _MAX_TICKS = 2000
-
-
-def ms(at):
-    return EPOCH + round(at * 1000)
-
-
-def stamp(at):
-    return stamp_at(ms(at))
 
 
 BORN = ms(-200)
@@ -97,15 +86,10 @@ def report(at, owner="me", status="DOWN"):
 
 def encoded(item, id="one"):
     """Return the key and the value of a record or a remote op."""
-    subject = "orders", id
-    if isinstance(item, Record):
-        value = encode_instance(subject, item)
-        return instance_record_key(subject, value), value
-    key_of = report_key if item.kind is RemoteOpKind.REPORT else remote_op_record_key
-    return key_of(subject), encode_remote_op(item)
+    return scripted_core.encoded(item, ("orders", id)).popitem()
 
 
-class ScriptedClock:
+class _Clock:
     """The mesh's time, which a test moves with `stepped`."""
 
     has_heard_uptime = is_alone = False
@@ -119,7 +103,7 @@ class ScriptedClock:
         return False
 
 
-class ScriptedCore:
+class _Core:
     """A `Replication` that only stores; it has no room for the keys that `refuses` accepts."""
 
     name = "me"
@@ -130,9 +114,9 @@ class ScriptedCore:
         # For some minutes, only this peer is old enough to be the first of each succession.
         self.own_update = about(self.name, epoch=ms(-3600)).encode()
         self.joined = joined
-        self.clock = ScriptedClock()
+        self.clock = _Clock()
         self.members = {}
-        self.part = OwnerState(self.name, EPOCH)
+        self.part = OwnerState(self.name, ms(0))
         self.parts = {self.name: self.part}
         self.refuses = lambda key: False
         self.published = []
@@ -164,7 +148,7 @@ class RegistryBench:
 
     def __init__(self, *, zone=None, joined=True, **config):
         self.now = 0.0
-        self.core = ScriptedCore(joined)
+        self.core = _Core(joined)
         self.told = []
         for name in "abc":
             self._add_member(name, BORN)

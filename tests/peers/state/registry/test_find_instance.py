@@ -134,3 +134,14 @@ def test_the_name_of_a_peer_stands_for_its_only_instance_with_a_default_id(recor
     for name, theirs in records.items():
         bench.put("a", theirs, id=name)
     assert bench.registry.current_id("orders", asked) == meant
+
+
+@pytest.mark.parametrize(
+    ("member", "is_keeper"), [("web-keeper-orders-3fa9c2", True), ("web-2", False)]
+)
+def test_the_name_of_a_server_stands_for_the_instance_at_its_keeper(member, is_keeper):
+    bench = RegistryBench()
+    bench.restart(member)
+    bench.put(member, record(), id=DEFAULT_ID)
+    meant = DEFAULT_ID if is_keeper else "orders-web"
+    assert bench.registry.current_id("orders", "orders-web") == meant

@@ -19,7 +19,7 @@ from virtual.registry_bench import (
 
 from gossamer.gossip import RenewalsHeard
 from gossamer.peers.model import RECORD_BYTES, BadInput, CheckState, TooLarge, Unavailable
-from gossamer.peers.state.records import ANY_PEER, NoopKind
+from gossamer.peers.state.records import ANY_PEER, NoopKind, decode_record
 from gossamer.peers.state.registry.ownership._leases import mark_of
 
 PERMANENT = {"held_since": ms(-100)}
@@ -105,6 +105,12 @@ def test_an_override_survives_the_removal_of_replaced_permanent_copies():
     assert bench.register().status == OUT.status
 
 
+def test_a_permanent_registration_needs_no_removal_of_earlier_copies():
+    bench = _with(a=record(**PERMANENT))
+    bench.register(permanent=True, weight=2, portable_checks="[]")
+    assert (bench.remote_op(), bench.mine().portable_checks) == (None, "[]")
+
+
 def test_a_full_peer_refuses_only_further_instances():
     bench = _with(limit=1)
     bench.register()
@@ -173,6 +179,34 @@ def test_a_registration_with_the_values_of_an_edit_does_not_end_with_that_edit(e
     assert (bench.mine().stamp, bench.mine().lives_with) == (stamp(0), "")
 
 
+def test_a_registration_with_another_status_is_no_repeat():
+    assert _with(a=record()).register(status="DOWN").status == "DOWN"
+
+
+def test_the_limit_does_not_stop_a_standby_from_repeating_or_taking_over():
+    bench = _with(limit=1, me=record(-110, ttl=60), a=record(ttl=60))
+    bench.register(ttl=60)
+    assert bench.seconds_until(lambda: bench.shown().owner == "me") < 60
+    assert bench.mine().stamp == stamp(0)
+
+
+def test_the_standby_of_a_repeat_has_a_report_that_only_this_peer_knows():
+    bench = _with(a=record())
+    bench.report("UP")
+    bench.put("b", report(-10, "a"))
+    bench.register()
+    assert {decode_record(value).status for value in bench.core.published} == {"UP"}
+
+
+def test_a_registration_replaces_the_own_edit_of_an_instance_that_was_registered_since():
+    bench = _with(a=record())
+    bench.edit(weight=2)
+    bench.put("b", record(10, weight=2))
+    bench.run(20)
+    bench.register(weight=2)
+    assert bench.mine().lives_with == ""
+
+
 def test_a_registration_with_other_checks_is_no_repeat():
     bench = _checked("UP", "passing")
     assert bench.register(checked=["tcp"]).owner == "me"
@@ -208,6 +242,25 @@ def test_the_edit_of_another_owners_lease_ends_with_it_unless_it_moves(values, r
     bench.edit(**values)
     bench.withdraw("a", record())
     assert bench.seconds_until(lambda: bench.mine() is None) == remaining
+
+
+@pytest.mark.parametrize("theirs", [record(ttl=60, outdated_by="a"), record(-50, lives_with="b")])
+def test_an_edit_without_a_change_replaces_no_outdated_lease_and_no_edit(theirs):
+    bench = _with(b=record(-110), a=theirs)
+    bench.edit()
+    assert bench.core.published == []
+
+
+def test_an_edit_does_not_use_the_lease_of_another_own_service():
+    bench = _with(me=record(-110, ttl=5, port=82), a=record(ttl=60))
+    bench.edit(port=81)
+    assert bench.seconds_until(lambda: bench.mine() is None) == 60
+
+
+def test_an_edit_of_the_address_keeps_the_age_and_the_foreign_data():
+    bench = _with(a=record(foreign="data"))
+    bench.edit(port=81)
+    assert (bench.mine().registered_ms, bench.mine().foreign) == (ms(-100), "data")
 
 
 def test_an_edit_does_not_make_an_outdated_lease_current():
@@ -366,6 +419,7 @@ def test_only_a_registration_replaces_the_checks_that_run_here(call, status):
         ("DOWN", ("warning", "critical"), {}, ("UP", "")),
         ("DOWN", ("warning", "critical"), {"checked": ["http", "new"]}, ("DOWN", "earlier")),
         ("DOWN", ("critical", "passing"), {"status": "UP"}, ("DOWN", "http is critical")),
+        ("DOWN", ("critical", "passing"), {"checked": ["http", "dropped"]}, ("DOWN", "earlier")),
         ("UP", ("passing", "passing"), {"status": "DOWN"}, ("DOWN", "")),
         ("OUT_OF_SERVICE", ("passing", "passing"), {}, ("STARTING", "")),
     ],
@@ -433,6 +487,12 @@ def test_a_standby_sends_an_override_to_the_owner():
     assert bench.remote_op().owner == "a"
 
 
+def test_an_owner_clears_an_override_in_its_record():
+    bench = _with(me=record(source="http", **overridden(-50)))
+    bench.registry.clear_status(*ONE, now=bench.now)
+    assert (bench.mine().override, bench.mine().override_stamp) == (None, stamp(0))
+
+
 def test_a_clear_without_an_override_is_published_only_when_an_earlier_override_arrives():
     bench = _with(a=record())
     bench.registry.clear_status(*ONE, now=bench.now)
@@ -466,6 +526,25 @@ def test_a_removal_waits_for_the_owner_that_may_learn_of_it_last(records, dead, 
     assert bench.remote_op() == (adopter and replace(bench.remote_op(), owner=adopter))
     assert (bench.shown(), bench.mine(), bench.told) == (None, None, [])
     assert (ONE in bench.registry.noops.known[NoopKind.REMOVE]) == (adopter is None)
+
+
+@pytest.mark.parametrize("options", [{"failed": True}, {"drain": 5}])
+def test_a_failure_or_a_drain_is_always_published(options):
+    bench = _with(me=record(source="http"))
+    bench.deregister(**options)
+    assert any(bench.remote_op().manner)
+
+
+def test_a_deregistration_with_a_stamp_is_not_remembered_for_other_peers():
+    bench = _with(me=record(source="http"))
+    bench.deregister(owner="me", stamp=bench.shown().stamp)
+    assert ONE not in bench.registry.noops.known[NoopKind.REMOVE]
+
+
+def test_a_service_drains_although_an_absent_owner_has_another_with_its_id():
+    bench = _with(me=record(source="http"), a=record(-110, port=81))
+    bench.fail("a")
+    assert bench.deregister(owner="me", drain=5).status == "OUT_OF_SERVICE"
 
 
 def test_a_local_deregistration_ends_earlier_records_that_arrive_later_and_no_others():
@@ -550,11 +629,12 @@ def test_a_takeover_counts_from_the_last_registration_here():
 
 def test_a_lease_that_is_taken_from_a_silent_owner_counts_from_its_heartbeat():
     bench = _with(a=record(ttl=60))
+    bench.run(5)
     bench.heartbeat()
     assert bench.seconds_until(bench.mine) < 60
     bench.withdraw("a", record())
     bench.seconds_until(lambda: bench.mine() is None)
-    assert bench.now == 60
+    assert bench.now == 65
 
 
 OBSTACLES = {

@@ -546,14 +546,21 @@ def test_the_small_record_of_an_absent_owner_is_ended_only_for_old_peers(old):
     assert bool(bench.remote_op()) == bool(old)
 
 
-def test_a_large_record_ends_no_later_one_and_not_the_one_that_it_edits():
+def test_a_large_edit_does_not_end_the_record_that_it_lives_with():
     bench = RegistryBench()
-    bench.make_old("b")
-    bench.put("a", record())
-    bench.edit(metadata=LARGE)
-    bench.put("c", record(10, ttl=60, metadata=(("text", "y"),)))
     bench.make_old("a")
-    bench.fail("c")
+    bench.put("a", record())
+    bench.resume(record(-50, lives_with="a", metadata=tuple(LARGE.items())))
+    assert (bench.shown().owner, bench.remote_op()) == ("me", None)
+
+
+@pytest.mark.parametrize("items", [[record(10)], [record(), removal(-50, "a")]])
+def test_a_large_record_ends_no_later_one_and_none_that_has_ended(items):
+    bench = RegistryBench()
+    bench.make_old("a")
+    bench.put("a", *items)
+    bench.fail("a")
+    bench.resume(record(0, source="file", metadata=tuple(LARGE.items())))
     assert bench.remote_op() is None
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gossamer.peers.model import RECORD_BYTES, BadInput, Registration, TooLarge
+from gossamer.peers.model import RECORD_BYTES, TAIL_BYTES, BadInput, Registration, TooLarge
 from gossamer.peers.state.records import encode_instance
 from gossamer.peers.state.registry.writes import read_override, read_registration
 
@@ -91,13 +91,23 @@ def test_one_error_names_all_wrong_fields(field):
         {"zone": INVISIBLE},
         {"service": "staging/orders"},
         {"permanent": True, "ttl": 60},
-        {"address": None, "home": None},
     ],
 )
 def test_a_refusal_names_its_field(values):
     with pytest.raises(BadInput) as refusal:
         _read(**values)
     assert refusal.value.field == next(iter(values))
+
+
+def test_a_missing_address_is_refused_with_the_remedy():
+    with pytest.raises(BadInput, match="give the address"):
+        _read(home=None)
+
+
+@pytest.mark.parametrize(("expires", "expires_at"), [(None, None), (10, 15)])
+def test_only_an_override_that_expires_is_dated(expires, expires_at):
+    override = read_override("DOWN", None, expires, "operator", 5000)
+    assert (override.expires_at, bool(override.tail)) == (expires_at, bool(expires))
 
 
 def test_the_author_of_an_override_has_no_invisible_characters():
@@ -123,6 +133,6 @@ def test_instances_share_equal_tags_unless_they_are_long():
 
 
 def test_check_results_make_a_tail_large_rather_than_being_dropped():
-    for length in range(1950, 2060, 10):
+    for length in range(TAIL_BYTES - 100, TAIL_BYTES + 20, 10):
         _, record = _read(foreign="x" * length, checked=["http"], scheme="https")
         assert (len(record.foreign), len(record.checks), record.scheme) == (length, 1, "https")

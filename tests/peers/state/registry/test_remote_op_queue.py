@@ -127,6 +127,16 @@ def test_a_removal_stays_while_its_owner_may_return_with_the_record(events, life
     assert _lifetime(bench) == lifetime
 
 
+def test_a_removal_without_a_record_ends_when_its_owner_returns():
+    bench = _bench()
+    bench.withdraw("a", record())
+    bench.fail("a")
+    bench.resume(OPS["removal"])
+    bench.run(20)
+    bench.revive("a")
+    assert _lifetime(bench) == SETTLE
+
+
 def test_a_removal_waits_for_a_life_of_its_owner_that_is_not_known_yet():
     bench = _bench()
     bench.withdraw("a", record())
@@ -277,6 +287,16 @@ _EXPIRY = expiry(record(-30, ttl=60), -20, "a")
 _LACKS, _HAS = record(-10), record(-11, **overridden(-40))
 
 
+def test_the_reminder_of_an_earlier_removal_does_not_replace_a_pending_override():
+    bench = _bench()
+    bench.put("b", removal(-50, "a"))
+    bench.put("c", _LACKS)
+    bench.resume(OPS["override"])
+    bench.withdraw("b", removal(-50))
+    bench.run(3)
+    assert bench.remote_op() == OPS["override"]
+
+
 @pytest.mark.parametrize(
     ("pending", "others", "following", "is_replaced"),
     [
@@ -388,7 +408,6 @@ def test_a_peer_that_is_not_first_in_the_succession_waits_its_turn():
     bench.fail("b")
     bench.run(6)
     assert bench.remote_op() is None
-    bench.put("b", record(), id="late")
     assert bench.seconds_until(bench.remote_op) in (1, 3)
 
 

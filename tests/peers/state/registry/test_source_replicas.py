@@ -5,8 +5,14 @@ from virtual.registry_bench import ONE, OUT, RegistryBench, record, removal, sta
 
 from gossamer.gossip import encode
 from gossamer.peers.model import SourceReplica, SourceState, Unavailable
-from gossamer.peers.state.records import FORM, RESTART_GRACE, SOURCE_STATES, encode_source_state
-from gossamer.peers.state.registry import Contested
+from gossamer.peers.state.records import (
+    FORM,
+    RESTART_GRACE,
+    SOURCE_STATES,
+    decode_source_state,
+    encode_source_state,
+)
+from gossamer.peers.state.registry import Contested, Withdrawn
 
 SOURCE = "kubernetes"
 POD = record(source=SOURCE)
@@ -66,6 +72,13 @@ def test_staleness_and_followers_follow_states_and_members():
     assert (_is_stale(bench), len(calls), bench.count("refused_records")) == (False, 2, 0)
     _publish(bench, "a", STALE, "no name")
     assert bench.count("refused_records") == 1
+
+
+def test_the_origin_of_a_published_state_defaults_to_its_group():
+    bench = _bench()
+    for state, origin in ((CURRENT, "api"), (SourceState("g"), "g")):
+        bench.registry.publish_source(SOURCE, state, bench.now)
+        assert decode_source_state(bench.core.published[-1]).origin == origin
 
 
 def test_an_unchanged_state_is_not_published_again():
@@ -217,3 +230,5 @@ def test_replicas_do_not_report_each_other_as_conflicts(group, is_reported):
     bench = _bench(me=CURRENT, a=CURRENT._replace(group=group), b=CURRENT)
     bench.register(port=81, source=SOURCE)
     assert [type(change) for change in bench.told] == [Contested] * is_reported
+    bench.put("b", removal(10))
+    assert bench.told[-1] == Withdrawn(*ONE, by="b")

@@ -173,7 +173,9 @@ class LostServices:
         is_own = shown.owner == self._mesh.name
         if not (is_stated or shown.verified) and self.is_accepted(service, time - _SLACK * 1000):
             why = "accepted"
-        if why not in _DECISIONS and (is_stated or is_own or is_current):
+        # While this peer catches up, the end of an instance that it could not verify may be old.
+        is_recent = is_own or is_current or shown.verified
+        if why not in _DECISIONS and (is_stated or is_recent):
             self._note_failure(Ending(service, time, why, shown.owner, time))
         if is_last:
             if service in self._losses:

@@ -4,7 +4,7 @@ import pytest
 import trio
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 from virtual.http_wire import serve_lab
-from virtual.whole_peers import all_see, open_town, until, vanish
+from virtual.whole_peers import alive, all_see, open_town, until, vanish
 
 from gossamer.peers import Registration
 from gossamer.peers.fronts.prometheus import _services
@@ -281,6 +281,28 @@ async def test_the_order_of_two_ends_does_not_decide(autojump_clock, end, fields
             peers[0].deregister("db", "good")
         await trio.sleep(3)
         assert [lost(peer) for peer in peers] == [{"db": why}] * 3
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("pause", [0, 2])
+async def test_a_failure_just_after_a_heal_counts_at_the_peer_that_deregisters(
+    autojump_clock, pause
+):
+    async with open_town() as town:
+        peers = await town.start_many(3)
+        town._mesh.cut([2])
+        await until(lambda: alive(peers[0]) == 2, 60)
+        await trio.sleep(15)
+        town._mesh.heal()
+        await until(lambda: all(alive(peer) == 3 for peer in peers), 60)
+        peers[0].register("db", id="good", port=80)
+        peers[2].register("db", id="bad", port=81, ttl=1)
+        await until(lambda: all_see(peers, "db", "bad", "good"), 1)
+        await until(lambda: all_see(peers, "db", "good"), 2)
+        await trio.sleep(pause)
+        peers[0].deregister("db", "good")
+        await trio.sleep(5)
+        assert [lost(peer) for peer in peers] == [{"db": "lease-over"}] * 3
 
 
 @pytest.mark.long

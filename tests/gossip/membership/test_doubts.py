@@ -32,7 +32,7 @@ class Doubting(Detector):
 
     def until(self, seconds, *, answering=False):
         """Advance the clock to this time, and perhaps answer each recheck at once."""
-        while True:
+        for _ in range(1000):
             at = round(self.now - NOW, 3)
             for ping in (datagram.message for datagram in self.sent(Ping)):
                 assert ping.flags == PingFlags.ALONE
@@ -43,6 +43,7 @@ class Doubting(Detector):
             if self.now >= NOW + seconds:
                 return
             self.run(min(self.context.timers.deadline, NOW + seconds) - self.now)
+        raise AssertionError("the clock does not advance")
 
     def answer(self, ping):
         handler = self.context.pending_acks.handler(ping.sequence)
@@ -145,6 +146,15 @@ def test_a_recheck_that_a_regular_probe_has_overtaken_is_no_miss():
     peer.probed(False, True)
     peer.until(10)
     assert (peer.changes, peer.recheck_times) == ([], [0])
+
+
+def test_a_member_may_be_forgotten_during_its_recheck():
+    peer = Doubting()
+    peer.probed(False)
+    peer.forget("t")
+    peer.until(1.5)
+    assert peer.changes == []
+    assert peer.is_idle
 
 
 def test_a_peer_that_has_left_rechecks_nothing():
@@ -277,7 +287,7 @@ def test_a_doubt_about_a_path_ends_with_the_process(end, at):
             peer.forget("t")
         case _:
             peer.tell("t", Status[end.upper()])
-    peer.until(2.5)
+    peer.until(at + 0.25)
     assert peer.changes == [(1, UNREACHABLE), (at, NONE)]
     assert peer.is_idle
 

@@ -234,6 +234,8 @@ def test_a_forgotten_member_has_no_neighbours():
 
 def test_without_witnesses_nobody_is_probed_out_of_turn():
     peer = Extra(*members_of(far=6), witnesses=False)
+    peer.urgent.draw()
+    peer.urgent.start(peer.now)
     for name in ("far-0", "far-1"):
         peer.tell(name, Status.SUSPECT, "me")
     for name in ("far-0", "far-1"):

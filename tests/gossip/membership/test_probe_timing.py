@@ -237,6 +237,13 @@ def test_members_of_another_ip_version_are_never_pinged_and_cost_no_period():
     assert probes[1].began_at - probes[0].began_at == pytest.approx(1)
 
 
+def test_a_member_of_another_ip_version_takes_no_turn_from_the_others():
+    peer = Probing()
+    peer.add("foreign", address=IPV6_ADDRESS)
+    assert peer.probe("t").target == "t"
+    assert peer.order.left_in_round == len(peer.rows)
+
+
 @pytest.mark.parametrize("fate", ["dead", "forgotten"])
 def test_a_member_that_is_gone_before_its_extra_probe_is_not_pinged(fate):
     peer = Probing("t")
@@ -297,7 +304,8 @@ def test_a_suspended_prober_forgets_all_that_it_had_asked():
     assert not peer.context.isolation.isolated
     peer.sent()
     peer.ack(peer.probe())
-    peer.run(0.4)
+    peer.prober.stop()
+    peer.run(1.1)
     assert len(peer.sent()) == 1
     assert peer.context.calls == []
 
@@ -310,7 +318,7 @@ def test_only_the_first_ack_of_the_target_is_measured_and_counted():
     peer.context.health.note(3)
     answered = peer.heard("answered")
     probe = peer.probe("t")
-    for source in "atta":
+    for source in "attta":
         peer.run(0.05)
         peer.ack(probe, source)
     peer.probe()
@@ -494,9 +502,9 @@ def test_a_refusal_leads_to_probes_of_other_members():
 
 def test_a_member_whose_port_is_closed_is_no_relay_for_others():
     peer = Probing("t", "a", "b")
+    probe = peer.probe("t")
     peer.extra_probe("a")
     peer.unreachable("a")
-    probe = peer.probe("t")
     peer.run(0.6)
     assert list(peer.requests(probe)) == ["b"]
 
@@ -577,6 +585,14 @@ def test_a_refused_stream_that_cannot_count_changes_nothing(reason):
     peer.sent()
     peer.streams(probe)[0].fail(REFUSAL, peer.now)
     assert (peer.sent(), peer.context.answers.share) == ([], 1)
+
+
+def test_a_stream_that_times_out_is_no_refusal():
+    peer = Probing("t")
+    probe = peer.probe("t")
+    peer.unreachable("t")
+    peer.streams(probe)[0].fail("timeout", peer.now)
+    assert peer.rows["t"].status is Status.ALIVE
 
 
 def test_without_the_setting_no_stream_is_tried():

@@ -222,6 +222,47 @@ def test_a_peer_that_has_gone_no_longer_keeps_its_zone_alive(end):
     assert preservation.evaluate_losses() == ["b", "c"]
 
 
+def test_a_peer_from_before_the_window_is_not_preserved_by_a_later_doubt():
+    config = RegistryConfig(preserve_window=WINDOW, preserve_settle=0, preserve_share=1)
+    preservation = SelfPreservation(config)
+    for name in "ab":
+        preservation.lived(name, 0, "x")
+    for name in "ab":
+        preservation.failed(name, False, 1)
+    preservation.set_mesh_doubt(True, 10)
+    assert preservation.evaluate_losses() == ["a", "b"]
+    preservation.lived("c", 11, "x")
+    assert (preservation.evaluate_losses(), preservation.kept) == (["a", "b"], [])
+
+
+def test_suspects_do_not_prolong_a_preservation_that_is_shorter_than_the_window():
+    preservation = SelfPreservation(RegistryConfig(preserve_window=60, preserve_for=20), "abc")
+    preservation.suspected("b", 1)
+    preservation.failed("a", False, 1)
+    assert preservation.evaluate_losses() == preservation.kept == ["a"]
+    preservation.suspected("c", preservation.ends_at("a") + 1)
+    assert (preservation.evaluate_losses(), preservation.kept) == (["a"], [])
+
+
+def test_the_events_of_one_moment_are_judged_together():
+    preservation = SelfPreservation(settings(), "abc")
+    preservation.failed("a", False, 1)
+    preservation.failed("b", False, 1)
+    preservation.lived("b", 1)
+    assert preservation.evaluate_losses() == []
+
+
+def test_this_peer_ends_the_loss_of_a_zone_by_being_in_it():
+    preservation = SelfPreservation(settings(share=1))
+    for name in "ab":
+        preservation.lived(name, 0, "x")
+    for name in "ab":
+        preservation.failed(name, False, 1)
+    preservation.place_self("x", None, 2)
+    preservation.evaluate_losses()
+    assert (preservation.kept, preservation.deadline) == (["a", "b"], 2 + SETTLE)
+
+
 def dead(name, since, **fields):
     return StubMember(name, Status.DEAD, since, address=(name, 1), **fields)
 

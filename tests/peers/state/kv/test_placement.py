@@ -193,7 +193,7 @@ def test_a_deletion_without_room_is_forgotten_when_no_part_can_have_an_older_val
     assert bool(store.kv.history("key")) == bool(keeper)
 
 
-@pytest.mark.parametrize(("born", "written", "is_conflict"), [(9, 0, 1), (-9, 0, 0), (9, 1, 0)])
+@pytest.mark.parametrize(("born", "written", "is_conflict"), [(9, 0, 1), (0, 0, 0), (9, 1, 0)])
 def test_a_value_from_a_disk_is_a_conflict_if_its_deletion_may_have_been_forgotten(
     born, written, is_conflict
 ):
@@ -214,6 +214,112 @@ def test_a_value_from_a_disk_is_a_conflict_if_its_deletion_may_have_been_forgott
     store.run(2)
     assert store.held == [item.key for item in store.kv.conflicts("", store.now)]
     assert store.held == ["key"] * is_conflict
+
+
+def test_a_deletion_without_room_is_kept_as_long_as_an_earlier_value_of_its_key():
+    store, deletion = StubStore("bc", part_records=100), records_of("key", START + 1, None)
+    store.receive("c", VALUE)
+    store.receive("b", deletion)
+    fill(store)
+    lose(store, deletion, "withdrawn")
+    store.run(HOUR + 180)
+    assert (store.values, len(store.kv.history("key"))) == ({}, 2)
+
+
+def test_a_large_takeover_pauses_after_each_slice_so_that_others_can_follow():
+    store = StubStore()
+    for number in range(210):
+        store.receive("b", records_of(f"k{number}", START))
+    lose(store, list(store.core.parts["b"].records), "withdrawn")
+    for seconds, count in ((5.02, 100), (0.05, 200), (0.05, 210)):
+        store.run(seconds)
+        assert len(store.held) == count
+
+
+def test_records_that_were_taken_over_count_as_what_they_are_now():
+    store, large = StubStore(), records_of("key", START + 1, LARGE)
+    packed = dict([pack({"packed": write_at(START, None)})])
+    store.receive("b", VALUE | large | records_of("gone", START, None) | packed)
+    assert store.kv.hold("key", store.kv.stamp("key"), store.now)
+    assert store.holds(large), "a write comes with its chunks"
+
+    def usage():
+        used = used_quota(store.part)
+        assert sum(kind.size for kind in used.values()) == store.part.size
+        return [used[kind].records for kind in ("values", "earlier values", "deletions")]
+
+    store.set_status("b", Status.LEFT)
+    store.run(1)
+    assert usage() == [3, 1, 2]
+    store.put("gone")
+    store.put("key")
+    store.put("key")
+    assert usage() == [2, 6, 1]
+
+
+def test_in_a_full_part_a_write_takes_the_room_of_the_value_that_it_replaces():
+    store = StubStore(part_records=100)
+    store.put("key")
+    store.put("other")
+    store.receive("b", records_of("theirs", START))
+    fill(store)
+    store.put("key", "2")
+    assert (store.held, store.values["key"]) == (["key", "other"], b"2")
+    with pytest.raises(Unavailable):
+        store.put("new")
+    assert store.held == ["key", "other"]
+    assert store.kv.delete("theirs", now=store.now), "a value moves to make room for a deletion"
+    assert store.held == ["key", "theirs"]
+
+
+def test_a_full_part_packs_its_deletions_before_it_evicts_them():
+    store = StubStore(part_records=100)
+    for key in "abc":
+        store.kv.put_all({key: None}, now=store.now)
+    fill(store)
+    for number, packed in enumerate(("abc", "abc", "")):
+        store.core.publish(f"y\n{number}", b"", store.now)
+        store.run(0)
+        assert (store.held, packed_deletions(store)) == ([], [*packed])
+
+
+@pytest.mark.parametrize("needed_by", ["a value", "another record"])
+@pytest.mark.parametrize("limit", [{"part_bytes": 21_000}, {"part_records": 100}])
+def test_only_as_many_earlier_values_are_evicted_as_a_new_record_needs(limit, needed_by):
+    store = StubStore(**limit)
+    for number in range(5):
+        store.put("key", bytes([number]) * 3500)
+    if "part_records" in limit:
+        fill(store)
+    if needed_by == "a value":
+        store.put("key", bytes([5]) * 3500)
+    else:
+        store.core.publish("y\n0", bytes(3500), store.now)
+    store.run(10)
+    expected = [5] * (needed_by == "a value") + [4, 3, 2, 1]
+    assert [item.value[0] for item in store.kv.history("key")] == expected
+
+
+@pytest.mark.parametrize(
+    ("settings", "owner", "count", "size"),
+    [
+        ({"part_bytes": 100_000}, "m", 17, 3800),
+        ({"part_bytes": 100_000}, "b", 34, 3800),
+        ({"config": RegistryConfig(kv_bytes=2**20)}, "b", 2, 450_000),
+    ],
+)
+def test_the_warning_also_comes_for_bytes_of_the_part_the_mesh_and_the_store(
+    settings, owner, count, size
+):
+    store = StubStore("bc", **settings)
+    for number in range(count):
+        if number == count // 2:
+            assert store.kv.nearly_full == ()
+        if owner == "m":
+            store.put(f"k{number}", bytes(size))
+        else:
+            store.receive(owner, records_of(f"k{number}", START, bytes(size)))
+    assert [text.partition(" use ")[0] for text in store.kv.nearly_full] == ["values"]
 
 
 def test_the_oldest_earlier_values_go_when_the_store_exceeds_its_size():
@@ -333,7 +439,8 @@ def test_a_store_above_its_size_takes_only_changes_that_do_not_grow_it():
         store.put("d", "d" * (room + 1))
     store.put("d", "d" * room)
     store.put("a", "A" * 300_000)
-    store.kv.put_all({"b": None, "e": "1"}, now=store.now)
+    store.kv.put_all({"a": "A" * 300_000, "e": ""}, now=store.now)
+    store.kv.put_all({"b": None, "f": "1"}, now=store.now)
 
 
 def test_a_warning_comes_at_80_percent_and_again_only_after_the_use_was_below_70():

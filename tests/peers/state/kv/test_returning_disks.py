@@ -116,6 +116,7 @@ def test_values_return_unless_the_mesh_ran_on_long_enough_to_forget_their_deleti
 ):
     store = StubStore("")
     store.add("b", **member)
+    store.add("current")
     store.add("gone", status=Status.DEAD, version="0.1.0")
     store.receive("b", records)
     restore(store, age).run(59)
@@ -250,3 +251,28 @@ def test_a_peer_that_leaves_its_mesh_keeps_only_what_it_wrote_in_this_life(age):
     assert (store.held, store.reason) == (["first", "second"], None)
     store.run(100)
     assert store.held == list(store.values) == ["first", "second"]
+
+
+@pytest.mark.parametrize("age", [60, 2 * HOUR])
+def test_the_chunks_on_a_disk_are_offered_for_five_minutes_to_a_write_on_another(age):
+    *chunks, write = records_of("key", LONG_AGO, LARGE).items()
+    incomplete = records_of("incomplete", LONG_AGO, LARGE[:-1] + b"c").popitem()
+    needed, unneeded = (restore(StubStore(), age, dict(chunks), None) for _ in range(2))
+    for store in (needed, unneeded):
+        store.run(299)
+        assert dict(store.part.records) == dict(chunks)
+    needed.receive("b", dict([write]))
+    assert needed.values == {"key": LARGE}
+    unneeded.run(2)
+    assert not unneeded.part.records
+    assert restore(StubStore(), age, dict([incomplete]), None).held == ["incomplete"]
+
+
+def test_a_peer_that_leaves_its_mesh_restores_no_further_records():
+    store, own = StubStore(), {}
+    for number in range(210):
+        own |= records_of(f"k{number}", LONG_AGO)
+    assert len(restore(StubStore(), 60, own).held) == 210
+    store.kv.handle_all([PreviousLife(own, 60), MeshLeft(("10.0.0.9", 7940))], store.now)
+    store.kv.restore_from_disk(store.now)
+    assert store.values == {}

@@ -42,12 +42,20 @@ def test_a_write_replaces_the_latest_one_and_keeps_the_conflicts(value, has_cont
     assert [item.value for item in store.kv.conflicts("", store.now)] == [b"lost"]
 
 
-@pytest.mark.parametrize("order", [1, -1])
-def test_keys_that_were_written_together_show_with_their_last_record(order):
+def test_the_deletions_of_one_peer_have_equal_bytes_so_that_they_pack_well():
+    store = StubStore()
+    for key in "ab":
+        store.put(key)
+        store.kv.delete(key, now=store.now)
+    stamps = [store.kv.state(key).stamp for key in "ab"]
+    assert len({store.part.records[record] for record in map(record_key, "ab", stamps)}) == 1
+
+
+def test_keys_that_were_written_together_show_with_their_last_record():
     writer, reader = StubStore(), StubStore()
     writer.kv.put_all({"a": LARGE, "b": b"1"}, now=writer.now)
-    for key, data in list(writer.part.records.items())[::order]:
-        assert len(reader.values) < 2
+    for key, data in writer.part.records.items():
+        assert reader.values == {}
         reader.receive("b", {key: data})
     assert reader.values == {"a": LARGE, "b": b"1"}
 
@@ -145,7 +153,9 @@ def test_an_old_deletion_from_a_backup_is_remembered_for_two_days_from_the_merge
     store.run(2 * DAY - 1)
     assert store.kv.merger().remembers_since_ms(store.now) == mesh_ms(START - 1)
     assert merge(store, value(-10 * DAY)) == "superseded"
-    assert merge(store, value(-8 * DAY)) == "added"
+    assert merge(store, value(-8 * DAY), dry_run=True) == "added"
+    store.run(2)
+    assert store.held == []
 
 
 def test_the_deletion_of_an_unknown_key_beats_a_backup_and_is_published_then():

@@ -248,7 +248,7 @@ class Keyspace:
         gone = tuple([each for each in (*before, write) if each.id not in kept])
         deletion = self.packed.find(key)
         every = (*after, *gone) if deletion is None else (*after, *gone, deletion)
-        self._count_dropped(key, gone, every, time_ms)
+        self._count_dropped(key, tuple(old for old in gone if old != deletion), every, time_ms)
         self._put(key, before, after, time_ms)
         return list(_records(key, gone))
 

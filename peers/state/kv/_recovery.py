@@ -343,6 +343,8 @@ class WriteRecovery:
                 self._placement.offer(record, data, now)
             return
         if not is_own:
+            if family_of(record) != PACKED:
+                split_record_key(record)  # refuses a damaged key before it is queued
             self._unshared.append(record)
             if self._placement.has_holder(record):
                 return

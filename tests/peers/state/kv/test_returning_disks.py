@@ -276,3 +276,10 @@ def test_a_peer_that_leaves_its_mesh_restores_no_further_records():
     store.kv.handle_all([PreviousLife(own, 60), MeshLeft(("10.0.0.9", 7940))], store.now)
     store.kv.restore_from_disk(store.now)
     assert store.values == {}
+
+
+def test_a_copy_with_a_damaged_record_key_is_skipped():
+    store = StubStore()
+    store.handle(PreviousLife({}, 60, kept=True, copies={"v\ndamaged": b""}))
+    store.run(10)
+    assert not store.part.records

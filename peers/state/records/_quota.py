@@ -55,7 +55,7 @@ def reserved_quota(part: OwnerState) -> Mapping[str, Capacity]:
 @lru_cache(maxsize=8)
 def _share(whole: Capacity) -> Mapping[str, Capacity]:
     return {
-        kind: Capacity(whole.records // share.records, whole.size // share.size)
+        kind: Capacity(max(1, whole.records // share.records), max(1, whole.size // share.size))
         for kind, share in _SHARES.items()
     }
 

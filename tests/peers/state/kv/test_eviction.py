@@ -3,6 +3,7 @@
 Parts have 400 records here, so that a test reaches their limits soon.
 """
 
+from contextlib import suppress
 from random import Random
 
 import pytest
@@ -255,3 +256,14 @@ def test_peers_are_equal_near_their_limits_whoever_comes_and_leaves(seed: int) -
     assert [values(peer) for peer in mesh.peers.values()] == [expected] * 3
     assert len({peer.gossip.root for peer in mesh.peers.values()}) == 1
     assert [peer.gossip.reasons for peer in mesh.peers.values()] == [()] * 3
+
+
+@pytest.mark.parametrize("records", [5, 40, 79])
+def test_a_part_that_is_too_small_for_all_reserves_says_when_it_is_full(records):
+    mesh = InstantMesh("a", protocol={"part_records": records})
+    peer = mesh.peers["a"]
+    with suppress(Unavailable):
+        for number in range(records):
+            peer.kv.put_all({f"key/{number}": "value"}, now=mesh.now)
+    mesh.run(60)
+    assert any("values" in sentence for sentence in peer.kv.nearly_full)

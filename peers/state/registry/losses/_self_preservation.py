@@ -513,6 +513,8 @@ class SelfPreservation:
                 ends.append(each.at + config.preserve_for)
             elif now < each.held_until and not each.accepted:
                 ends.append(each.held_until)
+            elif each.kept:
+                ends.append(each.at + min(config.preserve_window, config.preserve_for))
             else:
                 ends.append(each.at + config.preserve_window)
         ends += [at + config.preserve_window for at in self._departed.values()]

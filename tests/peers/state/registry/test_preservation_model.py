@@ -240,7 +240,8 @@ def test_suspects_do_not_prolong_a_preservation_that_is_shorter_than_the_window(
     preservation.suspected("b", 1)
     preservation.failed("a", False, 1)
     assert preservation.evaluate_losses() == preservation.kept == ["a"]
-    preservation.suspected("c", preservation.ends_at("a") + 1)
+    assert preservation.deadline == preservation.ends_at("a")
+    preservation.tick(preservation.deadline)
     assert (preservation.evaluate_losses(), preservation.kept) == (["a"], [])
 
 

@@ -6,7 +6,7 @@ from zlib import crc32
 
 import pytest
 from virtual.cores import EPOCH
-from virtual.detector import OVERLOADED, Detector
+from virtual.stage import OVERLOADED, Detector
 
 from gossamer.gossip import BRIDGE_CLUSTER, Status
 from gossamer.gossip.membership import Coordinates, coordinate_bytes

@@ -4,7 +4,7 @@ from math import inf
 
 import pytest
 from virtual.cores import EPOCH, NOW
-from virtual.detector import Detector
+from virtual.stage import Detector
 
 from gossamer.gossip import Status
 from gossamer.gossip.membership import Doubts, Overload

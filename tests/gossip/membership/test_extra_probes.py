@@ -3,7 +3,7 @@
 from math import inf
 
 import pytest
-from virtual.detector import Detector, members_of, zone_of
+from virtual.stage import Detector, members_of, zone_of
 
 from gossamer.gossip import ConditionChanged, Status
 from gossamer.gossip.membership._extra_probes import RecentDeaths, UrgentProbe, UrgentProbes

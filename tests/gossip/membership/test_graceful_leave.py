@@ -144,7 +144,7 @@ def test_only_reachable_members_that_have_not_acknowledged_are_told_again() -> N
     peer.put("foreign", address=("fd00::1", 7940))
     leave.announce_leave(NOW)
     for name, told in [("a", "ab"), ("b", "b")]:
-        notices = {address: notice.sequence for address, _, [notice], _ in peer.sent()}
+        notices = {address: notice.sequence for address, _, notice, _ in peer.sent()}
         assert notices.keys() == set(map(address_of, told))
         assert leave.unanswered == len(peer.context.pending_acks) == 2
         assert not leave.on_not_me(notices[address_of(name)], "x", address_of(name), EPOCH, NOW)

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 from virtual.cores import EPOCH
-from virtual.detector import IPV6_ADDRESS, Datagram, Detector
+from virtual.stage import IPV6_ADDRESS, Datagram, Detector
 
 from gossamer.gossip import Status
 from gossamer.gossip.membership import Coordinates, PingResponder, Relays

@@ -4,7 +4,7 @@ from itertools import pairwise
 from math import inf
 
 from virtual.cores import EPOCH, NOW, about, address_of
-from virtual.stage import Stage
+from virtual.stage import IPV6_ADDRESS, Stage
 
 from gossamer.gossip import MemberForgotten, Status
 from gossamer.gossip.membership import Quorum
@@ -13,7 +13,6 @@ from gossamer.gossip.membership._tombstones import Removals, Tombstones
 from gossamer.gossip.membership._unverified_members import UnverifiedMembers
 
 ALIVE, SUSPECT, DEAD, LEFT = Status
-IPV6 = ("fd00::1", 7940)
 
 
 def _names(count, prefix="m"):
@@ -22,7 +21,7 @@ def _names(count, prefix="m"):
 
 def _pings(peer):
     """Return the sequence number of the last ping to each member."""
-    return {ping.target: ping.sequence for _, _, [ping], _ in peer.sent()}
+    return {ping.target: ping.sequence for _, _, ping, _ in peer.sent()}
 
 
 class Checker(Stage):
@@ -63,7 +62,7 @@ def test_a_few_members_are_listed_unchecked_and_one_more_for_four_verified_ones(
 def test_a_member_needs_no_check_if_it_is_gone_out_of_reach_or_has_records_here():
     peer = Checker()
     peer.store.open("owner", EPOCH)
-    assert all([peer.hear("x", DEAD), peer.hear("y", address=IPV6), peer.hear("owner")])
+    assert all([peer.hear("x", DEAD), peer.hear("y", address=IPV6_ADDRESS), peer.hear("owner")])
 
 
 def test_a_member_is_listed_when_the_asked_process_answers():
@@ -183,7 +182,7 @@ def test_a_member_may_be_removed_if_it_is_gone_or_nothing_shows_that_it_exists()
     peer.put("left", LEFT)
     peer.put("unheard")
     peer.put("heard").heard = NOW
-    peer.put("foreign", address=IPV6)
+    peer.put("foreign", address=IPV6_ADDRESS)
     peer.store.open(peer.put("owner").name, EPOCH)
     names = [*peer.table.rows, "unknown"]
     assert [name for name in names if peer.remove(name)] == ["dead", "left", "unheard"]

@@ -261,7 +261,7 @@ def test_a_member_that_waits_for_its_check_is_listed_although_its_part_came_mean
     peer = Members("a", hearsay_members=0)
     assert peer.hear("x") is DECLINED
     peer.absent_owners["x"] = EPOCH
-    [(_, _, [ping], _)] = peer.sent()
+    [(_, _, ping, _)] = peer.sent()
     peer.membership.unverified_members.on_ack(ping.sequence, "x", EPOCH, peer.now)
     assert (peer.status("x"), peer.order.unverified.names) == (ALIVE, [])
 

@@ -27,7 +27,7 @@ class Claim(Stage):
         self.put("x")
         assert self.verdict() is ASKED
         self.run(0)
-        self.ping = self.broadcaster.datagrams[0].messages[0]
+        self.ping = self.broadcaster.datagrams[0].message
         [self.stream] = drain(self.context.calls)
 
     def verdict(self, name="x"):
@@ -67,7 +67,7 @@ def test_a_silent_member_gets_three_pings_and_the_time_for_two_round_trips(round
     peer = Claim(round_trip)
     for _ in range(3):
         peer.run(0.15)
-        [(address, epoch, [ping], _)] = peer.sent()
+        [(address, epoch, ping, _)] = peer.sent()
         assert (address, epoch, ping.target, ping.rival) == (HOLDER, EPOCH, "x", CLAIMANT)
     assert peer.stream.deadline == NOW + 0.5 + 2 * round_trip
     peer.run(2 * round_trip)
@@ -131,7 +131,7 @@ def test_a_question_about_a_new_epoch_replaces_the_open_one():
     peer.sent()
     assert len(peer.context.pending_acks) == 3
     peer.run(1)
-    assert [datagram.to_epoch for datagram in peer.sent()] == [EPOCH + 1] * 3
+    assert [datagram.epoch for datagram in peer.sent()] == [EPOCH + 1] * 3
 
 
 def test_open_questions_are_bounded_and_dropped_after_a_suspension():

@@ -2,7 +2,7 @@
 
 import pytest
 from virtual.cores import Bench, about, address_of, context
-from virtual.detector import Detector
+from virtual.stage import Detector
 
 from gossamer.gossip import ConditionChanged, Member, Status
 from gossamer.gossip.membership._overload import Overload, OverloadGrace
@@ -75,7 +75,7 @@ def test_a_peer_outside_the_mesh_announces_no_overload(state: str) -> None:
     overload.note(1.0, peer.now)
     assert overload.reason is not None
     peer.run(31)
-    assert (peer.me.incarnation, peer.broadcaster.rumors) == (0, {})
+    assert (peer.me.incarnation, peer.broadcaster.queued) == (0, {})
 
 
 def test_a_peer_that_has_left_does_not_announce_the_end_of_its_overload() -> None:

@@ -2,7 +2,7 @@ from random import Random
 
 import pytest
 from hypothesis import given, strategies as st
-from virtual.detector import Detector, members_of, zone_of
+from virtual.stage import Detector, members_of, zone_of
 
 from gossamer.gossip.membership import ProbeOrder
 

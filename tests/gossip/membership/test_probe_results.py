@@ -5,7 +5,7 @@ from unittest.mock import Mock, call
 
 import pytest
 from virtual.cores import EPOCH
-from virtual.detector import IPV6_ADDRESS, UNREACHED, Detector, members_of
+from virtual.stage import IPV6_ADDRESS, UNREACHED, Detector, members_of
 
 from gossamer.gossip import ConditionChanged, IsolationChanged, Status
 from gossamer.gossip.membership._extra_probes import RecentDeaths

@@ -2,7 +2,7 @@
 
 import pytest
 from virtual.cores import NOW
-from virtual.detector import Detector, members_of, zone_of
+from virtual.stage import Detector, members_of, zone_of
 
 from gossamer.gossip.membership._probe_schedule import ProbeSchedule
 

@@ -6,7 +6,7 @@ from unittest.mock import Mock, call
 
 import pytest
 from virtual.cores import EPOCH, ROOT, SEAL
-from virtual.detector import IPV6_ADDRESS, UNREACHED, Detector, members_of, zone_of
+from virtual.stage import IPV6_ADDRESS, UNREACHED, Detector, members_of, zone_of
 
 from gossamer.gossip import REFUSAL, ConditionChanged, Status, encode
 from gossamer.gossip.membership import Coordinates, Prober
@@ -76,12 +76,6 @@ class Probing(Detector):
     def round_trips(self):
         [metric] = self.prober.metrics()
         return metric.value.count, round(metric.value.sum, 3)
-
-    def heard(self, signal):
-        """Return a list that collects the names of a signal."""
-        names = []
-        getattr(self.context.signals, signal).listen(lambda name, now: names.append(name))
-        return names
 
 
 # Times
@@ -316,7 +310,7 @@ def test_a_suspended_prober_forgets_all_that_it_had_asked():
 def test_only_the_first_ack_of_the_target_is_measured_and_counted():
     peer = Probing()
     peer.context.health.note(3)
-    answered = peer.heard("answered")
+    answered = peer.record("answered")
     probe = peer.probe("t")
     for source in "attta":
         peer.run(0.05)
@@ -325,7 +319,7 @@ def test_only_the_first_ack_of_the_target_is_measured_and_counted():
     peer.ack(probe)
     assert peer.round_trips() == (1, 0.1)
     assert peer.rows["t"].rtt == pytest.approx(0.1)
-    assert (answered, peer.context.health.score) == (["t"], 2)
+    assert ([name for name, _ in answered], peer.context.health.score) == (["t"], 2)
 
 
 @pytest.mark.parametrize(("source", "expected"), [("t", (1, 1.5)), ("a", (0, 0))])
@@ -418,7 +412,7 @@ def test_answers_to_no_open_probe_are_ignored():
 
 def test_probes_ask_for_clocks_until_the_time_is_known_and_then_one_in_eight():
     peer = Probing()
-    heard = peer.heard("clock_heard")
+    heard = peer.record("clock_heard")
     peer.prober.start(peer.now)
     asked = []
     for number in range(1, 18):

@@ -1,7 +1,7 @@
 """Which members are asked to relay a ping, and in which order."""
 
 import pytest
-from virtual.detector import IPV6_ADDRESS, Detector, members_of, zone_of
+from virtual.stage import IPV6_ADDRESS, Detector, members_of, zone_of
 
 from gossamer.gossip import Status
 from gossamer.gossip.membership._prober import RelayPicker

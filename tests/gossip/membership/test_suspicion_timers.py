@@ -4,7 +4,7 @@ from math import inf, log
 
 import pytest
 from virtual.cores import EPOCH, NOW, about
-from virtual.detector import OVERLOADED, Detector, members_of
+from virtual.stage import OVERLOADED, Detector, members_of
 
 from gossamer.gossip import MemberFailed, MemberSuspected, Status
 from gossamer.gossip.membership._suspicions import DeferredSuspicions
@@ -34,7 +34,7 @@ class Suspecting(Detector):
 
     def confirmations(self):
         """Return the rumors that only confirm a suspicion, by their accusers."""
-        rumors = (rumor for key, rumor in self.broadcaster.rumors.items() if key not in self.rows)
+        rumors = (rumor for key, rumor in self.broadcaster.queued.items() if key not in self.rows)
         return {decode_member_update(rumor.payload).accuser: rumor for rumor in rumors}
 
 

@@ -25,7 +25,7 @@ class Forwarder(Stage):
     def marks(self, seconds):
         """Advance the clock; acknowledge the datagrams that have left, and return their marks."""
         self.run(seconds)
-        renewals = [datagram.messages[0] for datagram in self.sent()]
+        renewals = [datagram.message for datagram in self.sent()]
         for renewal in renewals:
             handler = self.context.pending_acks.handler(renewal.sequence)
             handler.on_ack(renewal.sequence, "x", EPOCH, self.now)
@@ -55,7 +55,7 @@ def test_a_renewal_is_repeated_after_half_a_probe_timeout_or_the_round_trip_to_i
         peer.forward(b"a")
         peer.forward(b"b", owner="unknown")
         peer.run(interval - 0.01)
-        [(_, _, [renewal], _)] = peer.sent()
+        [(_, _, renewal, _)] = peer.sent()
         peer.forwarder.on_ack(renewal.sequence, "another", EPOCH, peer.now)
         peer.forwarder.on_ack(renewal.sequence - 1, "x", EPOCH, peer.now)
         assert not peer.forwarder.on_not_me(renewal.sequence, "y", address_of("x"), EPOCH, NOW)
@@ -88,7 +88,7 @@ def test_each_round_asks_one_member_more_than_are_missing_and_no_holder():
             asked = {names[request.address] for request in requests}
             assert len(requests) == len(asked - write_ack.holders.keys()) == missing + 1
             peer.run(0.0501)
-        write_acks.on_reply(requests[0].messages[0].sequence, min(asked))
+        write_acks.on_reply(requests[0].message.sequence, min(asked))
         peer.sent()
         assert len(write_acks) == (missing > 1)
         peer.run(0.0501)

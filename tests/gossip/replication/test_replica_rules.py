@@ -264,7 +264,8 @@ def test_sixteen_deltas_wait_for_an_announcement_for_thirty_seconds():
     peer.run(1.9)
     assert peer.sent() == []
     peer.run(28)
-    assert peer.sent() == [Datagram(address_of("x"), EPOCH, [], [encode_head("x", EPOCH + 1, 17)])]
+    head = encode_head("x", EPOCH + 1, 17)
+    assert peer.sent() == [Datagram(address_of("x"), EPOCH, None, (head,))]
     assert peer.metric("waiting_deltas") == 16
     peer.run(0.2)
     assert peer.metric("waiting_deltas") == 0
@@ -279,7 +280,7 @@ def test_an_owner_is_warned_only_while_it_lives_below_the_epoch_of_its_part():
     assert peer.sent() == []
     peer.announce(EPOCH + 1)
     peer.run(10)
-    assert [datagram.updates for datagram in peer.sent()] == [[encode_head("x", EPOCH + 2, 1)]] * 2
+    assert [datagram.updates for datagram in peer.sent()] == [(encode_head("x", EPOCH + 2, 1),)] * 2
     peer.announce(EPOCH + 2)
     peer.run(30)
     assert peer.sent() == []

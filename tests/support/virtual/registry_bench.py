@@ -1,33 +1,16 @@
-"""One real registry without a core: the test writes the records of all other peers.
+"""A registry on a `ScriptedCore`, with short forms for its calls and for what it publishes.
 
-Nobody else reacts, so a test can hold any intermediate state, and read what this peer publishes.
+Nobody else reacts, so a test can hold any intermediate state.
 Times are seconds since the start of the bench; records from before it have negative ones.
 """
 
-from dataclasses import fields, replace
-from math import inf
-
-from gossamer.gossip import (
-    Member,
-    MemberFailed,
-    MemberForgotten,
-    MemberLeft,
-    MemberReturned,
-    OwnerState,
-    PartChanged,
-    PartDropped,
-    PreviousLife,
-    RecordTooLarge,
-    Status,
-)
+from gossamer.gossip import MemberForgotten, MemberReturned, PreviousLife
 from gossamer.peers.model import Override, Registration, RegistryConfig
 from gossamer.peers.state.records import (
-    Record,
     decode_record,
     instance_key_in,
     remote_op_record_key,
     report_key,
-    write_tail,
 )
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.state.registry.entries import (
@@ -39,24 +22,17 @@ from gossamer.peers.state.registry.entries import (
     report_tail,
 )
 from virtual import scripted_core
-from virtual.cores import OWN_TAIL, about, address_of
-from virtual.scripted_core import ONE, ms, stamp
+from virtual.scripted_core import ONE, ScriptedCore, ms, stamp
 
 HOST = "192.0.2.1"
 OUT = Override(status="OUT_OF_SERVICE", reason=None, by="operator", expires_at=None)
-_RECORD_FIELDS = {field.name for field in fields(Record)}
-_MAX_TICKS = 2000
-
-
 BORN = ms(-200)
 """The epoch of the other peers."""
 
 
 def record(at=-100, *, ttl=None, **values):
     """Return what `register` publishes at that time, with other fields or items of the tail."""
-    plain = Record(stamp(at), "UP", HOST, 80, (), (), 1, None, None, ms(at), ms(at), None, 0)
-    known = {name: values.pop(name) for name in _RECORD_FIELDS & values.keys()}
-    return replace(plain, ttl_ms=ttl and ttl * 1000, tail=write_tail(b"", **values), **known)
+    return scripted_core.record(at, **{"address": HOST, "ttl_ms": ttl and ttl * 1000, **values})
 
 
 def overridden(at, override=OUT):
@@ -89,69 +65,15 @@ def encoded(item, id="one"):
     return scripted_core.encoded(item, ("orders", id)).popitem()
 
 
-class _Clock:
-    """The mesh's time, which a test moves with `stepped`."""
-
-    has_heard_uptime = is_alone = False
-    last_catch_up = None
-    stepped = 0
-
-    def time(self, now):
-        return ms(now) + self.stepped
-
-    def is_after_pending_step(self, time_ms, now):
-        return False
-
-
-class _Core:
-    """A `Replication` that only stores; it has no room for the keys that `refuses` accepts."""
-
-    name = "me"
-    address = address_of(name)
-    reasons = ()
-
-    def __init__(self, joined):
-        # For some minutes, only this peer is old enough to be the first of each succession.
-        self.own_update = about(self.name, epoch=ms(-3600)).encode()
-        self.joined = joined
-        self.clock = _Clock()
-        self.members = {}
-        self.part = OwnerState(self.name, ms(0))
-        self.parts = {self.name: self.part}
-        self.refuses = lambda key: False
-        self.published = []
-        self.forwarded = []
-
-    def publish(self, key, value, now):
-        self.publish_all({key: value}, now)
-
-    def publish_all(self, records, now):
-        if any(map(self.refuses, records)):
-            raise RecordTooLarge("the part is full", "records")
-        self.published += records.values()
-        self.part.append(records.items())
-
-    def withdraw(self, key, now):
-        existed = key in self.part.records
-        self.part.append([(key, None)])
-        return existed
-
-    def warn_newcomers(self, lost, names):
-        pass
-
-    def renew(self, owner, mark, within, now):
-        self.forwarded.append(owner)
-
-
 class RegistryBench:
     """The registry of `me`, with the live members `a`, `b` and `c`; the service is `orders`."""
 
     def __init__(self, *, zone=None, joined=True, **config):
-        self.now = 0.0
-        self.core = _Core(joined)
+        self.core = ScriptedCore()
+        self.core.now, self.core.joined = 0.0, joined
         self.told = []
         for name in "abc":
-            self._add_member(name, BORN)
+            self.core.add(name, epoch=BORN)
         self.registry = Registry(
             self.core,
             wall=lambda: ms(self.now) / 1000,
@@ -160,6 +82,11 @@ class RegistryBench:
             default_address=HOST,
             notify=lambda change, _: self.told.append(change),
         )
+        self.core.follower = self.registry.handle_all
+
+    @property
+    def now(self):
+        return self.core.now
 
     # Calls at this peer
 
@@ -192,32 +119,26 @@ class RegistryBench:
         self.deliver(owner, [(encoded(item, id)[0], None)])
 
     def deliver(self, owner, operations):
-        part = OwnerState(owner, self.core.members[owner].epoch)
-        self.core.parts.setdefault(owner, part).append(operations)
-        self.handle(PartChanged(owner, tuple(operations)))
+        self.core.write(owner, dict(operations))
 
     def fail(self, name):
-        self.handle(MemberFailed(self._depart(name, Status.DEAD), "judge", definite=True))
+        self.core.fail(name)
 
     def leave(self, name):
-        self.handle(MemberLeft(self._depart(name, Status.LEFT)))
+        self.core.leave(name)
 
     def revive(self, name):
         """Let a member that seemed dead return in the same life."""
-        self.core.members[name].status = Status.ALIVE
-        self.core.parts[name].departed_at = inf
-        self.handle(MemberReturned(self.core.members[name]))
+        self.core.come_back(name)
 
     def restart(self, name, *items):
-        """Begin another life of a member, whose part has only these items."""
-        member = self._add_member(name, ms(self.now))
-        self.core.parts.pop(name, None)
+        """Begin another life of a member; its part, with only these items, arrives first."""
+        member = self.core.begin_life(name)
         self.put(name, *items)
         self.handle(MemberReturned(member))
 
     def drop_part(self, name):
-        del self.core.parts[name]
-        self.handle(PartDropped(name))
+        self.core.drop_part(name)
 
     def forget(self, name):
         del self.core.members[name]
@@ -227,23 +148,10 @@ class RegistryBench:
         """Give a member none of the capabilities of later versions."""
         self.core.members[name].tail = b""
 
-    def _add_member(self, name, epoch):
-        self.core.members[name] = member = Member(
-            name, epoch, 0, Status.ALIVE, address_of(name), "", epoch, self.now, tail=OWN_TAIL
-        )
-        return member
-
-    def _depart(self, name, status):
-        member = self.core.members[name]
-        member.status, member.since, member.definite = status, self.now, status is Status.DEAD
-        if name in self.core.parts:
-            self.core.parts[name].departed_at = self.now
-        return member
-
     # The driver
 
     def handle(self, event):
-        self.registry.handle_all([event], self.now)
+        self.core.emit(event)
 
     def resume(self, *items, age=0.0, kept=True, from_disk=True, **options):
         """Hand over the records of this peer's earlier life."""
@@ -262,16 +170,7 @@ class RegistryBench:
 
     def seconds_until(self, condition, limit=200.0):
         """Tick at each deadline until the condition holds; infinity if it does not in time."""
-        began = self.now
-        for _ in range(_MAX_TICKS):
-            if condition():
-                return round(self.now - began, 3)
-            if self.registry.deadline > began + limit:
-                self.now = began + limit
-                return inf
-            self.now = max(self.now, self.registry.deadline)
-            self.registry.tick(self.now)
-        raise AssertionError(f"the registry is still due at {self.now}")
+        return self.core.tick_until(self.registry, condition, limit)
 
     # Results
 

@@ -6,13 +6,8 @@ It shows what a mesh seldom produces on request: any record, in any order, at an
 from contextlib import contextmanager
 from dataclasses import replace
 from math import inf
-from random import Random
-from types import SimpleNamespace
 
 from gossamer.gossip import (
-    STRICT,
-    Gossip,
-    GossipConfig,
     Member,
     MemberFailed,
     MemberJoined,
@@ -21,9 +16,13 @@ from gossamer.gossip import (
     OwnerState,
     PartChanged,
     PartDropped,
+    RecordTooLarge,
     Status,
+    state as member_state,
 )
+from gossamer.peers.model import Override
 from gossamer.peers.state.records import (
+    MemberFromDisk,
     Record,
     encode_instance,
     instance_record_key,
@@ -35,16 +34,19 @@ from gossamer.peers.state.records import (
 from gossamer.peers.state.records._extensions import RecordExtensions
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.state.registry.entries import RemoteOp, RemoteOpKind, encode_remote_op
+from virtual.cores import EPOCH, about, address_of
 
 ONE = "orders", "one"
 PLACE = "10.9.0.1", 80
+DOWN = Override("DOWN", None, "ann", None)
 START = 100.0
 """The time at which a script begins."""
+_MAX_TICKS = 2000
 
 
 def ms(seconds):
     """Return the mesh's time at a time of the script."""
-    return 1_700_000_000_000 + round(seconds * 1000)
+    return EPOCH + round(seconds * 1000)
 
 
 def stamp(seconds):
@@ -78,63 +80,120 @@ def many(service, count, item, prefix="i"):
     return {instance_record_key(subject, value): value for subject in subjects}
 
 
-class ScriptedMember(Member):
-    """Its `born` and `about` can be set."""
+def new_member(
+    name, status=Status.ALIVE, since=0.0, *, epoch=EPOCH, zone="", definite=False, **items
+):
+    """Return a row of the member table; `items` are those of its tail."""
+    address = f"10.0.1.{sum(name.encode()) % 256}", 7940 + len(name)
+    member = Member(name, epoch, 0, status, address, zone, epoch, since, definite=definite)
+    member.tail = member_state.OWN_TAIL
+    announce(member, **{"version": "0.15.0", **items})
+    return member
 
-    born = 0
-    about = SimpleNamespace(written=0, marks=(), version="")
+
+def announce(member, **items):
+    """Change what a member says about itself, such as `born`, `capabilities` or `written`."""
+    member.tail = member_state.write_tail(member.tail, **items)
 
 
-def _part(epoch):
-    """Return a part whose records take no room."""
-    empty = OwnerState("", epoch)
-    part = SimpleNamespace(records={}, epoch=epoch, version=0, departed_at=inf, size=0)
-    part.limit, part.earlier, part.deletions = empty.limit, empty.earlier, empty.deletions
-    part.taken = lambda _family: empty.earlier
-    return part
+def member_from_disk(name):
+    """Return a living member that only this peer's disk lists."""
+    return MemberFromDisk(name, EPOCH, 0, Status.ALIVE, address_of(name), "", 0, 0.0)
+
+
+class ScriptedClock:
+    """The mesh's time, which a test moves with `stepped`."""
+
+    has_heard_uptime = is_alone = False
+    last_catch_up = None
+    stepped = 0
+
+    def time(self, now):
+        return ms(now) + self.stepped
+
+    def uptime(self, now):
+        return now
+
+    def is_after_pending_step(self, time_ms, now):
+        return False
 
 
 class ScriptedCore:
-    """The core of the peer `me`; `follower` gets the event of each step of the script."""
+    """The `Replication` of the peer `me`; `follower` gets the event of each step of the script.
+
+    Its part has no room for the keys for which `refuses` is true.
+    """
 
     name = "me"
     address = "10.0.0.100", 7940
 
     def __init__(self):
-        self.now = START
+        self.now, self.clock = START, ScriptedClock()
         self.joined, self.reasons = True, ()
-        self.members, self.parts = {}, {"me": _part(ms(0))}
-        self.clock = SimpleNamespace(
-            time=ms,
-            uptime=lambda now: now,
-            is_after_pending_step=lambda *_: False,
-            has_heard_uptime=False,
-            is_alone=False,
-            stepped=0,
-            last_catch_up=None,
-        )
+        # For some minutes, only this peer is old enough to be the first of each succession.
+        self.own_update = about(self.name, epoch=ms(-3600)).encode()
+        self.part = OwnerState(self.name, ms(0))
+        self.members, self.parts = {}, {self.name: self.part}
+        self.refuses = lambda _key: False
         self.follower = lambda _events, _now: None
-
-    @property
-    def own_update(self):
-        config = GossipConfig.profile("lan", name=self.name)
-        core = Gossip(config, epoch=ms(0), nonce=1, advertise=self.address, rng=Random(0), now=0.0)
-        return core.own_update
+        self.published = []
+        """Each value that this peer has published."""
+        self.forwarded = []
+        """The owner of each forwarded heartbeat."""
 
     def publish(self, key, value, now):
         self.publish_all({key: value}, now)
 
     def publish_all(self, records, _now):
-        self._store("me", records)
+        if any(map(self.refuses, records)):
+            raise RecordTooLarge("the part is full", "records")
+        self.published += records.values()
+        self.part.append(records.items())
 
     def withdraw(self, key, _now):
-        return self.parts["me"].records.pop(key, None) is not None
+        existed = key in self.part.records
+        self.part.append([(key, None)])
+        return existed
 
     def warn_newcomers(self, lost, names):
         """There are no newcomers."""
 
     def renew(self, owner, mark, within, now):
-        """Forwarded heartbeats are lost."""
+        self.forwarded.append(owner)
+
+    # Changes without an event
+
+    def add(self, name, *values, **fields):
+        """Add or replace a member, with the arguments of `new_member`; it gets no part."""
+        self.members[name] = new_member(name, *values, **fields)
+        return self.members[name]
+
+    def store(self, name, records):
+        """Change the records of a member's part, which begins with them; None removes one."""
+        if name not in self.parts:
+            self.parts[name] = OwnerState(name, self.members[name].epoch)
+        self.parts[name].append(records.items())
+
+    def empty_part(self, name):
+        self.store(name, dict.fromkeys(self.parts[name].records))
+
+    def begin_life(self, name):
+        """Replace a member by a process that starts now, and has no part yet."""
+        self.parts.pop(name, None)
+        return self.add(name, since=self.now, epoch=ms(self.now))
+
+    def tick_until(self, component, condition, limit):
+        """Tick at each deadline until the condition holds; return the seconds, or infinity."""
+        began = self.now
+        for _ in range(_MAX_TICKS):
+            if condition():
+                return round(self.now - began, 3)
+            if component.deadline > began + limit:
+                self.now = began + limit
+                return inf
+            self.now = max(self.now, component.deadline)
+            component.tick(self.now)
+        raise AssertionError(f"the deadline does not advance at {self.now}")
 
     # The steps of a script
 
@@ -152,14 +211,12 @@ class ScriptedCore:
 
     def join(self, *names):
         for name in names:
-            address = f"10.0.0.{len(self.members) + 1}", 7940
-            self.members[name] = ScriptedMember(name, ms(0), 0, Status.ALIVE, address, "", 1, 0.0)
-            self.parts[name] = _part(ms(0))
+            self.add(name)
+            self.store(name, {})
             self.emit(MemberJoined(self.members[name]))
 
     def write(self, name, records):
-        """Change the records of a member's part; None removes one."""
-        self._store(name, records)
+        self.store(name, records)
         self.emit(PartChanged(name, tuple(records.items())))
 
     def put(self, name, item, subject=ONE):
@@ -179,11 +236,8 @@ class ScriptedCore:
 
     def restart(self, name, records=()):
         """Begin another life of a member, whose part has only these records."""
-        member = self._set_status(name, Status.ALIVE)
-        member.epoch = member.born = ms(self.now)
-        member.nonce += 1
-        self.parts[name] = _part(member.epoch)
-        self._store(name, dict(records))
+        member = self.begin_life(name)
+        self.store(name, dict(records))
         self.emit(MemberReturned(member))
 
     def drop_part(self, name):
@@ -192,28 +246,22 @@ class ScriptedCore:
 
     def _set_status(self, name, status):
         member = self.members[name]
-        member.status, member.since = status, self.now
-        self.parts[name].departed_at = inf if status.living else self.now
+        member.status, member.since, member.definite = status, self.now, status is Status.DEAD
+        if name in self.parts:
+            self.parts[name].departed_at = inf if status.living else self.now
         return member
-
-    def _store(self, name, records):
-        part = self.parts[name]
-        part.version += 1
-        merged = part.records | records
-        part.records = {key: value for key, value in merged.items() if value is not None}
 
 
 class ScriptedPeer(ScriptedCore):
     """A registry on that core, in a mesh with `a`, `b` and `c`; `changes` has what it reported."""
 
-    def __init__(self, config=None, quarantine=STRICT):
+    def __init__(self, config=None):
         super().__init__()
         self.registry = Registry(
             self,
             wall=lambda: ms(self.now) / 1000,
             config=config,
             default_address=self.address[0],
-            quarantine=quarantine,
         )
         self.follower = self.registry.handle_all
         self.changes = []
@@ -222,14 +270,7 @@ class ScriptedPeer(ScriptedCore):
 
     def run(self, seconds):
         """Let time pass, with a tick at each deadline and at no other time."""
-        end = self.now + seconds
-        for _ in range(1000):
-            if self.registry.deadline > end:
-                self.now = end
-                return
-            self.now = max(self.now, self.registry.deadline)
-            self.registry.tick(self.now)
-        raise AssertionError("the deadline does not advance")
+        self.tick_until(self.registry, lambda: False, seconds)
 
     def shown(self, *fields, subject=ONE):
         """Return these fields of an instance, or the only one; None if lookups do not show it."""

@@ -1,9 +1,13 @@
 """One key-value store with a real part of its own; you play the other members and their parts."""
 
-from math import inf
-from types import SimpleNamespace
-
-from gossamer.gossip import MemberFailed, MemberFlags, MemberLeft, MemberReturned, Status
+from gossamer.gossip import (
+    MemberFailed,
+    MemberFlags,
+    MemberLeft,
+    MemberReturned,
+    OwnerState,
+    Status,
+)
 from gossamer.peers.model import TEXT_TYPE, RegistryConfig
 from gossamer.peers.state.kv import KeyValueStore, record_key
 from gossamer.peers.state.kv._chunks import chunk_key, split_into_chunks
@@ -11,7 +15,7 @@ from gossamer.peers.state.kv._record_format import Write, make_context, make_wri
 from gossamer.peers.state.records import KEY_NOTICE, KEY_VALUES, family_of
 
 from .instant_mesh import InstantMesh
-from .stub_core import StubMember, mesh_ms
+from .scripted_core import ScriptedClock, ms, new_member
 
 START = 1_000_000.0
 """When the store starts; late enough for writes of earlier days."""
@@ -20,7 +24,7 @@ START = 1_000_000.0
 def write_at(at: float, value: bytes | None = b"1", *, by: str = "b", **fields) -> Write:
     """Return a write that has seen the earlier ones of its writer, and no others."""
     fields = {"base": "", "context": make_context(by, ()), **fields}
-    return make_write(mesh_ms(at) << 16, by=by, content_type=TEXT_TYPE, value=value, **fields)
+    return make_write(ms(at) << 16, by=by, content_type=TEXT_TYPE, value=value, **fields)
 
 
 def records_of(key: str, at: float, value: bytes | None = b"1", **fields) -> dict[str, bytes]:
@@ -40,9 +44,7 @@ class _Core:
         self.parts = {gossip.name: gossip.parts[gossip.name]}
         self.joined = True
         self.doubt = None
-        self.clock = SimpleNamespace(
-            time=mesh_ms, stepped=0, is_alone=False, last_catch_up=None, has_heard_uptime=False
-        )
+        self.clock = ScriptedClock()
 
     def __getattr__(self, name: str):
         return getattr(self._gossip, name)
@@ -74,9 +76,9 @@ class StubStore:
     def add(self, name: str, *, born: float = START, has_disk: bool = False, **fields):
         """Add a living member with an empty part."""
         marks = MemberFlags.HAS_DISK if has_disk else MemberFlags(0)
-        member = StubMember(name, born=mesh_ms(born), marks=marks, **fields)
+        member = new_member(name, born=ms(born), marks=marks, **fields)
         self.core.members[name] = member
-        self.core.parts[name] = SimpleNamespace(records={}, epoch=member.epoch, departed_at=inf)
+        self.core.parts[name] = OwnerState(name, member.epoch)
         return member
 
     def set_status(self, name: str, status: Status) -> None:
@@ -88,10 +90,7 @@ class StubStore:
     def receive(self, owner: str, records) -> None:
         """Change the part of a member; None withdraws a record."""
         for key, value in records.items():
-            if value is None:
-                del self.core.parts[owner].records[key]
-            else:
-                self.core.parts[owner].records[key] = value
+            self.core.parts[owner].append([(key, value)])
             self.kv.apply(owner, key, value, self.now)
         self.handle()
 

@@ -6,6 +6,7 @@ from math import inf
 from types import SimpleNamespace
 
 import pytest
+from virtual.scripted_core import announce
 from virtual.stub_store import START, StubStore, write_at
 
 from gossamer.gossip import Capability, Malformed, QuestionCall, Reason, Status, encode
@@ -137,7 +138,7 @@ def test_a_new_decider_waits_a_second_for_the_writes_of_the_former_one(peer, cha
         member = members["b" if "b" in change else "c"]
         member.status, member.since = Status.DEAD, START
         if change == "old b":
-            member.capabilities = Capability(0)
+            announce(member, capabilities=Capability(0))
         peer.core.root = b"other members"
     peer.store.now += 0.9
     assert (peer.answer(key, change=None).result == Result.REFUSED) == is_refused

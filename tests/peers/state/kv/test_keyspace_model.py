@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from unicodedata import normalize
 
 import pytest
-from virtual.stub_core import mesh_ms
+from virtual.scripted_core import ms
 from virtual.stub_store import START, StubStore, records_of, write_at
 
 from gossamer.peers.state.kv._chunks import CHUNK_BYTES, chunk_key, split_into_chunks
@@ -48,12 +48,12 @@ class Comparison:
         self.keyspace.chunks.add(DIGEST, LARGE)
 
     def values(self):
-        latest = {key: shown(writes, mesh_ms(self.now)) for key, writes in self.table.items()}
+        latest = {key: shown(writes, ms(self.now)) for key, writes in self.table.items()}
         return {key: write for key, write in latest.items() if write is not None}
 
     def act(self, rng):
         """Change both sides; return the records that the keyspace gives up."""
-        key, action, time_ms = rng.choice(KEYS), rng.random(), mesh_ms(self.now)
+        key, action, time_ms = rng.choice(KEYS), rng.random(), ms(self.now)
         writes = self.table[key]
         if action < 0.6:
             value = rng.choice((None, b"", b"small", LARGE))
@@ -81,7 +81,7 @@ class Comparison:
         return []
 
     def expire(self, since_ms):
-        time_ms, due = mesh_ms(self.now), self.keyspace.next_due
+        time_ms, due = ms(self.now), self.keyspace.next_due
         for key, writes in self.table.items():
             if (next_change(writes, since_ms) or inf) <= time_ms:
                 self.table[key] = remaining(writes, time_ms)
@@ -90,7 +90,7 @@ class Comparison:
     def step(self, rng):
         before, values, index = records(self.table), self.values(), self.keyspace.index
         self.notified.clear()
-        since_ms = mesh_ms(self.now)
+        since_ms = ms(self.now)
         given_up = {*self.act(rng), *self.expire(since_ms)}
         after = records(self.table)
         for record in before.keys() - after.keys():
@@ -138,7 +138,7 @@ class Comparison:
         assert keyspace.forgotten_ms == self.forgotten_ms
 
     def check_conflicts(self):
-        keyspace, time_ms = self.keyspace, mesh_ms(self.now)
+        keyspace, time_ms = self.keyspace, ms(self.now)
         losers = {key: [write.id for write in conflicts(self.table[key])] for key in sorted(KEYS)}
         self.found_at = {
             loser: self.found_at.get(loser, self.now) for k in KEYS for loser in losers[k]
@@ -179,7 +179,7 @@ def test_an_incomplete_write_keeps_its_chunks_until_it_ends(end):
     if end == "discarded":
         keyspace.discard_incomplete(record)
     else:
-        assert list(keyspace.forget_before(write.stamp + 1, mesh_ms(1))) == [record]
+        assert list(keyspace.forget_before(write.stamp + 1, ms(1))) == [record]
     assert (keyspace.completed(), keyspace.wanted(record)) == ([], None)
     for digest in chunks:
         keyspace.chunks.discard(digest)
@@ -188,7 +188,7 @@ def test_an_incomplete_write_keeps_its_chunks_until_it_ends(end):
 
 @pytest.mark.parametrize("between", [None, "other record withdrawn", "withdrawn", "mesh left"])
 def test_a_write_that_had_expired_on_arrival_still_ends_an_older_value(between):
-    keyspace, time_ms = make_keyspace(), mesh_ms(10)
+    keyspace, time_ms = make_keyspace(), ms(10)
     older, expired = write_at(0), write_at(1, ttl_ms=1000)
     assert keyspace.add("key", expired, time_ms) == [record_key("key", expired.id)]
     if between == "mesh left":
@@ -203,7 +203,7 @@ def test_a_write_that_had_expired_on_arrival_still_ends_an_older_value(between):
 
 @pytest.mark.parametrize("is_packed_first", [False, True])
 def test_a_packed_deletion_ends_what_its_writer_had_seen_and_nothing_later(is_packed_first):
-    keyspace, time_ms = make_keyspace(), mesh_ms(10)
+    keyspace, time_ms = make_keyspace(), ms(10)
     seen, unseen, deletion, later = write_at(1), write_at(2, by="c"), write_at(3, None), write_at(4)
     histories = {
         "seen": ([seen, deletion], (deletion,)),
@@ -226,27 +226,27 @@ def test_a_packed_deletion_ends_what_its_writer_had_seen_and_nothing_later(is_pa
 
 @pytest.mark.parametrize("end", ["time", "no room", "mesh left"])
 def test_a_packed_record_lasts_as_long_as_its_youngest_deletion(end):
-    keyspace, time_ms = make_keyspace(), mesh_ms(10)
+    keyspace, time_ms = make_keyspace(), ms(10)
     first, second, third = (write_at(at, None) for at in (1, 2, 3))
     old, new = pack({"b": second, "a": first}), pack({"b": third})
     for packed in (new, old, old):
         list(keyspace.add_packed(*packed, time_ms))
-    assert (keyspace.size, keyspace.next_due) == (len(old[1] + new[1]), mesh_ms(2 + 2 * DAY))
-    assert (keyspace.wanted(old[0]), keyspace.packed.youngest(old[0])) == (old[1], mesh_ms(2))
+    assert (keyspace.size, keyspace.next_due) == (len(old[1] + new[1]), ms(2 + 2 * DAY))
+    assert (keyspace.wanted(old[0]), keyspace.packed.youngest(old[0])) == (old[1], ms(2))
     if end == "time":
-        assert list(keyspace.expire(mesh_ms(2 + 2 * DAY))) == [old[0]]
-        list(keyspace.add_packed(*old, mesh_ms(2 + 2 * DAY)))
+        assert list(keyspace.expire(ms(2 + 2 * DAY))) == [old[0]]
+        list(keyspace.add_packed(*old, ms(2 + 2 * DAY)))
     elif end == "no room":
         keyspace.forget(old[0], time_ms)
         keyspace.forget(old[0], time_ms)
-        assert keyspace.forgotten_ms == mesh_ms(2)
+        assert keyspace.forgotten_ms == ms(2)
     else:
         changed = set(keyspace.forget_before(third.stamp, time_ms))
         assert changed == {old[0], new[0], record_key("b", third.id)}
     assert [keyspace.history(key) for key in "ab"] == [(), (third,)]
     assert keyspace.wanted(old[0]) is None
     assert keyspace.size == (1 + third.size if end == "mesh left" else len(new[1]))
-    assert keyspace.next_due == mesh_ms(3 + (DAY if end == "mesh left" else 2 * DAY))
+    assert keyspace.next_due == ms(3 + (DAY if end == "mesh left" else 2 * DAY))
 
 
 @pytest.mark.parametrize(
@@ -262,10 +262,10 @@ def test_a_packed_record_lasts_as_long_as_its_youngest_deletion(end):
 )
 def test_only_a_recent_conflict_that_is_pushed_out_counts_as_dropped(oldest, delay, is_counted):
     keyspace = make_keyspace()
-    keyspace.add("key", write_at(1, by="p1"), mesh_ms(30))
-    keyspace.add("key", oldest, mesh_ms(30))
+    keyspace.add("key", write_at(1, by="p1"), ms(30))
+    keyspace.add("key", oldest, ms(30))
     for number in range(2, 21):
-        keyspace.add("key", write_at(number, by=f"p{number}"), mesh_ms(30 + delay))
+        keyspace.add("key", write_at(number, by=f"p{number}"), ms(30 + delay))
     assert (keyspace.conflicts_dropped, keyspace.dropped_last) == (is_counted, "key" * is_counted)
 
 
@@ -276,10 +276,10 @@ def test_a_watch_hears_of_each_spelling_whose_name_or_value_has_changed():
         [(NFD, b"1", [NFC]), (NFC, b"2", [NFC, NFD]), (NFC, b"3", [NFC]), (NFD, None, [NFD])]
     ):
         notified.clear()
-        keyspace.add(key, write_at(at, value), mesh_ms(at))
+        keyspace.add(key, write_at(at, value), ms(at))
         assert notified == expected
     subscription.close()
-    keyspace.add(NFC, write_at(9, b"4"), mesh_ms(9))
+    keyspace.add(NFC, write_at(9, b"4"), ms(9))
     assert keyspace.get(NFD).value == b"4", "a spelling without a value means the latest one"
 
 

@@ -1,6 +1,7 @@
 """When one peer takes over the records of others, gives up its own, and makes room."""
 
 import pytest
+from virtual.scripted_core import announce
 from virtual.stub_store import START, StubStore, records_of, write_at
 
 from gossamer.gossip import Capability, MemberForgotten, MeshChanged, Status
@@ -335,7 +336,7 @@ def test_the_oldest_earlier_values_go_when_the_store_exceeds_its_size():
 
 def test_earlier_values_are_evicted_before_deletions_and_deletions_before_values():
     store = StubStore(part_records=100)
-    store.core.members["b"].capabilities = Capability(0)
+    announce(store.core.members["b"], capabilities=Capability(0))
     for key in ("a", "a", "b", "c", "d"):
         store.put(key)
     store.kv.put_all({"b": None}, now=store.now)

@@ -3,7 +3,7 @@
 from math import inf
 
 import pytest
-from virtual.stub_core import member_from_disk, mesh_ms
+from virtual.scripted_core import member_from_disk, ms
 from virtual.stub_store import START, StubStore, records_of, write_at
 
 from gossamer.gossip import MeshLeft, PreviousLife, Status, decode, encode
@@ -126,7 +126,7 @@ def test_values_return_unless_the_mesh_ran_on_long_enough_to_forget_their_deleti
     assert (sorted(store.values.keys() - {"old"}), conflicts(store)) == result
     assert (store.reason, notice(store)) == (None, None)
     published = [(w.written_at, w.by) for w in store.kv.history(OUTAGE) if w.by == "m"]
-    ends = mesh_ms(START - age % DAY) / 1000 if publishes_outage else None
+    ends = ms(START - age % DAY) / 1000 if publishes_outage else None
     assert (published, OUTAGE in store.held) == ([(ends, "m")] * publishes_outage, publishes_outage)
 
 
@@ -202,7 +202,7 @@ def test_the_notice_stays_until_a_part_that_the_mesh_has_holds_each_copy(holder)
         store.core.members["b"] = member_from_disk("b")
     store.receive("b", COPY)
     if holder == "changed":
-        store.core.parts["b"].records.clear()
+        store.core.parts["b"].append(dict.fromkeys(COPY).items())
     store.run(1)
     assert (notice(store) is None) == (holder == "current")
 

@@ -1,7 +1,7 @@
 """The writes that one peer makes: for users, for ended instances, and from backups."""
 
 import pytest
-from virtual.stub_core import mesh_ms
+from virtual.scripted_core import ms
 from virtual.stub_store import START, StubStore, records_of, write_at
 
 from gossamer.peers.model import RegistryConfig, TooLarge
@@ -21,7 +21,7 @@ NFC, NFD = "\u00e9", "e\u0301"
 def test_a_stamp_that_is_ahead_prolongs_a_time_to_live_by_at_most_half_a_second(ahead, lifetime):
     store = StubStore()
     store.receive("b", records_of("key", START + ahead))
-    assert store.put("key", "2", ttl=10).expires_at == mesh_ms(START + lifetime) / 1000
+    assert store.put("key", "2", ttl=10).expires_at == ms(START + lifetime) / 1000
     assert store.values == {"key": b"2"}
 
 
@@ -151,7 +151,7 @@ def test_an_old_deletion_from_a_backup_is_remembered_for_two_days_from_the_merge
     store = StubStore()
     assert merge(store, dict([pack({"key": write_at(START - 9 * DAY, None)})])) == "remembered"
     store.run(2 * DAY - 1)
-    assert store.kv.merger().remembers_since_ms(store.now) == mesh_ms(START - 1)
+    assert store.kv.merger().remembers_since_ms(store.now) == ms(START - 1)
     assert merge(store, value(-10 * DAY)) == "superseded"
     assert merge(store, value(-8 * DAY), dry_run=True) == "added"
     store.run(2)
@@ -198,7 +198,7 @@ def test_a_damaged_or_oversized_key_of_a_backup_changes_nothing():
 def test_a_mesh_remembers_for_30_days_from_which_mesh_it_was_last_filled():
     store = StubStore()
     store.receive("b", value(-9, "a") | value(-5, "b"))
-    merger, until = store.kv.merger(), mesh_ms(START - 9) << 16
+    merger, until = store.kv.merger(), ms(START - 9) << 16
     assert (merger.oldest_stamp(store.now), merger.filled_until(["x"])) == (until, 0)
     merger.begin_filling(["x"], until, store.now)
     merger.begin_filling(["y", "z"], until + 1, store.now)

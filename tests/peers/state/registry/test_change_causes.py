@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 from virtual.scripted_core import (
+    DOWN,
     ONE,
     PLACE,
     START,
@@ -17,13 +18,12 @@ from virtual.scripted_core import (
 )
 
 from gossamer.gossip import MemberForgotten, Reason, encode
-from gossamer.peers.model import Override, Registration
+from gossamer.peers.model import Registration
 from gossamer.peers.state.records import FAILURE, FORM
 from gossamer.peers.state.registry._change_notifier import TOLD_APART
 from gossamer.peers.state.registry.entries import Manner, removal_tail
 from gossamer.peers.state.registry.ownership import Contested
 
-DOWN = Override("DOWN", None, "ann", None)
 FAILED = Manner(failed=True).tail(None)
 EXPIRED = removal_tail(PLACE, lapsed_ms=1)
 

@@ -152,7 +152,7 @@ def test_the_silence_of_a_service_spans_restarts_steps_of_the_time_and_pauses():
     bench.core.clock.stepped = 60_000
     bench.handle(TimeStepped(60, "clocks"))
     assert bench.registry.silence(*ONE, bench.now) == 3
-    bench.now += 5  # the heartbeat may have waited for the whole pause
+    bench.core.now += 5  # the heartbeat may have waited for the whole pause
     bench.heartbeat()
     assert bench.registry.silence(*ONE, bench.now) == 5
 

@@ -3,7 +3,7 @@
 from math import inf
 
 import pytest
-from virtual.stub_core import StubCore, member_from_disk, mesh_ms
+from virtual.scripted_core import ScriptedCore, member_from_disk, ms
 
 from gossamer.gossip import Status, decode, encode
 from gossamer.peers.state.records import FORM, LOSS_REPORT, RecordRefused
@@ -14,18 +14,18 @@ KEY = f"{LOSS_REPORT}\n0"
 
 
 def loss(service="orders", member="gone", at=10, why="peer-died"):
-    return Ending(service, mesh_ms(at), why, member, mesh_ms(at))
+    return Ending(service, ms(at), why, member, ms(at))
 
 
 def page(*rows):
-    return encode([FORM, mesh_ms(0), [list(row) for row in rows], []])
+    return encode([FORM, ms(0), [list(row) for row in rows], []])
 
 
 class Peer:
     """The peer `me`, with living members that have these names."""
 
     def __init__(self, members=""):
-        self.core, self.now = StubCore(), 100
+        self.core, self.now = ScriptedCore(), 100
         for name in members:
             self.core.add(name)
         self.lost = LostServices(self.core, lambda _: False)
@@ -42,7 +42,7 @@ class Peer:
             if self.reports.deadline <= self.now:
                 self.reports.tick(self.reports.deadline)
         assert self.reports.deadline > self.now
-        pages = map(decode, self.core.records.values())
+        pages = map(decode, self.core.part.records.values())
         return sorted(Ending(*row) for items in pages for row in items[2] + items[3])
 
     def lost_services(self):
@@ -61,9 +61,9 @@ def test_the_first_three_live_members_report_all_and_others_their_own(members, a
         peer.core.members["a"] = member_from_disk("a")
     peer.learn(*rows)
     peer.reports.tick(peer.now + 0.9)
-    assert not peer.core.records
+    assert not peer.core.part.records
     assert peer.run(1) == peer.run(300) == (rows if is_reporter else rows[:1])
-    assert len(peer.core.published) == len(peer.core.records)
+    assert len(peer.core.published) == len(peer.core.part.records)
 
 
 def test_a_former_reporter_continues_for_a_minute():
@@ -95,7 +95,7 @@ def test_a_peer_that_was_cut_off_adds_what_live_members_lack_for_a_minute():
     assert peer.run(10) == []
     peer.reports.reconnected(peer.now)
     assert peer.run(1) == [billing]
-    peer.reports.apply("b", KEY, page(billing._replace(since=mesh_ms(9))), peer.now)
+    peer.reports.apply("b", KEY, page(billing._replace(since=ms(9))), peer.now)
     assert peer.run(1) == []
     peer.reports.apply("b", KEY, None, peer.now)
     assert peer.run(1) == [billing]
@@ -124,7 +124,7 @@ def test_a_decision_that_refutes_a_loss_travels_apart_from_losses_for_ten_minute
     reader.learn(loss())
     peer.learn(loss(), decision)
     assert peer.run(590) == [decision]
-    [(key, value)] = peer.core.records.items()
+    [(key, value)] = peer.core.part.records.items()
     assert decode(value)[2] == []  # earlier versions take each of these rows for a loss
     reader.reports.apply("a", key, value, reader.now)
     assert reader.lost_services() == []
@@ -138,7 +138,7 @@ def test_pages_get_a_new_timestamp_once_for_a_member_that_ignores_old_ones(versi
     peer.run(10)
     peer.reports.member_arrived(peer.core.add("x", version=version), peer.now)
     peer.run(300)
-    assert [decode(value)[1] for value in peer.core.records.values()] == [mesh_ms(timestamp)]
+    assert [decode(value)[1] for value in peer.core.part.records.values()] == [ms(timestamp)]
 
 
 @pytest.mark.parametrize(("written", "counts"), [(47, False), (48.5, True), (60, True)])
@@ -146,7 +146,7 @@ def test_a_page_of_an_earlier_version_counts_if_it_is_from_after_the_first_conta
     peer = Peer()
     for name, now in (("a", 50), ("b", 90)):
         peer.reports.member_arrived(peer.core.add(name), now)
-    peer.reports.apply("a", KEY, encode([FORM, mesh_ms(written), [list(loss()[:4])]]), peer.now)
+    peer.reports.apply("a", KEY, encode([FORM, ms(written), [list(loss()[:4])]]), peer.now)
     assert peer.lost_services() == (["orders"] if counts else [])
 
 
@@ -164,11 +164,11 @@ def test_a_full_page_has_the_latest_losses():
     short, long = Peer(), Peer()
     short.learn(*(loss(f"s{number}", at=number) for number in range(130)))
     short.run(1)
-    one_page = max((decode(value)[2] for value in short.core.records.values()), key=len)
+    one_page = max((decode(value)[2] for value in short.core.part.records.values()), key=len)
     rows = [Ending(*row)._replace(member="m" * 25_000) for row in one_page]
     assert len(rows) > 2
     long.learn(*rows)
     assert long.run(1) == sorted(sorted(rows, key=lambda row: row.since)[-2:])
     reader = Peer()
-    reader.reports.resume(long.core.records, reader.now)
+    reader.reports.resume(long.core.part.records, reader.now)
     assert len(reader.lost_services()) == 2

@@ -5,7 +5,7 @@ from math import inf
 from types import SimpleNamespace
 
 import pytest
-from virtual.stub_core import StubCore, mesh_ms
+from virtual.scripted_core import ScriptedCore, ms
 
 from gossamer.gossip import Reason, Status, encode
 from gossamer.peers.model import LostService
@@ -20,17 +20,17 @@ UPDATED = 5
 def instance(owner="a", *, service="orders", id="one", verified=True, ttl=None):
     return SimpleNamespace(
         service=service, id=id, owner=owner, verified=verified, ttl=ttl, netloc=f"{id}:80",
-        updated_at=mesh_ms(UPDATED) / 1000,
+        updated_at=ms(UPDATED) / 1000,
     )  # fmt: skip
 
 
 def ending(why, at, *, order=None, service="orders", member="a"):
-    return Ending(service, mesh_ms(at), why, member, mesh_ms(at if order is None else order))
+    return Ending(service, ms(at), why, member, ms(at if order is None else order))
 
 
 class Peer:
     def __init__(self):
-        self.core, self.listed = StubCore(), set()
+        self.core, self.listed = ScriptedCore(), set()
         self.lost = LostServices(self.core, self.listed.__contains__)
 
     def end(self, why, now, *, is_last=True, is_current=True, **fields):
@@ -45,7 +45,7 @@ class Peer:
         return self.lost.to_report(now, corrected_after=0)
 
     def receive_acceptance(self, service, at):
-        self.lost.apply("b", f"{LOST_SERVICES}\n{service}", encode([FORM, mesh_ms(at)]), at)
+        self.lost.apply("b", f"{LOST_SERVICES}\n{service}", encode([FORM, ms(at)]), at)
 
 
 @pytest.fixture
@@ -58,7 +58,7 @@ def test_a_service_is_lost_for_a_day_while_it_has_no_instance(peer, why):
     peer.end(why, 100, is_last=False)
     assert peer.causes(100) == []
     peer.end(why, 200)
-    loss = LostService("orders", mesh_ms(200) / 1000, why, "a")
+    loss = LostService("orders", ms(200) / 1000, why, "a")
     assert peer.lost.current(199 + REPORT_FOR) == (loss,)
     assert peer.causes(201 + REPORT_FOR) == []
     peer.listed.add("orders")
@@ -77,7 +77,7 @@ def test_a_service_is_lost_for_a_day_while_it_has_no_instance(peer, why):
 )
 def test_only_an_end_that_was_seen_promptly_is_ordered_by_the_present(peer, why, fields, order):
     peer.end(why, 100, **fields)
-    assert [row.order for row in peer.report(100)] == [mesh_ms(order)]
+    assert [row.order for row in peer.report(100)] == [ms(order)]
 
 
 def test_an_inferred_end_follows_the_stated_ends_that_this_peer_saw_before(peer):
@@ -85,7 +85,7 @@ def test_an_inferred_end_follows_the_stated_ends_that_this_peer_saw_before(peer)
     assert peer.lost.changed_at == inf
     peer.end("deregistered", 50, is_last=False)
     peer.end("peer-died", 100, verified=False)
-    assert [(row.why, row.order) for row in peer.report(100)] == [("peer-died", mesh_ms(50) + 1)]
+    assert [(row.why, row.order) for row in peer.report(100)] == [("peer-died", ms(50) + 1)]
 
 
 @pytest.mark.parametrize(
@@ -124,7 +124,7 @@ def test_the_last_deregistration_is_a_loss_within_a_minute_of_a_failure(
     # Another peer has missed the failure, and saw the deregistration a second later.
     peer.lost.adopt(ending("deregistered", 101 + delay), 200)
     assert peer.causes(200) == causes
-    assert all(loss.since == mesh_ms(100 + delay) for loss in peer.report(200))
+    assert all(loss.since == ms(100 + delay) for loss in peer.report(200))
 
 
 @pytest.mark.parametrize("between", ["start", "acceptance"])
@@ -296,7 +296,7 @@ def test_the_preserved_instances_that_an_acceptance_removes_are_no_loss(
 def test_a_peer_publishes_its_latest_64_acceptances(peer):
     for number in (*range(64), 0, 64, 65):
         peer.lost.accept(f"s{number}", 100)
-    assert set(peer.core.records) == {f"{LOST_SERVICES}\ns{n}" for n in (0, *range(3, 66))}
+    assert set(peer.core.part.records) == {f"{LOST_SERVICES}\ns{n}" for n in (0, *range(3, 66))}
 
 
 def test_deregistrations_since_shortly_before_a_member_fell_silent_may_be_unseen(peer):

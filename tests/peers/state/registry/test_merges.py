@@ -4,15 +4,14 @@ from dataclasses import replace
 from math import inf
 
 import pytest
-from virtual.scripted_core import ONE, ScriptedPeer, encoded, ms, record, remote_op, stamp
+from virtual.scripted_core import DOWN, ONE, ScriptedPeer, encoded, ms, record, remote_op, stamp
 
-from gossamer.peers.model import CheckState, Override, RegistryConfig, Unavailable
+from gossamer.peers.model import CheckState, RegistryConfig, Unavailable
 from gossamer.peers.state.records import ANY_PEER, RecordRefused, decode_record
 from gossamer.peers.state.registry.backups import stored_instances
 from gossamer.peers.state.registry.entries import report_tail
 
 DAY = 86_400
-DOWN = Override("DOWN", None, "ann", None)
 
 
 def permanent(at=50, *, since=10, **fields):

@@ -6,7 +6,7 @@ from math import inf
 from random import Random
 
 import pytest
-from virtual.scripted_core import ONE, START, ScriptedCore, encoded, ms, record, stamp
+from virtual.scripted_core import DOWN, ONE, START, ScriptedCore, encoded, ms, record, stamp
 
 from gossamer.gossip import encode
 from gossamer.peers.model import (
@@ -29,8 +29,6 @@ from gossamer.peers.state.registry.entries import (
     dated_override,
     show,
 )
-
-DOWN = Override("DOWN", None, "ann", None)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from math import ceil, inf
 from random import Random
 
 import pytest
-from virtual.stub_core import StubMember
+from virtual.scripted_core import new_member
 
 from gossamer.gossip import Status
 from gossamer.peers.model import SMALL_SERVICE_LENGTH, RegistryConfig
@@ -265,10 +265,10 @@ def test_this_peer_ends_the_loss_of_a_zone_by_being_in_it():
 
 
 def dead(name, since, **fields):
-    return StubMember(name, Status.DEAD, since, address=(name, 1), **fields)
+    return new_member(name, Status.DEAD, since, **fields)
 
 
-ALIVE = [StubMember(f"alive{number}") for number in range(4)]
+ALIVE = [new_member(f"alive{number}") for number in range(4)]
 
 
 @pytest.mark.parametrize(
@@ -278,7 +278,7 @@ ALIVE = [StubMember(f"alive{number}") for number in range(4)]
         ([dead("a", 90), dead("b", 92)], False, ""),
         ([dead("a", 90)], True, "a"),
         ([dead("a", 80), dead("b", 81)], True, "b"),
-        ([dead("a", 90, definite=True), StubMember("b", Status.LEFT, 90)], True, ""),
+        ([dead("a", 90, definite=True), new_member("b", Status.LEFT, 90)], True, ""),
         ([dead("a", 90, zone="x"), dead("b", 92, zone="x")], False, "ab"),
     ],
 )

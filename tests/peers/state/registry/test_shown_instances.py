@@ -1,14 +1,15 @@
 """What lookups show for given records of other peers, and for how long each grace period lasts."""
 
-from copy import copy
 from dataclasses import replace
 
 import pytest
 from virtual.scripted_core import (
+    DOWN,
     ONE,
     PLACE,
     START,
     ScriptedPeer,
+    announce,
     encoded,
     ms,
     record,
@@ -21,7 +22,6 @@ from gossamer.peers.model import MAX_RESTART_GRACE, Override, Registration
 from gossamer.peers.state.records import FORM, MAINTENANCE, RESTART_GRACE
 from gossamer.peers.state.registry.entries import Manner, dated_override, removal_tail, report_tail
 
-DOWN = Override("DOWN", None, "ann", None)
 LEASED = record(ttl_ms=30_000)
 ELSEWHERE = "10.9.0.2", 80
 
@@ -257,8 +257,7 @@ def test_a_returning_owner_stays_hidden_while_a_part_is_behind(peer, arrives):
     peer.write("a", encoded(record()) | encoded(LEASED, leased))
     for name in "ab":
         peer.fail(name)
-    peer.members["b"].about = copy(peer.members["b"].about)
-    peer.members["b"].about.written = peer.parts["b"].version + 1
+    announce(peer.members["b"], written=peer.parts["b"].version + 1)
     peer.come_back("b")
     peer.come_back("a")
     assert (peer.shown("owner"), peer.shown("verified", subject=leased)) == (None, True)

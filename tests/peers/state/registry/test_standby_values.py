@@ -1,14 +1,12 @@
 """Which records copy the values of a later registration, and what they keep of their own."""
 
 import pytest
-from virtual.scripted_core import record, stamp
+from virtual.scripted_core import DOWN, record, stamp
 
-from gossamer.peers.model import Override
 from gossamer.peers.state.records import Standing
 from gossamer.peers.state.registry.view import is_replaced_permanent, should_copy, with_values_of
 
 KINDS = {"plain": {}, "leased": {"ttl_ms": 5000}, "permanent": {"held_since": 1}}
-DOWN = Override("DOWN", None, "ann", None)
 
 
 @pytest.mark.parametrize("standby_kind", KINDS)

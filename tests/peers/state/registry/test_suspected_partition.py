@@ -3,7 +3,8 @@
 from types import SimpleNamespace
 
 import pytest
-from virtual.stub_core import UNIX_MS, StubCore, mesh_ms
+from virtual.cores import EPOCH
+from virtual.scripted_core import ScriptedCore, ms
 
 from gossamer.gossip import MemberFailed, MemberForgotten, MemberReturned, Status, decode, encode
 from gossamer.peers.model import RegistryConfig
@@ -103,7 +104,7 @@ class Peer:
     """A peer that has the members a, b and w, and has declared some of them dead."""
 
     def __init__(self, dead="ab"):
-        self.core = StubCore()
+        self.core = ScriptedCore()
         for name in "abw":
             self.core.add(name)
         self.preservation = SelfPreservation(RegistryConfig(), "abw")
@@ -116,17 +117,17 @@ class Peer:
             member = self.core.members[name]
             member.status = Status.DEAD
             self.preservation.failed(name, False, 1)
-            self.partition.failed(name, False, 1, mesh_ms(1))
+            self.partition.failed(name, False, 1, ms(1))
             assert not self.accepted.handle(MemberFailed(member, "w", False), name, 1)
         self.preservation.evaluate_losses()
 
     def accept(self, owners, service):
         keys = list(self.accepted.accept(owners, service, 2))
         for key in keys:
-            self.accepted.apply("me", key, self.core.records[key], 2)
-        return [decode(self.core.records[key])[1:] for key in keys]
+            self.accepted.apply("me", key, self.core.part.records[key], 2)
+        return [decode(self.core.part.records[key])[1:] for key in keys]
 
-    def receive(self, services, epoch=UNIX_MS, writer="w"):
+    def receive(self, services, epoch=EPOCH, writer="w"):
         self.accepted.apply(writer, f"{ACCEPTANCES}\na", encode([FORM, epoch, services]), 1)
 
     def preserved_of_a(self):
@@ -136,23 +137,23 @@ class Peer:
 
 def test_acceptances_for_one_life_add_up_and_start_anew_with_the_next():
     peer = Peer()
-    assert peer.accept("a", "orders") == [[UNIX_MS, ["orders"]]]
+    assert peer.accept("a", "orders") == [[EPOCH, ["orders"]]]
     assert (peer.preserved_of_a(), peer.partition.lost) == (["billing"], 2)
-    assert peer.accept("a", "billing") == [[UNIX_MS, ["orders", "billing"]]]
+    assert peer.accept("a", "billing") == [[EPOCH, ["orders", "billing"]]]
     peer.core.members["a"].epoch += 1
-    assert peer.accept("a", "orders") == [[UNIX_MS + 1, ["orders"]]]
-    assert peer.accept("a", None) == [[UNIX_MS + 1, None], [mesh_ms(2), None]]
+    assert peer.accept("a", "orders") == [[EPOCH + 1, ["orders"]]]
+    assert peer.accept("a", None) == [[EPOCH + 1, None], [ms(2), None]]
     assert peer.partition.reason is None
-    assert peer.accept("a", "orders") == peer.accept("a", None) == [[UNIX_MS + 1, None]]
+    assert peer.accept("a", "orders") == peer.accept("a", None) == [[EPOCH + 1, None]]
     peer.core.members["a"].epoch += 1
-    assert peer.accept("a", "orders") == [[UNIX_MS + 2, ["orders"]]]
+    assert peer.accept("a", "orders") == [[EPOCH + 2, ["orders"]]]
     assert peer.accept("x", None) == [[0, None]]
 
 
 @pytest.mark.parametrize(("later_epochs", "preserved"), [(0, []), (1, ["billing", "orders"])])
 def test_an_acceptance_counts_only_for_the_life_that_it_names(later_epochs, preserved):
     peer = Peer()
-    peer.receive(None, UNIX_MS + later_epochs)
+    peer.receive(None, EPOCH + later_epochs)
     assert peer.preserved_of_a() == preserved
     assert ("a" in peer.partition.names) == bool(preserved)
 
@@ -181,7 +182,7 @@ def test_an_acceptance_is_dropped_with_its_record_or_when_the_member_returns_or_
     else:
         event = MemberReturned(peer.core.add("a")) if end == "returned" else MemberForgotten("a")
         assert list(peer.accepted.handle(event, "a", 3)) == [key]
-        assert not peer.core.records
+        assert not peer.core.part.records
     assert len(peer.accepted) == 0
     assert not peer.accepted.handle(MemberForgotten("a"), "a", 4)
 
@@ -206,12 +207,12 @@ def test_preserved_instances_are_counted_by_service_until_the_last_of_them_ends(
             (service, name) for service in owners for name in (owner, "moved")
         ],
     )
-    counted = PreservedInstances(view, preservation, StubCore().clock)
+    counted = PreservedInstances(view, preservation, ScriptedCore().clock)
     assert counted.by_service(0) == []
     preservation.failed("a", False, 1)
     preservation.failed("b", False, 5)
     preservation.evaluate_losses()
-    first, last = mesh_ms(901) / 1000, mesh_ms(905) / 1000
+    first, last = ms(901) / 1000, ms(905) / 1000
     assert counted.by_service(10) == [("x", 2, last), ("y", 1, first)]
     assert [counted.owners(name) for name in ("x", "y", None)] == [["a", "b"], ["a"], ["a", "b"]]
     owners["y"] = ""

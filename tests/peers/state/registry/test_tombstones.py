@@ -3,16 +3,15 @@
 from dataclasses import replace
 
 import pytest
-from virtual.scripted_core import ONE, PLACE, START, ScriptedCore, ms, record, stamp
+from virtual.scripted_core import DOWN, ONE, PLACE, START, ScriptedCore, announce, ms, record, stamp
 
 from gossamer.gossip import encode
-from gossamer.peers.model import CheckState, Override, RegistryConfig
+from gossamer.peers.model import CheckState, RegistryConfig
 from gossamer.peers.state.records import FORM, NOOPS, NoopKind, StatusReport, decode_record
 from gossamer.peers.state.registry.entries import NO_DECISION, Decision, Entry, InstanceTombstones
 
 KEPT_FOR = 1000.0
 TWO, ELSEWHERE = ("orders", "two"), ("10.9.0.1", 81)
-DOWN = Override("DOWN", None, "ann", None)
 
 
 def lease(at=50, **fields):
@@ -28,7 +27,7 @@ def tombstones():
     """The member `a` has restarted at second 80; `b` has always run."""
     core = ScriptedCore()
     core.join("a", "b")
-    core.members["a"].born = ms(80)
+    announce(core.members["a"], born=ms(80))
     return InstanceTombstones(core, RegistryConfig(instances=2, override_kept_for=KEPT_FOR))
 
 

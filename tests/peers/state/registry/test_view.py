@@ -1,6 +1,5 @@
 """The questions that the other packages ask of `RegistryView`, and the limits of its tables."""
 
-from copy import copy
 from dataclasses import replace
 from math import inf
 from random import Random
@@ -8,10 +7,12 @@ from random import Random
 import pytest
 from virtual.planted import PlantedError, collecting
 from virtual.scripted_core import (
+    DOWN,
     ONE,
     PLACE,
     START,
     ScriptedCore,
+    announce,
     encoded,
     many,
     ms,
@@ -25,7 +26,6 @@ from gossamer.peers.model import (
     NO_HOST,
     Drain,
     KeyValue,
-    Override,
     RegistryConfig,
     Selector,
     left_out,
@@ -44,7 +44,6 @@ from gossamer.peers.state.registry.entries import (
 from gossamer.peers.state.registry.view import RegistryView
 from gossamer.peers.state.registry.view._record_reader import SLICE
 
-DOWN = Override("DOWN", None, "ann", None)
 LIMIT = 2
 POISONED_AT = 666
 LARGE = {"tags": tuple(f"tag{number}" for number in range(60)), "port": 0}
@@ -94,14 +93,6 @@ class ViewedCore(ScriptedCore):
         return [*filter(None, owners)]
 
 
-class PartFromDisk(StateFromDisk):
-    records = None
-
-    def __init__(self, owner, epoch, records):
-        super().__init__(owner, epoch)
-        self.records = records
-
-
 @pytest.fixture
 def core():
     return ViewedCore()
@@ -118,11 +109,12 @@ def test_an_override_from_before_a_registration_needs_the_confirmation_of_the_me
     carrying = record(40, override=DOWN, override_stamp=stamp(START))
     core.put("b", carrying if carrier == "record" else remote_op("status", START, override=DOWN))
     if part == "changed":
-        core.parts["b"].records = {}
+        core.empty_part("b")
     elif part == "gone":
         del core.parts["b"]
     elif part == "from disk":
-        core.parts["b"] = PartFromDisk("b", 1, core.parts["b"].records)
+        records, core.parts["b"] = core.parts["b"].records, StateFromDisk("b", 1)
+        core.store("b", records)
     counts = part == "current" or is_permanent or registered_at <= START
     decision = core.view.decision_for(ONE, core.view.entry(ONE), ms(registered_at))
     assert decision == (Decision(stamp(START), DOWN) if counts else NO_DECISION)
@@ -232,7 +224,7 @@ def test_a_record_on_which_the_whole_registry_failed_degrades_its_service_while_
         quarantine.set_aside(PlantedError(), by, name, key)
     core.view.quarantined.update()
     assert left_out_of(core.view) == [left_out(1)]
-    core.parts["a"].records = {}
+    core.empty_part("a")
     core.view.quarantined.update()
     assert (left_out_of(core.view), [item.by for item in quarantine.listed]) == ([], ["dns"])
 
@@ -634,9 +626,8 @@ def test_the_departure_of_a_part_dates_the_end_of_its_leases(core):
 def test_returning_owners_wait_for_a_part_that_is_missing_or_unread(
     core, written, part, is_awaited
 ):
-    returns, member = core.view.returns, core.members["b"]
-    member.about = copy(member.about)
-    member.about.written = written
+    returns = core.view.returns
+    announce(core.members["b"], written=written)
     core.write("b", many("orders", SLICE + 1 if part == "unread" else 1, record()))
     if part == "missing":
         core.drop_part("b")
@@ -648,9 +639,8 @@ def test_returning_owners_wait_for_a_part_that_is_missing_or_unread(
 
 
 def test_members_that_keep_falling_behind_do_not_hide_an_owner_for_ever(core):
-    returns, member = core.view.returns, core.members["b"]
-    member.about = copy(member.about)
-    member.about.written = 5
+    returns = core.view.returns
+    announce(core.members["b"], written=5)
     returns.hide("a", {ONE}, START)
     returns.note("b", START + 5)
     assert (returns.release(START + 9), returns.release(START + 11)) == ([], ["a"])

@@ -1,6 +1,6 @@
 """Coordinates alone: what a probe asks for, what an ack tells, and how one sample moves a peer."""
 
-from math import hypot
+from math import ceil, hypot
 from struct import iter_unpack, pack, unpack
 from zlib import crc32
 
@@ -133,9 +133,14 @@ def test_bridges_and_old_members_exchange_no_coordinates():
     assert peer.coordinates.ask(peer.add("old", tail=b"")) == b""
 
 
-@pytest.mark.parametrize(("members", "run"), [(24, 24), (25, 12.5), (96, 24)])
-def test_the_mean_cost_is_that_of_one_run_in_16_probes(members, run):
-    assert coordinate_bytes(members) == (21 + 24 + 18 * run + 11) / 16
+@pytest.mark.parametrize("members", [24, 25, 96])
+def test_the_mean_cost_is_that_of_one_question_and_its_answer_in_16_probes(members):
+    peer, framing = Located(*numbered(members - 1)), 11
+    row, runs = peer.rows["00"], ceil(members / 24)
+    questions = [peer.coordinates.ask(row) for _ in range(runs)]
+    answers = [peer.coordinates.answer(question, row, peer.now) for question in questions]
+    mean = sum(map(len, questions + answers)) / runs
+    assert coordinate_bytes(members) == (mean + framing) / 16
 
 
 @pytest.mark.parametrize(

@@ -197,7 +197,7 @@ def test_an_extra_probe_accuses_only_in_a_loss_or_a_silent_zone_and_with_a_nack(
     assert (judge.health, judge.share, judge.context.isolation.isolated) == (0, 1 / 8, False)
 
 
-def test_an_extra_probe_of_the_own_zone_needs_no_sign_of_life_from_the_prober():
+def test_an_extra_probe_in_the_probers_zone_needs_no_sign_of_life_from_the_prober():
     judge = Judge()
     judge.conclude(in_turn=False, nacks="a", in_suspect_zone=True)
     assert judge.target.status is Status.SUSPECT

@@ -263,8 +263,10 @@ def test_a_target_that_ends_during_its_probe_costs_no_relay_and_no_doubt(fate):
     if fate == "forgotten":
         peer.forget("t")
     peer.run(1.1)
-    assert fate == "restarted" or peer.requests(probe) == {}
-    assert fate == "dead" or peer.doubts.mock_calls == []
+    if fate != "restarted":
+        assert peer.requests(probe) == {}
+    if fate != "dead":
+        assert peer.doubts.mock_calls == []
 
 
 def test_a_ping_tells_a_suspect_of_the_accusation():

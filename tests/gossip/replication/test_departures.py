@@ -48,6 +48,7 @@ def test_a_departure_counts_from_the_first_news_until_the_owner_returns():
         assert peer.gone_for == gone_for
     peer.signals.departed("without a part", peer.now)
     peer.signals.revived("without a part", EPOCH, peer.now)
+    assert (peer.gone_for, list(peer.store.parts)) == (10, ["x"])
 
 
 def test_a_part_that_arrives_is_dated_by_its_age_or_else_by_the_row_of_its_writer():

@@ -185,7 +185,7 @@ def test_a_new_epoch_begins_with_the_whole_part_in_one_announcement():
         assert len(peer.announced()) == 2
 
 
-def test_the_part_goes_on_in_another_mesh_and_inherits_nothing_there():
+def test_the_part_continues_in_another_mesh_and_inherits_nothing_there():
     before, peer = Writer(), Writer()
     for reason in (REASON, REASON, None, REASON):
         before.local.doubt(reason)

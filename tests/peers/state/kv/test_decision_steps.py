@@ -127,18 +127,25 @@ def test_a_decider_writes_once_if_it_is_up_to_date_and_its_value_has_the_stamp(p
 
 
 @pytest.mark.parametrize(
-    ("change", "is_refused"),
-    [("all met", True), ("one met", False), ("b died", True), ("c died", False), ("old b", False)],
+    ("pair", "met", "dead", "is_old", "is_refused"),
+    [
+        ("mc", "bc", "", False, True),
+        ("mc", "b", "", False, False),
+        ("bm", "", "b", False, True),
+        ("mc", "", "c", False, False),
+        ("bm", "", "b", True, False),
+    ],
 )
-def test_a_new_decider_waits_a_second_for_the_writes_of_the_former_one(peer, change, is_refused):
-    key, members = next(peer.keys("bm" if "b" in change else "mc")), peer.core.members
-    for name in {"all met": "bc", "one met": "b"}.get(change, ""):
+def test_a_new_decider_waits_a_second_for_the_writes_of_the_former_one(
+    peer, pair, met, dead, is_old, is_refused
+):
+    key, members = next(peer.keys(pair)), peer.core.members
+    for name in met:
         members[name].since = START
-    if "met" not in change:
-        member = members["b" if "b" in change else "c"]
-        member.status, member.since = Status.DEAD, START
-        if change == "old b":
-            announce(member, capabilities=Capability(0))
+    if dead:
+        members[dead].status, members[dead].since = Status.DEAD, START
+        if is_old:
+            announce(members[dead], capabilities=Capability(0))
         peer.core.root = b"other members"
     peer.store.now += 0.9
     assert (peer.answer(key, change=None).result == Result.REFUSED) == is_refused
@@ -246,7 +253,10 @@ def test_the_decider_only_compares_if_there_is_nothing_to_change(peer, value, ex
     request = peer.begin(next(peer.keys("bm")), expected, value)
     assert peer.respond("b", Step.DECIDE, Result.SAME).change is None
     assert (len(peer.finished), request.result) == (1, None)
-    assert (request.error is None) if value is None else "has changed" in str(request.error)
+    if value is None:
+        assert request.error is None
+    else:
+        assert "has changed" in str(request.error)
 
 
 def test_the_deletion_of_a_value_is_sent_and_a_refusal_is_explained(peer):

@@ -41,7 +41,7 @@ class Comparison:
     def __init__(self):
         self.keyspace, self.now = make_keyspace(), 0
         self.table = dict.fromkeys(KEYS, ())
-        self.found_at, self.forgotten_ms = {}, 0
+        self.detected_at, self.forgotten_ms = {}, 0
         self.notified, self.lost = set(), []
         self.subscription = self.keyspace.subscribe("a/1", self.notified.add)
         self.keyspace.lost = lambda _, write: self.lost.append(write.id)
@@ -65,7 +65,8 @@ class Comparison:
                 *self.keyspace.add(key, write, time_ms),
                 *self.keyspace.add(key, write, time_ms),
             ]
-        if action < 0.75 and writes and (len(writes) == 1 or not writes[0].expires):
+        may_forget = len(writes) == 1 or (writes and not writes[0].expires)
+        if action < 0.75 and may_forget:
             write = rng.choice(writes[1:] or writes)
             self.table[key] = tuple(other for other in writes if other != write)
             if not self.table[key]:
@@ -101,7 +102,8 @@ class Comparison:
         users = {record for record, write in after.items() if write.needs}
         assert set(self.keyspace.chunks.users(DIGEST)) == users
         assert self.keyspace.wanted(chunk_key(DIGEST)) == (LARGE if users else None)
-        self.check_changes({k for k in KEYS if values.get(k) != self.values().get(k)}, index)
+        changed = {key for key in KEYS if values.get(key) != self.values().get(key)}
+        self.check_changes(changed, index)
         self.check_reads()
         self.check_sizes()
         self.check_conflicts()
@@ -140,16 +142,16 @@ class Comparison:
     def check_conflicts(self):
         keyspace, time_ms = self.keyspace, ms(self.now)
         losers = {key: [write.id for write in conflicts(self.table[key])] for key in sorted(KEYS)}
-        self.found_at = {
-            loser: self.found_at.get(loser, self.now) for k in KEYS for loser in losers[k]
+        self.detected_at = {
+            loser: self.detected_at.get(loser, self.now) for key in KEYS for loser in losers[key]
         }
-        assert self.found_at.keys() <= set(self.lost)
+        assert self.detected_at.keys() <= set(self.lost)
         assert keyspace.conflicts_found == len(self.lost)
         recent = [
             loser
             for ids in losers.values()
             for loser in ids
-            if self.now < self.found_at[loser] + DAY
+            if self.now < self.detected_at[loser] + DAY
         ]
         assert [write.id for _, write in keyspace.conflicts("", time_ms)] == recent
         of_b = [loser for loser in recent if loser in losers["b"]]

@@ -442,6 +442,7 @@ def test_a_store_above_its_size_takes_only_changes_that_do_not_grow_it():
     store.put("a", "A" * 300_000)
     store.kv.put_all({"a": "A" * 300_000, "e": ""}, now=store.now)
     store.kv.put_all({"b": None, "f": "1"}, now=store.now)
+    assert (list(store.values), store.values["a"][:1]) == (list("acdef"), b"A")
 
 
 def test_a_warning_comes_at_80_percent_and_again_only_after_the_use_was_below_70():

@@ -80,7 +80,7 @@ def old_key(age):
     return records_of("old", START - age)
 
 
-# What comes back: all, only the own value, or that value as a conflict.
+# What comes back: all, only this peer's value, or that value as a conflict.
 ALL, ONLY_OWN, CONFLICT = (["copy", "own"], []), (["own"], []), ([], ["own"])
 
 

@@ -134,7 +134,7 @@ def end_isolation(peer):
         (lambda peer: peer.restart("b"), 0, False),
         (lambda peer: peer.come_back("b"), 9, True),
         (lambda peer: peer.come_back("b"), 11, False),
-        (lambda peer: peer.emit(object.__new__(Refuted)), 9, True),
+        (lambda peer: peer.emit(Refuted(1)), 9, True),
         (end_isolation, 9, True),
     ],
     ids=["burst", "restart", "return", "earlier return", "refutation", "isolation"],

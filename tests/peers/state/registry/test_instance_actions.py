@@ -1,7 +1,5 @@
 """What each call publishes, depending on the records that other peers have of the instance."""
 
-from dataclasses import replace
-
 import pytest
 from virtual.registry_bench import (
     HOST,
@@ -144,13 +142,13 @@ def test_a_repeat_of_a_permanent_instance_leaves_a_younger_copy():
     assert mine.held_since == ms(5) + 1
 
 
-def test_a_repeat_replaces_the_own_copy_of_an_earlier_permanent_registration():
+def test_a_repeat_replaces_this_peers_copy_of_an_earlier_permanent_registration():
     bench = _with(me=record(-110, port=81, **PERMANENT), a=record(**PERMANENT))
     bench.register(permanent=True)
     assert (bench.mine().stamp, bench.mine().held_since) == (stamp(-100), ms(0))
 
 
-def test_a_repeat_replaces_the_own_record_of_another_address():
+def test_a_repeat_replaces_this_peers_record_of_another_address():
     bench = _with(me=record(-110, port=81, source="http"), a=record())
     bench.set_status()
     assert bench.register().owner == "a"
@@ -198,7 +196,7 @@ def test_the_standby_of_a_repeat_has_a_report_that_only_this_peer_knows():
     assert {decode_record(value).status for value in bench.core.published} == {"UP"}
 
 
-def test_a_registration_replaces_the_own_edit_of_an_instance_that_was_registered_since():
+def test_a_registration_replaces_this_peers_edit_of_an_instance_that_was_registered_since():
     bench = _with(a=record())
     bench.edit(weight=2)
     bench.put("b", record(10, weight=2))
@@ -523,7 +521,8 @@ def test_a_removal_waits_for_the_owner_that_may_learn_of_it_last(records, dead, 
     for name in dead:
         bench.fail(name)
     bench.deregister()
-    assert bench.remote_op() == (adopter and replace(bench.remote_op(), owner=adopter))
+    op = bench.remote_op()
+    assert (op and op.owner) == adopter
     assert (bench.shown(), bench.mine(), bench.told) == (None, None, [])
     assert (ONE in bench.registry.noops.known[NoopKind.REMOVE]) == (adopter is None)
 
@@ -594,7 +593,7 @@ def test_a_deregistration_for_one_owner_spares_another_service_with_the_id(
     assert (bench.shown().owner, bench.mine()) == ("c", None)
 
 
-def test_a_deregistration_for_another_owner_spares_the_own_service():
+def test_a_deregistration_for_another_owner_spares_this_peers_service():
     bench = _with(me=record(-110, port=81, source="http"), a=record())
     bench.deregister(owner="a")
     assert bench.shown().owner == "me"

@@ -170,14 +170,14 @@ def test_a_former_owner_is_not_told_of_the_expiry_if_the_service_has_moved_back(
     assert bench.remote_op() is None
 
 
-@pytest.mark.parametrize("change", [removal(-50), record(-50, weight=2)])
-def test_a_repeat_loses_to_a_change_at_a_peer_whose_time_has_stepped_back(change):
+@pytest.mark.parametrize(("change", "owner"), [(removal(-50), None), (record(-50, weight=2), "a")])
+def test_a_repeat_loses_to_a_change_at_a_peer_whose_time_has_stepped_back(change, owner):
     bench = RegistryBench()
     bench.resume(record(source="http"))
     bench.register(source="http")
     bench.core.clock.is_after_pending_step = lambda time_ms, now: time_ms == ms(-50)
     bench.put("a", change)
-    assert bench.shown() is None or bench.shown().owner == "a"
+    assert (bench.shown() and bench.shown().owner) == owner
 
 
 def test_a_leaving_peer_publishes_its_last_heartbeats_and_repeats():

@@ -17,7 +17,7 @@ STUCK = Mark("stuck", tentative=True, requests="all")
 
 @pytest.mark.parametrize("seed", range(3))
 def test_each_host_name_in_use_is_looked_up_until_its_instances_have_its_ip(seed):
-    rng, bench, addresses, found = Random(seed), RegistryBench(), {}, {}
+    rng, bench, addresses, ips = Random(seed), RegistryBench(), {}, {}
     names, wakeups, moved = bench.registry.host_names, [], []
     names.notify, names.located = lambda: wakeups.append(True), moved.append
     for _ in range(50):
@@ -28,26 +28,26 @@ def test_each_host_name_in_use_is_looked_up_until_its_instances_have_its_ip(seed
         else:
             bench.register(instance, address=address)
         addresses[instance] = address
-        found = {name: found.get(name) for name in NAMES if name in addresses.values()}
+        ips = {name: ips.get(name) for name in NAMES if name in addresses.values()}
         assert (names.take_news(), bool(wakeups)) == ([address] * is_new, is_new)
-        if found and rng.random() < 0.6:
-            name, ip = rng.choice(list(found)), rng.choice(("192.0.2.5", "192.0.2.6", None))
+        if ips and rng.random() < 0.6:
+            name, ip = rng.choice(list(ips)), rng.choice(("192.0.2.5", "192.0.2.6", None))
             users = [instance for instance in addresses if addresses[instance] == name]
             expected = len(bench.core.published) + sum(
                 bench.shown(instance).ip != ip for instance in users
             )
             bench.registry.locate(name, ip, bench.now)
             assert {bench.shown(instance).ip for instance in users} == {ip}
-            assert (len(bench.core.published), moved) == (expected, [name] * (found[name] != ip))
+            assert (len(bench.core.published), moved) == (expected, [name] * (ips[name] != ip))
             assert name not in names.incomplete
-            found[name] = ip
-        assert (names.found, set(names), names.take_news()) == (found, set(found), [])
+            ips[name] = ip
+        assert (names.found, set(names), names.take_news()) == (ips, set(ips), [])
         lacking = {
             host
             for instance, host in addresses.items()
-            if host in found and bench.shown(instance).ip != found[host]
+            if host in ips and bench.shown(instance).ip != ips[host]
         }
-        assert lacking <= names.incomplete <= found.keys()
+        assert lacking <= names.incomplete <= ips.keys()
         wakeups.clear()
         moved.clear()
 

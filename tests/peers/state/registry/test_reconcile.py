@@ -478,7 +478,8 @@ def test_the_override_of_a_lapsed_lease_goes_to_an_owner_that_continues_it_from_
     bench = RegistryBench()
     bench.resume(record(ttl=10, **overridden(-50)), age=30)
     theirs = replace(theirs, tail=record(renewed=ms(-1)).tail)
-    (bench.restart if has_restarted else bench.put)("a", theirs)
+    deliver = bench.restart if has_restarted else bench.put
+    deliver("a", theirs)
     op = bench.remote_op()
     assert (op and (op.owner, op.stamp, op.override)) == (
         ("a", stamp(-50), OUT) if is_sent else None

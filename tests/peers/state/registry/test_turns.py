@@ -37,7 +37,10 @@ def test_a_renewal_after_a_pause_lasts_one_ttl(call):
     peer = ScriptedPeer()
     peer.registry.register(LEASE, peer.now)
     peer.now += 60
-    getattr(peer.registry, call)(*(ONE if call == "heartbeat" else [LEASE]), peer.now)
+    if call == "heartbeat":
+        peer.registry.heartbeat(*ONE, peer.now)
+    else:
+        peer.registry.register(LEASE, peer.now)
     peer.run(9.9)
     assert peer.shown("owner") == "me"
     peer.run(0.2)

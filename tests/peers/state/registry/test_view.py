@@ -352,7 +352,7 @@ def test_a_peer_that_writes_an_instance_does_not_wait_for_the_end_of_its_overrid
     assert core.view.find(ONE).status == ("UP" if mine else "DOWN")
 
 
-def test_the_own_record_has_no_grace_period(core):
+def test_this_peers_record_has_no_grace_period(core):
     core.put("me", record(ttl_ms=5000))
     core.put("a", record(START + 1, ttl_ms=5000, weight=2))
     core.take_back("a", record())
@@ -531,7 +531,7 @@ def test_a_packed_instance_follows_whether_its_owner_is_known_only_from_the_disk
         assert core.view.find(ONE).verified == (member is live)
 
 
-def test_the_own_writes_do_not_wait_for_the_allowance_of_a_turn(core):
+def test_this_peers_writes_do_not_wait_for_the_allowance_of_a_turn(core):
     with core.one_turn():
         for name in "abc":
             core.write(name, many(name, SLICE, record()))
@@ -545,6 +545,7 @@ def test_a_dropped_part_withdraws_nothing(core):
     assert (core.view.find(ONE), core.view.owner("a")) == (None, None)
     assert not core.tombstones.has(ONE)
     core.emit(PartDropped("a"))
+    assert core.view.owner("a") is None
 
 
 def test_a_new_record_ends_a_tombstone_from_the_future(core):
@@ -595,7 +596,7 @@ def test_a_slice_has_a_fixed_size_whatever_its_work_is(core):
     assert core.view.services.unverified == SLICE + 1
 
 
-def test_the_own_part_is_shown_at_once_at_any_size(core):
+def test_this_peers_part_is_shown_at_once_at_any_size(core):
     core.write("a", many("payments", SLICE + 1, record()))
     core.view.reader.read_on(core.now)
     core.write("me", many("orders", SLICE + 1, record()))

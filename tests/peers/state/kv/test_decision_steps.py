@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 from virtual.scripted_core import announce
-from virtual.stub_store import START, StubStore, write_at
+from virtual.store_bench import START, StoreBench, write_at
 
 from gossamer.gossip import Capability, Malformed, QuestionCall, Reason, Status, encode
 from gossamer.peers.model import KV_VALUE_BYTES, TEXT_TYPE, Changed, Unavailable
@@ -43,7 +43,7 @@ class Peer:
     """The peer `m`, which has a quorum."""
 
     def __init__(self, members="bc"):
-        self.store, self.calls, self.finished = StubStore(members), deque(), []
+        self.store, self.calls, self.finished = StoreBench(members), deque(), []
         self.votes = SimpleNamespace(has_quorum=True, heard=1, voters=3)
         self.is_ready, self.outvoted_since = True, inf
         core = self.core = self.store.core

@@ -7,7 +7,7 @@ from unicodedata import normalize
 
 import pytest
 from virtual.scripted_core import ms
-from virtual.stub_store import START, StubStore, records_of, write_at
+from virtual.store_bench import START, StoreBench, records_of, write_at
 
 from gossamer.peers.state.kv._chunks import CHUNK_BYTES, chunk_key, split_into_chunks
 from gossamer.peers.state.kv._ephemeral import EphemeralKeys
@@ -286,7 +286,7 @@ def test_a_watch_hears_of_each_spelling_whose_name_or_value_has_changed():
 
 
 def test_a_deletion_that_arrives_after_its_packed_form_is_no_dropped_conflict():
-    store = StubStore("bc")
+    store = StoreBench("bc")
     store.receive("b", dict([pack({"key": write_at(START, None)})]))
     store.receive("c", records_of("key", START, None))
     assert store.dropped == []

@@ -2,7 +2,7 @@
 
 import pytest
 from virtual.scripted_core import announce
-from virtual.stub_store import START, StubStore, records_of, write_at
+from virtual.store_bench import START, StoreBench, records_of, write_at
 
 from gossamer.gossip import Capability, MemberForgotten, MeshChanged, Status
 from gossamer.peers.model import RegistryConfig, TooLarge, Unavailable
@@ -48,7 +48,7 @@ def lose(store, records, how):
 )
 def test_records_without_a_living_holder_are_taken_over_after_a_delay(how, delay, ahead):
     """Each peer that is ahead gets five seconds to do it first."""
-    store = StubStore()
+    store = StoreBench()
     for name in ahead:
         store.add(name, has_disk=True)
     records = {**records_of("key", START, LARGE), **records_of("gone", START, None)}
@@ -68,7 +68,7 @@ def test_records_without_a_living_holder_are_taken_over_after_a_delay(how, delay
 
 @pytest.mark.parametrize("holder", ["b", "c"])
 def test_a_takeover_starts_anew_after_a_living_holder_was_seen(holder):
-    store = StubStore("bc")
+    store = StoreBench("bc")
     store.receive("b", VALUE)
     store.set_status("b", Status.DEAD)
     store.run(50)
@@ -83,7 +83,7 @@ def test_a_takeover_starts_anew_after_a_living_holder_was_seen(holder):
 
 
 def test_the_holder_that_may_return_last_sets_the_delay():
-    store = StubStore("bc")
+    store = StoreBench("bc")
     for name, status in (("b", Status.DEAD), ("c", Status.LEFT)):
         store.receive(name, VALUE)
         store.set_status(name, status)
@@ -92,7 +92,7 @@ def test_the_holder_that_may_return_last_sets_the_delay():
 
 
 def test_after_a_merge_of_meshes_records_in_no_part_are_taken_at_once():
-    store, others = StubStore("bc"), [records_of(key, START) for key in ("soon", "late")]
+    store, others = StoreBench("bc"), [records_of(key, START) for key in ("soon", "late")]
     store.receive("b", VALUE | others[0] | others[1])
     store.receive("c", records_of("of the dead", START))
     store.set_status("c", Status.DEAD)
@@ -108,7 +108,7 @@ def test_after_a_merge_of_meshes_records_in_no_part_are_taken_at_once():
 def test_of_two_living_holders_the_lower_one_withdraws_a_write_and_its_chunks_after_15_seconds():
     outcomes = set()
     for number in range(5):
-        store = StubStore()
+        store = StoreBench()
         stamp = store.put("key", LARGE + bytes([number])).stamp
         records = dict(store.part.records)
         store.receive("b", records)
@@ -124,7 +124,7 @@ def test_of_two_living_holders_the_lower_one_withdraws_a_write_and_its_chunks_af
 
 
 def test_a_held_write_stays_for_five_minutes_beside_its_holder():
-    store = StubStore()
+    store = StoreBench()
     writes = {f"k{number}": write_at(START, bytes([number])) for number in range(8)}
     for key, write in writes.items():
         store.receive("b", {record_key(key, write.id): write.data})
@@ -138,7 +138,7 @@ def test_a_held_write_stays_for_five_minutes_beside_its_holder():
 
 @pytest.mark.parametrize("remedy", ["room", "another holder", "deletion"])
 def test_a_peer_without_room_for_a_takeover_says_so_until_the_value_is_safe(remedy):
-    store = StubStore("bc", part_records=100)
+    store = StoreBench("bc", part_records=100)
     store.receive("b", VALUE)
     store.put("own")
     fill(store)
@@ -163,7 +163,7 @@ def test_a_peer_without_room_for_a_takeover_says_so_until_the_value_is_safe(reme
 
 @pytest.mark.parametrize(("room", "is_taken"), [(6, True), (5, False)])
 def test_an_earlier_value_is_taken_only_if_a_twentieth_of_the_part_stays_free(room, is_taken):
-    store = StubStore("bc", part_records=100)
+    store = StoreBench("bc", part_records=100)
     store.receive("b", VALUE)
     store.receive("c", records_of("key", START + 1, b"2"))
     fill(store, room)
@@ -181,7 +181,7 @@ def test_an_earlier_value_is_taken_only_if_a_twentieth_of_the_part_stays_free(ro
 def test_a_deletion_without_room_is_forgotten_when_no_part_can_have_an_older_value(
     is_packed, keeper
 ):
-    store, deletion = StubStore("bc", part_records=100), write_at(START, None)
+    store, deletion = StoreBench("bc", part_records=100), write_at(START, None)
     records = dict([pack({"key": deletion})]) if is_packed else records_of("key", START, None)
     store.receive("b", records)
     fill(store)
@@ -198,7 +198,7 @@ def test_a_deletion_without_room_is_forgotten_when_no_part_can_have_an_older_val
 def test_a_value_from_a_disk_is_a_conflict_if_its_deletion_may_have_been_forgotten(
     born, written, is_conflict
 ):
-    store, deletion = StubStore(part_records=100), records_of("other", START - 2 * HOUR, None)
+    store, deletion = StoreBench(part_records=100), records_of("other", START - 2 * HOUR, None)
     store.receive("b", deletion)
     fill(store)
     lose(store, deletion, "withdrawn")
@@ -218,7 +218,7 @@ def test_a_value_from_a_disk_is_a_conflict_if_its_deletion_may_have_been_forgott
 
 
 def test_a_deletion_without_room_is_kept_as_long_as_an_earlier_value_of_its_key():
-    store, deletion = StubStore("bc", part_records=100), records_of("key", START + 1, None)
+    store, deletion = StoreBench("bc", part_records=100), records_of("key", START + 1, None)
     store.receive("c", VALUE)
     store.receive("b", deletion)
     fill(store)
@@ -228,7 +228,7 @@ def test_a_deletion_without_room_is_kept_as_long_as_an_earlier_value_of_its_key(
 
 
 def test_a_large_takeover_pauses_after_each_slice_so_that_others_can_follow():
-    store = StubStore()
+    store = StoreBench()
     for number in range(210):
         store.receive("b", records_of(f"k{number}", START))
     lose(store, list(store.core.parts["b"].records), "withdrawn")
@@ -238,7 +238,7 @@ def test_a_large_takeover_pauses_after_each_slice_so_that_others_can_follow():
 
 
 def test_records_that_were_taken_over_count_as_what_they_are_now():
-    store, large = StubStore(), records_of("key", START + 1, LARGE)
+    store, large = StoreBench(), records_of("key", START + 1, LARGE)
     packed = dict([pack({"packed": write_at(START, None)})])
     store.receive("b", VALUE | large | records_of("gone", START, None) | packed)
     assert store.kv.hold("key", store.kv.stamp("key"), store.now)
@@ -259,7 +259,7 @@ def test_records_that_were_taken_over_count_as_what_they_are_now():
 
 
 def test_in_a_full_part_a_write_takes_the_room_of_the_value_that_it_replaces():
-    store = StubStore(part_records=100)
+    store = StoreBench(part_records=100)
     store.put("key")
     store.put("other")
     store.receive("b", records_of("theirs", START))
@@ -274,7 +274,7 @@ def test_in_a_full_part_a_write_takes_the_room_of_the_value_that_it_replaces():
 
 
 def test_a_full_part_packs_its_deletions_before_it_evicts_them():
-    store = StubStore(part_records=100)
+    store = StoreBench(part_records=100)
     for key in "abc":
         store.kv.put_all({key: None}, now=store.now)
     fill(store)
@@ -287,7 +287,7 @@ def test_a_full_part_packs_its_deletions_before_it_evicts_them():
 @pytest.mark.parametrize("needed_by", ["a value", "another record"])
 @pytest.mark.parametrize("limit", [{"part_bytes": 21_000}, {"part_records": 100}])
 def test_only_as_many_earlier_values_are_evicted_as_a_new_record_needs(limit, needed_by):
-    store = StubStore(**limit)
+    store = StoreBench(**limit)
     for number in range(5):
         store.put("key", bytes([number]) * 3500)
     if "part_records" in limit:
@@ -312,7 +312,7 @@ def test_only_as_many_earlier_values_are_evicted_as_a_new_record_needs(limit, ne
 def test_the_warning_also_comes_for_bytes_of_the_part_the_mesh_and_the_store(
     settings, owner, count, size
 ):
-    store = StubStore("bc", **settings)
+    store = StoreBench("bc", **settings)
     for number in range(count):
         if number == count // 2:
             assert store.kv.nearly_full == ()
@@ -324,7 +324,7 @@ def test_the_warning_also_comes_for_bytes_of_the_part_the_mesh_and_the_store(
 
 
 def test_the_oldest_earlier_values_go_when_the_store_exceeds_its_size():
-    store = StubStore(config=RegistryConfig(kv_bytes=2**20))
+    store = StoreBench(config=RegistryConfig(kv_bytes=2**20))
     for number in range(5):
         store.put(f"k{number % 2}", bytes([number]) * 300_000)
     assert [[item.value[0] for item in store.kv.history(key)] for key in ("k0", "k1")] == [
@@ -335,7 +335,7 @@ def test_the_oldest_earlier_values_go_when_the_store_exceeds_its_size():
 
 
 def test_earlier_values_are_evicted_before_deletions_and_deletions_before_values():
-    store = StubStore(part_records=100)
+    store = StoreBench(part_records=100)
     announce(store.core.members["b"], capabilities=Capability(0))
     for key in ("a", "a", "b", "c", "d"):
         store.put(key)
@@ -353,7 +353,7 @@ def test_earlier_values_are_evicted_before_deletions_and_deletions_before_values
 
 
 def test_an_evicted_value_takes_only_the_chunks_that_no_other_write_needs():
-    store = StubStore(part_records=100)
+    store = StoreBench(part_records=100)
     store.put("key", LARGE + b"old")
     store.put("key", LARGE)
     usage = used_quota(store.part)["earlier values"]
@@ -372,7 +372,7 @@ def test_an_evicted_value_takes_only_the_chunks_that_no_other_write_needs():
 def test_deletions_are_packed_above_a_twentieth_of_the_part_if_all_members_can_read_them(
     old_member,
 ):
-    store = StubStore(part_records=100)
+    store = StoreBench(part_records=100)
     if old_member is not None:
         store.add("c", status=old_member, capabilities=Capability(0))
     store.put("expired", ttl=1)
@@ -400,7 +400,7 @@ def test_deletions_are_packed_above_a_twentieth_of_the_part_if_all_members_can_r
 
 
 def test_a_record_of_packed_deletions_has_at_most_40_kib():
-    store, keys = StubStore(part_records=2000), [f"{number:0500}" for number in range(101)]
+    store, keys = StoreBench(part_records=2000), [f"{number:0500}" for number in range(101)]
     for key in keys:
         store.kv.put_all({key: None}, now=store.now)
     store.run(0)
@@ -416,7 +416,7 @@ def test_a_record_of_packed_deletions_has_at_most_40_kib():
 )
 def test_a_write_needs_room_for_its_chunks_and_its_commit_marker(values, records, place):
     """A part of 100 records has room for 86 of values; so has a mesh that may lose one of two."""
-    store = StubStore("b" if place == "mesh" else "bc", part_records=100)
+    store = StoreBench("b" if place == "mesh" else "bc", part_records=100)
     for number in range(87 - records):
         if place == "mesh":
             store.receive("b", records_of(f"k{number}", START))
@@ -432,7 +432,7 @@ def test_a_write_needs_room_for_its_chunks_and_its_commit_marker(values, records
 
 
 def test_a_store_above_its_size_takes_only_changes_that_do_not_grow_it():
-    store = StubStore(config=RegistryConfig(kv_bytes=2**20))
+    store = StoreBench(config=RegistryConfig(kv_bytes=2**20))
     for key in "abc":
         store.put(key, key * 300_000)
     room = 2**20 - metric(store, "kv_bytes")
@@ -446,7 +446,7 @@ def test_a_store_above_its_size_takes_only_changes_that_do_not_grow_it():
 
 
 def test_a_warning_comes_at_80_percent_and_again_only_after_the_use_was_below_70():
-    store = StubStore(part_records=100)
+    store = StoreBench(part_records=100)
     for count, warnings in ((68, 0), (69, 1), (61, 1), (69, 1), (60, 1), (69, 2)):
         for number in range(69):
             if (f"k{number}" in store.values) != (number < count):

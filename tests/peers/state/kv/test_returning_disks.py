@@ -4,7 +4,7 @@ from math import inf
 
 import pytest
 from virtual.scripted_core import member_from_disk, ms
-from virtual.stub_store import START, StubStore, records_of, write_at
+from virtual.store_bench import START, StoreBench, records_of, write_at
 
 from gossamer.gossip import MeshLeft, PreviousLife, Status, decode, encode
 from gossamer.peers.state.kv._chunks import CHUNK_BYTES
@@ -36,7 +36,7 @@ def notice(store):
 
 @pytest.mark.parametrize("age", [60, 2 * HOUR, 45 * HOUR])
 def test_own_writes_are_published_at_once_and_copies_if_no_other_peer_does(age):
-    store, shared = StubStore(), records_of("shared", LONG_AGO)
+    store, shared = StoreBench(), records_of("shared", LONG_AGO)
     store.receive("b", shared)
     copies = records_of("copy", LONG_AGO, LARGE) | shared
     copies |= dict.fromkeys([*records_of("damaged", START), "d\ndamaged"], b"")
@@ -55,15 +55,15 @@ def test_own_writes_are_published_at_once_and_copies_if_no_other_peer_does(age):
 @pytest.mark.parametrize("age", [60, 2 * HOUR])
 def test_an_own_value_is_published_only_with_the_copy_that_has_replaced_it(age):
     earlier, later = records_of("own", LONG_AGO - 1), records_of("own", LONG_AGO + 1, b"2")
-    store = restore(StubStore(), age, copies=later | earlier)
+    store = restore(StoreBench(), age, copies=later | earlier)
     assert (store.holds(OWN | later), store.holds(earlier)) == (True, False)
-    store = restore(StubStore(), age, copies=earlier)
+    store = restore(StoreBench(), age, copies=earlier)
     assert not store.holds(earlier)
 
 
 @pytest.mark.parametrize("age", [60, 2 * HOUR, inf])
 def test_readers_never_get_a_value_that_a_packed_deletion_on_the_disk_has_ended(age):
-    store, changes = StubStore(), []
+    store, changes = StoreBench(), []
     subscription = store.kv.subscribe("", changes.append)
     packed = dict([pack({"own": write_at(START - 3 * HOUR, None, by="m")})])
     restore(store, age, OWN | packed, {})
@@ -114,7 +114,7 @@ ALL, ONLY_OWN, CONFLICT = (["copy", "own"], []), (["own"], []), ([], ["own"])
 def test_values_return_unless_the_mesh_ran_on_long_enough_to_forget_their_deletion(
     age, member, records, result, publishes_outage
 ):
-    store = StubStore("")
+    store = StoreBench("")
     store.add("b", **member)
     store.add("current")
     store.add("gone", status=Status.DEAD, version="0.1.0")
@@ -132,7 +132,7 @@ def test_values_return_unless_the_mesh_ran_on_long_enough_to_forget_their_deleti
 
 @pytest.mark.parametrize(("born", "reason"), [(START, "from-disk"), (LONG_AGO, None)])
 def test_a_peer_doubts_its_keys_while_they_wait_unless_the_mesh_ran_on(born, reason):
-    store = StubStore("")
+    store = StoreBench("")
     restore(store, 3 * DAY, copies={}).run(10)
     assert (store.reason, notice(store)) == ("from-disk", 3 * DAY * 1000)
     store.add("b", born=born)
@@ -141,19 +141,19 @@ def test_a_peer_doubts_its_keys_while_they_wait_unless_the_mesh_ran_on(born, rea
 
 
 def test_a_value_that_the_mesh_knows_or_that_this_peer_holds_proves_nothing():
-    store = StubStore("")
+    store = StoreBench("")
     store.add("b", born=LONG_AGO)
     store.receive("b", OWN)
     restore(store, 3 * DAY).run(61)
     assert (list(store.values), conflicts(store)) == (["own"], [])
-    store = restore(StubStore(), 47 * HOUR)
+    store = restore(StoreBench(), 47 * HOUR)
     store.run(61)
     assert list(store.values) == ["copy", "own"]
 
 
 @pytest.mark.parametrize("withdrawn_after", [100, 700])
 def test_a_peer_waits_up_to_ten_minutes_for_the_keys_of_another_disk(withdrawn_after):
-    store = StubStore("c")
+    store = StoreBench("c")
     store.add("b", born=LONG_AGO)
     store.receive("c", {KEY_NOTICE: encode([FORM, 1000])})
     restore(store, 3 * DAY).run(min(withdrawn_after, 598))
@@ -174,7 +174,7 @@ def test_the_whole_days_of_an_absence_do_not_age_the_end_of_a_key(form, is_own):
         "packed": dict([pack({"key": write_at(at, None)})]),
         "expired": records_of("key", at - 1, ttl_ms=1000, base="0" * 32),
     }[form] | records_of("key", LONG_AGO)
-    store = restore(StubStore(), 3.5 * DAY, disk if is_own else {}, {} if is_own else disk)
+    store = restore(StoreBench(), 3.5 * DAY, disk if is_own else {}, {} if is_own else disk)
     assert store.kv.has_own == is_own
     store.run(35 * HOUR - 1)
     assert (store.values, store.kv.history("key")[0].is_deleted) == ({}, True)
@@ -185,7 +185,7 @@ def test_the_whole_days_of_an_absence_do_not_age_the_end_of_a_key(form, is_own):
 def test_an_end_that_is_forgotten_by_now_takes_the_earlier_values_with_it():
     disk = OWN | records_of("own", START - 6 * DAY, None, by="m")
     disk |= records_of("temporary", START - 4 * DAY, ttl_ms=1000)
-    store, changes = StubStore(), []
+    store, changes = StoreBench(), []
     subscription = store.kv.subscribe("", changes.append)
     restore(store, 3 * DAY, disk, {}).run(61)
     subscription.close()
@@ -195,7 +195,7 @@ def test_an_end_that_is_forgotten_by_now_takes_the_earlier_values_with_it():
 
 @pytest.mark.parametrize("holder", ["current", "earlier life", "from disk", "changed", "unjoined"])
 def test_the_notice_stays_until_a_part_that_the_mesh_has_holds_each_copy(holder):
-    store = restore(StubStore(), 60)
+    store = restore(StoreBench(), 60)
     store.core.members["b"].epoch += holder == "earlier life"
     store.core.joined = holder != "unjoined"
     if holder == "from disk":
@@ -208,7 +208,7 @@ def test_the_notice_stays_until_a_part_that_the_mesh_has_holds_each_copy(holder)
 
 
 def test_a_large_disk_is_restored_in_slices_and_its_notice_has_the_longest_absence():
-    store, copies = StubStore(), {}
+    store, copies = StoreBench(), {}
     for number in range(150):
         copies |= records_of(f"k{number}", LONG_AGO)
     lives = [PreviousLife({}, 60, copies=copies), PreviousLife({}, 30, copies=COPY)]
@@ -221,7 +221,7 @@ def test_a_large_disk_is_restored_in_slices_and_its_notice_has_the_longest_absen
 
 @pytest.mark.parametrize("end", ["withdrawn", "damaged", "dead", "from disk"])
 def test_a_peer_that_started_during_the_absence_of_a_disk_doubts_its_keys(end):
-    store = StubStore("")
+    store = StoreBench("")
     store.add("b", born=START + 10)
     store.receive("b", {KEY_NOTICE: encode([FORM, 9000])})
     assert store.reason is None
@@ -242,7 +242,7 @@ def test_a_peer_that_started_during_the_absence_of_a_disk_doubts_its_keys(end):
 
 @pytest.mark.parametrize("age", [60, 3 * DAY])
 def test_a_peer_that_leaves_its_mesh_keeps_only_what_it_wrote_in_this_life(age):
-    store = restore(StubStore(), age)
+    store = restore(StoreBench(), age)
     store.receive("b", records_of("theirs", START - 1, LARGE))
     store.put("first")
     store.run(1)
@@ -257,7 +257,7 @@ def test_a_peer_that_leaves_its_mesh_keeps_only_what_it_wrote_in_this_life(age):
 def test_the_chunks_on_a_disk_are_offered_for_five_minutes_to_a_write_on_another(age):
     *chunks, write = records_of("key", LONG_AGO, LARGE).items()
     incomplete = records_of("incomplete", LONG_AGO, LARGE[:-1] + b"c").popitem()
-    needed, unneeded = (restore(StubStore(), age, dict(chunks), None) for _ in range(2))
+    needed, unneeded = (restore(StoreBench(), age, dict(chunks), None) for _ in range(2))
     for store in (needed, unneeded):
         store.run(299)
         assert dict(store.part.records) == dict(chunks)
@@ -265,21 +265,21 @@ def test_the_chunks_on_a_disk_are_offered_for_five_minutes_to_a_write_on_another
     assert needed.values == {"key": LARGE}
     unneeded.run(2)
     assert not unneeded.part.records
-    assert restore(StubStore(), age, dict([incomplete]), None).held == ["incomplete"]
+    assert restore(StoreBench(), age, dict([incomplete]), None).held == ["incomplete"]
 
 
 def test_a_peer_that_leaves_its_mesh_restores_no_further_records():
-    store, own = StubStore(), {}
+    store, own = StoreBench(), {}
     for number in range(210):
         own |= records_of(f"k{number}", LONG_AGO)
-    assert len(restore(StubStore(), 60, own).held) == 210
+    assert len(restore(StoreBench(), 60, own).held) == 210
     store.kv.handle_all([PreviousLife(own, 60), MeshLeft(("10.0.0.9", 7940))], store.now)
     store.kv.restore_from_disk(store.now)
     assert store.values == {}
 
 
 def test_a_copy_with_a_damaged_record_key_is_skipped():
-    store = StubStore()
+    store = StoreBench()
     store.handle(PreviousLife({}, 60, kept=True, copies={"v\ndamaged": b""}))
     store.run(10)
     assert not store.part.records

@@ -2,7 +2,7 @@
 
 import pytest
 from virtual.scripted_core import ms
-from virtual.stub_store import START, StubStore, records_of, write_at
+from virtual.store_bench import START, StoreBench, records_of, write_at
 
 from gossamer.peers.model import RegistryConfig, TooLarge
 from gossamer.peers.state.kv import record_key
@@ -19,14 +19,14 @@ NFC, NFD = "\u00e9", "e\u0301"
 
 @pytest.mark.parametrize(("ahead", "lifetime"), [(0.5, 10.5), (0.501, 10), (100, 10)])
 def test_a_stamp_that_is_ahead_prolongs_a_time_to_live_by_at_most_half_a_second(ahead, lifetime):
-    store = StubStore()
+    store = StoreBench()
     store.receive("b", records_of("key", START + ahead))
     assert store.put("key", "2", ttl=10).expires_at == ms(START + lifetime) / 1000
     assert store.values == {"key": b"2"}
 
 
 def test_a_write_is_later_than_all_that_its_peer_has_seen():
-    store = StubStore()
+    store = StoreBench()
     store.receive("b", records_of("other", START + 1))
     assert store.put("key").stamp > store.kv.stamp("other")
 
@@ -34,7 +34,7 @@ def test_a_write_is_later_than_all_that_its_peer_has_seen():
 @pytest.mark.parametrize("has_context", [False, True])
 @pytest.mark.parametrize("value", [None, b"2"])
 def test_a_write_replaces_the_latest_one_and_keeps_the_conflicts(value, has_context):
-    store, fields = StubStore(), {} if has_context else {"context": b""}
+    store, fields = StoreBench(), {} if has_context else {"context": b""}
     store.receive("b", records_of("key", START - 2, b"lost", by="c"))
     store.receive("b", records_of("key", START - 1, **fields))
     [written] = store.kv.put_all({"key": value}, by="operator", now=store.now)
@@ -43,7 +43,7 @@ def test_a_write_replaces_the_latest_one_and_keeps_the_conflicts(value, has_cont
 
 
 def test_the_deletions_of_one_peer_have_equal_bytes_so_that_they_pack_well():
-    store = StubStore()
+    store = StoreBench()
     for key in "ab":
         store.put(key)
         store.kv.delete(key, now=store.now)
@@ -52,7 +52,7 @@ def test_the_deletions_of_one_peer_have_equal_bytes_so_that_they_pack_well():
 
 
 def test_keys_that_were_written_together_show_with_their_last_record():
-    writer, reader = StubStore(), StubStore()
+    writer, reader = StoreBench(), StoreBench()
     writer.kv.put_all({"a": LARGE, "b": b"1"}, now=writer.now)
     for key, data in writer.part.records.items():
         assert reader.values == {}
@@ -61,7 +61,7 @@ def test_keys_that_were_written_together_show_with_their_last_record():
 
 
 def test_an_incomplete_write_ends_with_its_last_holder():
-    store, records = StubStore("bc"), records_of("key", START, LARGE)
+    store, records = StoreBench("bc"), records_of("key", START, LARGE)
     first, second, write = ({key: data} for key, data in records.items())
     for holder in "bc":
         store.receive(holder, write)
@@ -75,7 +75,7 @@ def test_an_incomplete_write_ends_with_its_last_holder():
 
 
 def test_dropped_conflicts_are_reported_at_most_once_a_minute():
-    store = StubStore()
+    store = StoreBench()
     for number in range(23):
         store.receive("b", records_of("key", START - 100 + number, by=f"p{number}"))
     for seconds, reports in ((59, [1]), (2, [1, 2]), (61, [1, 2])):
@@ -86,7 +86,7 @@ def test_dropped_conflicts_are_reported_at_most_once_a_minute():
 
 @pytest.mark.parametrize("is_prefix", [False, True])
 def test_deleting_an_unknown_key_ends_only_the_earlier_values_that_arrive_later(is_prefix):
-    store = StubStore()
+    store = StoreBench()
     for key in ("earlier", "later"):
         if is_prefix:
             store.kv.delete_unseen(key[:2], by="operator", now=store.now)
@@ -138,7 +138,7 @@ def deletion(at, key="key"):
     ids=lambda item: item if isinstance(item, str) else "",
 )
 def test_the_later_of_a_live_write_and_that_of_a_backup_wins(live, backup, outcome, result):
-    store = StubStore()
+    store = StoreBench()
     store.receive("b", live)
     assert merge(store, backup, dry_run=True) == outcome
     assert not store.part.records
@@ -148,7 +148,7 @@ def test_the_later_of_a_live_write_and_that_of_a_backup_wins(live, backup, outco
 
 
 def test_an_old_deletion_from_a_backup_is_remembered_for_two_days_from_the_merge():
-    store = StubStore()
+    store = StoreBench()
     assert merge(store, dict([pack({"key": write_at(START - 9 * DAY, None)})])) == "remembered"
     store.run(2 * DAY - 1)
     assert store.kv.merger().remembers_since_ms(store.now) == ms(START - 1)
@@ -159,7 +159,7 @@ def test_an_old_deletion_from_a_backup_is_remembered_for_two_days_from_the_merge
 
 
 def test_the_deletion_of_an_unknown_key_beats_a_backup_and_is_published_then():
-    store = StubStore()
+    store = StoreBench()
     store.kv.delete("key", now=store.now)
     assert (merge(store, value(-5), dry_run=True), store.held) == ("superseded", [])
     assert (merge(store, value(-5)), store.held) == ("superseded", ["key"])
@@ -167,7 +167,7 @@ def test_the_deletion_of_an_unknown_key_beats_a_backup_and_is_published_then():
 
 @pytest.mark.parametrize("ttl_ms", [None, 60_000])
 def test_a_backup_restores_a_value_that_was_withheld_as_a_conflict(ttl_ms):
-    store, write = StubStore(), write_at(START - 5, LARGE, ttl_ms=ttl_ms)
+    store, write = StoreBench(), write_at(START - 5, LARGE, ttl_ms=ttl_ms)
     backup = records_of("key", START - 5, LARGE, ttl_ms=ttl_ms)
     withheld = make_write(
         write.stamp + 1, base="", by="c", content_type=write.content_type, value=None,
@@ -181,7 +181,7 @@ def test_a_backup_restores_a_value_that_was_withheld_as_a_conflict(ttl_ms):
 
 
 def test_a_damaged_or_oversized_key_of_a_backup_changes_nothing():
-    store = StubStore(config=RegistryConfig(kv_bytes=2**20))
+    store = StoreBench(config=RegistryConfig(kv_bytes=2**20))
     records = records_of("key", START, LARGE)
     assert stored_keys(dict(list(records.items())[1:])) == []
     [(entry, _)] = stored_keys(records)
@@ -196,7 +196,7 @@ def test_a_damaged_or_oversized_key_of_a_backup_changes_nothing():
 
 
 def test_a_mesh_remembers_for_30_days_from_which_mesh_it_was_last_filled():
-    store = StubStore()
+    store = StoreBench()
     store.receive("b", value(-9, "a") | value(-5, "b"))
     merger, until = store.kv.merger(), ms(START - 9) << 16
     assert (merger.oldest_stamp(store.now), merger.filled_until(["x"])) == (until, 0)

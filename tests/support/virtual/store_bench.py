@@ -57,7 +57,7 @@ class _Core:
         self.doubt = reason
 
 
-class StubStore:
+class StoreBench:
     """The store of the peer `m`, which comes first for a takeover unless a member `has_disk`."""
 
     def __init__(self, members: str = "b", config: RegistryConfig | None = None, **protocol):

@@ -235,13 +235,17 @@ def test_a_peer_from_before_the_window_is_not_preserved_by_a_later_doubt():
     assert (preservation.evaluate_losses(), preservation.kept) == (["a", "b"], [])
 
 
-def test_suspects_do_not_prolong_a_preservation_that_is_shorter_than_the_window():
+@pytest.mark.parametrize("first", ["tick", "event"])
+def test_suspects_do_not_prolong_a_preservation_that_is_shorter_than_the_window(first):
     preservation = SelfPreservation(RegistryConfig(preserve_window=60, preserve_for=20), "abc")
     preservation.suspected("b", 1)
     preservation.failed("a", False, 1)
     assert preservation.evaluate_losses() == preservation.kept == ["a"]
     assert preservation.deadline == preservation.ends_at("a")
-    preservation.tick(preservation.deadline)
+    if first == "tick":
+        preservation.tick(preservation.deadline)
+    else:
+        preservation.suspected("c", preservation.deadline + 1)
     assert (preservation.evaluate_losses(), preservation.kept) == (["a"], [])
 
 

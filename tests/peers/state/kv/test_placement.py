@@ -409,6 +409,7 @@ def test_a_record_of_packed_deletions_has_at_most_40_kib():
     assert packed_deletions(store) + store.held == keys
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("place", ["own part", "mesh"])
 @pytest.mark.parametrize(
     ("values", "records"),

@@ -98,6 +98,7 @@ def core():
     return ViewedCore()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("carrier", ["record", "remote op"])
 @pytest.mark.parametrize("part", ["current", "changed", "gone", "from disk"])
 @pytest.mark.parametrize("is_permanent", [False, True])

@@ -173,9 +173,7 @@ class LostServices:
         is_own = shown.owner == self._mesh.name
         if not (is_stated or shown.verified) and self.is_accepted(service, time - _SLACK * 1000):
             why = "accepted"
-        # While this peer catches up, the end of an instance that it could not verify may be old.
-        is_recent = is_own or is_current or shown.verified
-        if why not in _DECISIONS and (is_stated or is_recent):
+        if why not in _DECISIONS and (is_stated or is_own or is_current):
             self._note_failure(Ending(service, time, why, shown.owner, time))
         if is_last:
             if service in self._losses:
@@ -206,7 +204,9 @@ class LostServices:
             return last
         if self.is_accepted(last.service, failure.ending.since):
             return last
-        loss = failure.ending._replace(since=last.since, order=last.order + _SPREAD_MS)
+        # The failed instance's owner timed that end exactly, so even its late verdict is right.
+        order = max(last.order, last.since if failure.ending.member == self._mesh.name else 0)
+        loss = failure.ending._replace(since=last.since, order=order + _SPREAD_MS)
         self._failures.keep(last.service, _Failure(loss, failure.silent_epoch, is_verdict=True))
         return loss
 

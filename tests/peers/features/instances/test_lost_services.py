@@ -285,9 +285,7 @@ async def test_the_order_of_two_ends_does_not_decide(autojump_clock, end, fields
 
 @pytest.mark.long
 @pytest.mark.parametrize("pause", [0, 2])
-async def test_a_failure_just_after_a_heal_counts_at_the_peer_that_deregisters(
-    autojump_clock, pause
-):
+async def test_a_failure_counts_while_all_peers_catch_up_after_a_heal(autojump_clock, pause):
     async with open_town() as town:
         peers = await town.start_many(3)
         town._mesh.cut([2])

@@ -108,14 +108,13 @@ def test_an_adopted_deregistration_explains_an_end_that_this_peer_sees_soon_or_n
         ("deregistered", {}, 1, []),
         ("failed", {"is_current": False}, 1, ["failed"]),
         ("lease-over", {"is_current": False, "owner": "me"}, 1, ["lease-over"]),
-        ("lease-over", {"is_current": False}, 1, ["lease-over"]),
-        ("lease-over", {"is_current": False, "verified": False}, 1, []),
+        ("lease-over", {"is_current": False}, 1, []),
     ],
 )
 def test_the_last_deregistration_is_a_loss_within_a_minute_of_a_failure(
     peer, first, fields, delay, causes
 ):
-    """A peer that catches up does not know when an unverified instance ended."""
+    """A peer that catches up does not know when an inferred end happened."""
     peer.end(first, 100, is_last=False, **fields)
     peer.lost.listed(instance(id="two"), 100, is_new=False)
     peer.end("deregistered", 100, is_last=False)

@@ -43,6 +43,7 @@ from ._validation import (
     read_recursor,
     read_seeds,
     served_at,
+    stored_name,
 )
 
 if TYPE_CHECKING:
@@ -75,6 +76,8 @@ def check_settings(config: "PeerConfig") -> None:
         _set(config, label, at_home(getattr(config, label)))
     if config.name == UNNAMED:
         _set(config, "name", DefaultName(default_name(config.data_dir)))
+    elif config.keep_name and (stored := stored_name(config.data_dir)):
+        _set(config, "name", stored)
     name = config.name
     if isinstance(name, DefaultName):
         _set(config, "name", str(name))  # the checks accept no subclass of `str`

@@ -29,7 +29,6 @@ from ._validation import (
     parse_bind,
     parse_seed,
     read_recursor,
-    stored_name,
 )
 from ._variables import name_variables, read_fields, read_variable
 
@@ -307,12 +306,10 @@ class PeerConfig:
         return self.merge(name=default_name(self.data_dir, ports[0] if len(ports) == 1 else 0))
 
     def for_one_peer(self) -> Self:
-        """Return these settings with the name as given or stored, or with a unique one."""
-        if isinstance(self.name, DefaultName):
-            return replace(self, name=self.name.claim(self.data_dir))
-        if self.keep_name:
-            return replace(self, name=stored_name(self.data_dir) or self.name)
-        return self
+        """Return these settings with the name as given, or with a unique one."""
+        if not isinstance(self.name, DefaultName):
+            return self
+        return replace(self, name=self.name.claim(self.data_dir))
 
     def beside_others(self) -> Self:
         """Return these settings with the ports 7941 to 7960, or else any, unless `bind` was given.

@@ -5,9 +5,11 @@ import socket
 from pathlib import Path
 
 import pytest
+from virtual.whole_peers import open_town
 
 from gossamer.gossip import NAME_LIMIT
 from gossamer.peers import PeerConfig
+from gossamer.peers.runtime.peer import follow_settings
 from gossamer.peers.runtime.storage import DataDirectory
 
 HOST = socket.gethostname()
@@ -81,9 +83,19 @@ def test_a_data_directory_keeps_the_name(tmp_path: Path) -> None:
 
 def test_with_keep_name_a_given_name_is_only_for_a_new_directory(tmp_path: Path) -> None:
     config = PeerConfig(name="eu-web-1", data_dir=tmp_path, keep_name=True)
-    assert config.for_one_peer().name == "eu-web-1"
+    assert config.name == "eu-web-1"
     storage = DataDirectory.open(tmp_path, "web-1")
     storage.save(5)
     storage.close()
-    assert config.for_one_peer().name == "web-1"
-    assert config.merge(keep_name=False).for_one_peer().name == "eu-web-1"
+    assert config.merge(name="us-web-1").name == "web-1"
+    assert config.merge(keep_name=False).name == "eu-web-1"
+
+
+async def test_a_reload_asks_for_no_restart_to_apply_a_name_that_is_not_used(
+    autojump_clock, tmp_path
+):
+    async with open_town() as town:
+        await (await town.start(1, name="web-1", data_dir=tmp_path)).leave()
+        peer = await town.start(1, name="eu-web-1", data_dir=tmp_path, keep_name=True)
+        reloader = follow_settings(peer, lambda: peer.config.merge(name="eu-web-1"), lambda _: [])
+        assert (peer.name, (await reloader.reload())["restart_required"]) == ("web-1", [])

@@ -5,7 +5,7 @@
 
 The first run records which tests run which line, and so does a run after the source has changed.
 Each mutant is judged until the first failure; nearby and cheap tests come first.
-Verdicts are kept in build/mutants, so an interrupted run continues.
+Verdicts are kept in build/mutants, and a later run skips the mutants that were caught.
 A survivor needs a test, unless it behaves as the original does.
 
 mutmut 3.10 is not used: it skips properties, which hold the deadlines, and it selects tests by
@@ -100,7 +100,12 @@ def _record_reach(jobs: int) -> None:
     # With the branches that pyproject.toml asks for, the data would take gigabytes.
     command += [f"--cov-config={os.devnull}", "--cov-context=test", "--cov-append", "--cov-report="]
     command += [f"--durations-file={_RESULTS / f'{number:04}.csv'}", *files]
-    subprocess.run(command, env={**os.environ, "COVERAGE_FILE": str(_LINES)}, check=False)
+    result = subprocess.run(command, env={**os.environ, "COVERAGE_FILE": str(_LINES)}, check=False)
+    if result.returncode not in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
+        # The next run then records the same files again.
+        _LINES.touch()
+        os.utime(_LINES, (recorded_at, recorded_at))
+        raise click.ClickException("The tests must pass before they judge mutants.")
 
 
 def _covering_tests(sample: list[Mutant]) -> dict[str, list[str]]:
@@ -212,7 +217,7 @@ def main(count, seed, jobs, only, tests, seconds) -> None:
     if not tests:
         _record_reach(jobs)
     earlier = {} if only else _verdicts()
-    if pending := [mutant for mutant in sample if mutant.id not in earlier]:
+    if pending := [mutant for mutant in sample if earlier.get(mutant.id) != "caught"]:
         covering = None if tests else _covering_tests(pending)
         files = tests or {name.partition("::")[0] for names in covering.values() for name in names}
         campaign = Campaign(pending, covering, jobs, seconds)

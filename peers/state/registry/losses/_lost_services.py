@@ -204,7 +204,7 @@ class LostServices:
             return last
         if self.is_accepted(last.service, failure.ending.since):
             return last
-        # The failed instance's owner timed that end exactly, so even its late verdict is right.
+        # The failed instance's owner knows when it ended, even while it catches up.
         order = max(last.order, last.since if failure.ending.member == self._mesh.name else 0)
         loss = failure.ending._replace(since=last.since, order=order + _SPREAD_MS)
         self._failures.keep(last.service, _Failure(loss, failure.silent_epoch, is_verdict=True))

@@ -5,11 +5,11 @@ PYTHON ?= python3
 BUILD := ../../build/interop
 
 CONDA := micromamba create --yes --quiet --override-channels --channel conda-forge
-TOOLS := javac mvn node npm prometheus dig dnsmasq unbound haproxy podman runc busybox chromium \
-	redis-server lua5.1
+TOOLS := javac mvn node npm prometheus dig dnsmasq unbound haproxy podman runc busybox \
+	chromium-headless-shell redis-server lua5.1
 PACKAGES := default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsmasq-base unbound \
-	haproxy podman runc netavark iptables catatonit busybox-static chromium redis-server \
-	lua5.1 lua-socket lua-cjson
+	haproxy podman runc netavark iptables catatonit busybox-static chromium-headless-shell \
+	redis-server lua5.1 lua-socket lua-cjson
 
 .PHONY: usual all tools helm kubelet javascript
 

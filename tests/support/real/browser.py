@@ -14,11 +14,14 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 from vendors.eureka_programs import ROOT
 
 from real.command_line import spawn
+from real.needed import missing
 
 # In milliseconds; long, because a busy machine renders slowly.
 LIMIT = 30_000
 expect.set_options(timeout=LIMIT)
 _AXE = ROOT / "build" / "interop" / "clients" / "node_modules" / "axe-core" / "axe.min.js"
+# The full browser renders its own toolbar for each page, which takes eight times the CPU time.
+_CHROMIUM = "chromium-headless-shell"
 _QUIET = [
     *(
         f"--disable-{each}"
@@ -45,8 +48,10 @@ def demo() -> Iterator[str]:
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Browser]:
     """Yield the system's Chromium."""
+    if reason := missing(_CHROMIUM):
+        pytest.skip(reason)
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=_QUIET)
+        browser = playwright.chromium.launch(executable_path=shutil.which(_CHROMIUM), args=_QUIET)
         yield browser
         browser.close()
 

@@ -16,7 +16,7 @@ _PACKAGES: Final = {
     "bash": "bash",
     "busybox": "busybox-static",
     "cc": "gcc",
-    "chromium": "chromium",
+    "chromium-headless-shell": "chromium-headless-shell",
     "containerd": "containerd",
     "curl": "curl",
     "dockerd": "docker.io",

@@ -1,6 +1,5 @@
 """The dashboard in a real browser, with a peer's answers from the test."""
 
-import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -9,12 +8,14 @@ import pytest
 
 pytest.importorskip("playwright")
 
-from playwright.sync_api import Browser, Page, Route, expect, sync_playwright
-from real.needed import missing
+from playwright.sync_api import Browser, Page, Route, expect
+from real.browser import browser
 
 from gossamer.peers import Reason
 from gossamer.peers.fronts import dashboard
 from gossamer.peers.model.regions import RegionInfo
+
+__all__ = ["browser"]
 
 pytestmark = [pytest.mark.processes, pytest.mark.extras]
 
@@ -22,24 +23,6 @@ PAGES = Path(dashboard.__file__).parent / "pages"
 SITE = "http://peer.test/"
 NOW = "2026-03-05T14:07:09.000Z"
 LONG = "the disk is being replaced; Ana says when the shop may use this instance again " * 4
-# Generous: a busy machine draws slowly.
-LIMIT = 30_000
-expect.set_options(timeout=LIMIT)
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    """Chromium, as installed on the system."""
-    if reason := missing("chromium"):
-        pytest.skip(reason)
-    quiet = ("background-networking", "component-update", "quic", "sync", "default-apps")
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(
-            executable_path=shutil.which("chromium"), args=[f"--disable-{each}" for each in quiet]
-        )
-        yield browser
-        browser.close()
-
 
 Opener = Callable[..., Page]
 

@@ -80,6 +80,7 @@ class LossReports:
     def reconnected(self, now: float) -> None:
         """Note that this peer has joined or was cut off, so it may know what others do not."""
         self._reports_own_until = now + _HANDOVER
+        self._lost.reconnected_at = self._mesh.clock.time(now)
         self.members_changed(now)
 
     def tick(self, now: float) -> None:

@@ -120,6 +120,8 @@ class LostServices:
         self._only_on_disk: set[str] = set()
         self.changed_at = inf
         """When `to_report` first changed since its last call."""
+        self.reconnected_at = -inf
+        """When this peer last joined or returned from a partition, in milliseconds."""
 
     def current(self, now: float) -> tuple[LostService, ...]:
         """Return the lost services, by name."""
@@ -204,8 +206,10 @@ class LostServices:
             return last
         if self.is_accepted(last.service, failure.ending.since):
             return last
-        # The failed instance's owner knows when it ended, even while it catches up.
-        order = max(last.order, last.since if failure.ending.member == self._mesh.name else 0)
+        # The failed instance's owner has missed no start since then, unless it was cut off.
+        is_own = failure.ending.member == self._mesh.name
+        is_witness = is_own and failure.ending.since >= self.reconnected_at
+        order = max(last.order, last.since if is_witness else 0)
         loss = failure.ending._replace(since=last.since, order=order + _SPREAD_MS)
         self._failures.keep(last.service, _Failure(loss, failure.silent_epoch, is_verdict=True))
         return loss

@@ -304,6 +304,26 @@ async def test_a_failure_counts_while_all_peers_catch_up_after_a_heal(autojump_c
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("cut_for", [3, 15, 40])
+async def test_an_owner_that_missed_the_replacement_of_its_instance_reports_no_loss(
+    autojump_clock, cut_for
+):
+    async with open_town() as town:
+        peers, owner = await start_two_instances(town, ttl=2)
+        await until(lambda: all_see([*peers, owner], "db", "good"), 5)
+        town._mesh.cut([3])
+        peers[0].deregister("db", "good")
+        await trio.sleep(1)
+        peers[1].register("db", id="new", port=82)
+        await trio.sleep(1)
+        peers[1].deregister("db", "new")
+        await trio.sleep(cut_for - 2)
+        town._mesh.heal()
+        await trio.sleep(15)
+        assert [lost(peer) for peer in (*peers, owner)] == [{}] * 4
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("heals_first", [False, True])
 async def test_deregistrations_on_both_sides_of_a_partition_are_no_loss(
     autojump_clock, heals_first

@@ -82,6 +82,20 @@ def test_a_takeover_starts_anew_after_a_living_holder_was_seen(holder):
     assert (store.held, metric(store, "kv_adopted")) == (["key"], 1)
 
 
+def test_the_takeover_of_chunks_starts_anew_after_their_value_was_deleted():
+    store, equal = StoreBench("bc"), records_of("equal", START + 50, LARGE, by="c")
+    store.receive("b", records_of("key", START, LARGE))
+    store.set_status("b", Status.DEAD)
+    store.run(50)
+    store.receive("c", dict([pack({"key": write_at(START + 1, None)})]))
+    store.receive("c", equal)
+    store.set_status("c", Status.DEAD)
+    store.run(59)
+    assert not store.kv.has_own
+    store.run(2)
+    assert store.holds(equal)
+
+
 def test_the_holder_that_may_return_last_sets_the_delay():
     store = StoreBench("bc")
     for name, status in (("b", Status.DEAD), ("c", Status.LEFT)):
@@ -121,6 +135,16 @@ def test_of_two_living_holders_the_lower_one_withdraws_a_write_and_its_chunks_af
         assert dict(store.part.records) == (records if is_first else {})
         outcomes.add(is_first)
     assert outcomes == {False, True}
+
+
+@pytest.mark.parametrize("value", [b"1", LARGE, None], ids=["small", "large", "deletion"])
+def test_an_own_write_that_returns_as_an_event_of_the_core_needs_no_tick(value):
+    store = StoreBench()
+    store.kv.put_all({"key": value}, now=store.now)
+    deadline = store.kv.deadline
+    for key, data in store.part.records.items():
+        store.kv.apply("m", key, data, store.now)
+    assert store.kv.deadline == deadline > store.now
 
 
 def test_a_held_write_stays_for_five_minutes_beside_its_holder():

@@ -10,7 +10,9 @@ from gossamer.peers.model import (
     KV_BATCH,
     KV_VALUE_BYTES,
     Changed,
+    Drain,
     RegistryConfig,
+    Selector,
     TooLarge,
     Unavailable,
 )
@@ -312,6 +314,16 @@ def test_limits_are_refused_by_name_and_change_nothing() -> None:
         kv.put("k", "v", now=mesh.now)
     assert refused.value.field == "kv_bytes"
     assert kv.keys() == ["k" * 512]
+
+
+def test_only_a_drain_without_other_content_may_exceed_the_limit_of_a_value() -> None:
+    mesh = InstantMesh("a", config=RegistryConfig(kv_value_bytes=100))
+    kv, key, drain = mesh["a"].kv, Selector("zone", "east").key, Drain.encode("x" * 100)
+    for other_key, value in (("app/key", drain), (key, f"{drain} "), (key, "x" * 101)):
+        with pytest.raises(TooLarge) as refused:
+            kv.put(other_key, value, now=mesh.now)
+        assert refused.value.field == "kv_value_bytes"
+    assert kv.put(key, drain, now=mesh.now).text == drain
 
 
 def test_a_stamp_guards_against_a_change_that_this_peer_knows(mesh: InstantMesh) -> None:

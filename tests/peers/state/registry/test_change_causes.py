@@ -308,6 +308,21 @@ def test_an_instance_that_returns_unverified_is_not_new(peer, seconds, why):
     assert causes(peer)[-1] == (why, None)
 
 
+@pytest.mark.parametrize("departure", ["fail", "leave"])
+@pytest.mark.parametrize(("fields", "why"), [({}, "found"), ({"ttl_ms": 600_000}, "verified")])
+def test_an_unchanged_record_counts_again_in_the_next_life_of_its_owner(
+    peer, departure, fields, why
+):
+    peer.put("a", record(**fields))
+    getattr(peer, departure)("a")
+    peer.run(20)
+    peer.changes.clear()
+    peer.restart("a", encoded(record(**fields)))
+    assert causes(peer) == [(why, None)]
+    peer.run(700)
+    assert peer.shown("owner", "verified") == ("a", True)
+
+
 def test_subscribers_hear_of_their_services_and_of_new_reasons():
     peer, heard = ScriptedPeer(), []
     subscriptions = [

@@ -421,6 +421,14 @@ def test_a_writer_that_returns_and_departs_again_gets_the_whole_wait():
     assert bench.seconds_until(bench.remote_op) == 5
 
 
+def test_the_wait_for_a_dead_writer_begins_when_its_part_arrives():
+    bench = _bench()
+    bench.fail("b")
+    bench.run(3)
+    bench.put("b", OPS["override"])
+    assert bench.seconds_until(bench.remote_op) == 5
+
+
 def test_the_remote_ops_of_an_earlier_life_are_handed_over_once():
     bench = _bench()
     bench.put("b", OPS["override"], OPS["report"])

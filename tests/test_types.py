@@ -44,6 +44,7 @@ async def main(peer: Peer, threaded: ThreadedPeer, on_asyncio: AsyncioPeer) -> N
     attached.kv.changed("app/", attached.kv.index)
     e: Handle = AsyncClient()  # wrong
 """
+ANY_MODULE = "import typing\ndef __getattr__(name: str) -> typing.Any: ..."
 # A fragment may use names that the text around it introduces.
 CHECKERS = {
     "mypy": [
@@ -73,13 +74,16 @@ def as_program(block):
 def test_only_the_wrong_calls_are_rejected(checker, tmp_path):
     if checker == "pyright" and "GOSSAMER_PYRIGHT" not in os.environ:
         pytest.skip("downloads pyright; make pyright")
-    for page in [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]:
+    for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]:
         name = re.sub(r"\W", "_", str(page.relative_to(ROOT)))
         blocks = re.findall(r"^```python\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE)
         for number, block in enumerate(blocks):
             (tmp_path / f"{name}_{number}.py").write_text(as_program(block))
-            if saved_as := re.match(r"# (\w+\.py)\n", block):  # other blocks may import it
+            # Other blocks may import it. Later blocks with this name are variants.
+            saved_as = re.match(r"# (\w+\.py)\n", block)
+            if saved_as and not (tmp_path / saved_as[1]).exists():
                 (tmp_path / saved_as[1]).write_text(block)
+    (tmp_path / "pandas.py").write_text(ANY_MODULE)  # no extra installs it
     (tmp_path / "calls.py").write_text(HANDLES)
     (tmp_path / "pyrightconfig.json").write_text('{"reportUndefinedVariable": false}')
     command = [sys.executable, "-m", checker, *CHECKERS[checker], "."]

@@ -25,6 +25,7 @@ from gossamer.contrib import django, flask
 from gossamer.contrib.asgi import lifespan
 from gossamer.contrib.httpx import async_transport, transport
 from gossamer.peers.sdk.contrib import held_starts, server_peer
+from gossamer.peers.sdk.contrib.django_project import _UnconfiguredPeers
 from gossamer.testing import memory_mesh
 
 pytestmark = [pytest.mark.extras, pytest.mark.long]
@@ -42,7 +43,7 @@ def real_peers(monkeypatch):
         server_peer, "start_own_peer", lambda *args: peers.append(start(*args)) or peers[-1]
     )
     monkeypatch.setattr("gossamer.pytest_plugin._run", SimpleNamespace(expects_mesh=True))
-    monkeypatch.setattr(django.peer, "_peers", None)
+    monkeypatch.setattr(django.peer, "_peers", _UnconfiguredPeers(None))
     yield peers
     for held in list(held_starts._held):
         held.cancel()

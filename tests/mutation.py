@@ -5,7 +5,6 @@
 
 The first run records which tests run which line, and so does a run after the source has changed.
 Each mutant is judged until the first failure; nearby and cheap tests come first.
-Verdicts are kept in build/mutants, and a later run skips the mutants that were caught.
 A survivor needs a test, unless it behaves as the original does.
 
 mutmut 3.10 is not used: it skips properties, which hold the deadlines, and it selects tests by
@@ -14,7 +13,6 @@ function rather than by line.
 
 import csv
 import gc
-import json
 import os
 import shutil
 import subprocess
@@ -40,7 +38,6 @@ from campaigns.source_mutations import Mutation, mutations  # noqa: E402
 
 _FOLDERS = ("peers/state/registry", "peers/state/kv", "gossip/replication", "gossip/membership")
 _RESULTS = ROOT / "build" / "mutants"
-_VERDICTS = _RESULTS / "verdicts.jsonl"
 _LINES = _RESULTS / "lines"
 # Other processes do not see a mutant, and the simulator's tests cost much and add little.
 _SELECTION = ("-m", "not (processes or sockets or outside_ci)")
@@ -144,7 +141,7 @@ class Campaign:
         self._covering = covering
         self._jobs = jobs
         self._seconds = seconds
-        self.is_complete = False
+        self.totals = Counter[str]()
 
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
         if session.testsfailed or not session.items:
@@ -154,11 +151,10 @@ class Campaign:
         Campaign.current = self
         gc.freeze()
         with ProcessPoolExecutor(self._jobs, get_context("fork")) as workers:
-            for mutant, row in zip(self._sample, workers.map(_judge, self._sample), strict=True):
-                with _VERDICTS.open("a") as file:
-                    file.write(json.dumps(row) + "\n")
-                click.echo(f"{row['verdict']:9} {mutant}\n{'':9} {row['evidence']}")
-        self.is_complete = True
+            results = workers.map(_judge, self._sample)
+            for mutant, (verdict, evidence) in zip(self._sample, results, strict=True):
+                self.totals[verdict] += 1
+                click.echo(f"{verdict:9} {mutant}\n{'':9} {evidence}")
         return True
 
     def judge(self, mutant: Mutant) -> tuple[str, str]:
@@ -181,14 +177,8 @@ class Campaign:
         return "caught", failed.nodeid
 
 
-def _judge(mutant: Mutant) -> dict[str, str]:
-    verdict, evidence = Campaign.current.judge(mutant)
-    return {"id": mutant.id, "verdict": verdict, "evidence": evidence}
-
-
-def _verdicts() -> dict[str, str]:
-    rows = map(json.loads, _VERDICTS.read_text().splitlines()) if _VERDICTS.exists() else ()
-    return {row["id"]: row["verdict"] for row in rows}
+def _judge(mutant: Mutant) -> tuple[str, str]:
+    return Campaign.current.judge(mutant)
 
 
 @click.command()
@@ -216,18 +206,14 @@ def main(count, seed, jobs, only, tests, seconds) -> None:
     _RESULTS.mkdir(parents=True, exist_ok=True)
     if not tests:
         _record_reach(jobs)
-    earlier = {} if only else _verdicts()
-    if pending := [mutant for mutant in sample if earlier.get(mutant.id) != "caught"]:
-        covering = None if tests else _covering_tests(pending)
-        files = tests or {name.partition("::")[0] for names in covering.values() for name in names}
-        campaign = Campaign(pending, covering, jobs, seconds)
-        options = ["-qq", "--tb=line", "--capture=sys", "-Wignore::pytest.PytestWarning"]
-        pytest.main([*options, *_SELECTION, *sorted(files)], plugins=[campaign])
-        if not campaign.is_complete:
-            raise click.ClickException("Not all mutants were judged, for the reason above.")
-    verdicts = _verdicts()
-    totals = Counter(verdicts[mutant.id] for mutant in sample)
-    counts = ", ".join(f"{number} {verdict}" for verdict, number in totals.most_common())
+    covering = None if tests else _covering_tests(sample)
+    files = tests or {name.partition("::")[0] for names in covering.values() for name in names}
+    campaign = Campaign(sample, covering, jobs, seconds)
+    options = ["-qq", "--tb=line", "--capture=sys", "-Wignore::pytest.PytestWarning"]
+    pytest.main([*options, *_SELECTION, *sorted(files)], plugins=[campaign])
+    if campaign.totals.total() < len(sample):
+        raise click.ClickException("Not all mutants were judged, for the reason above.")
+    counts = ", ".join(f"{number} {verdict}" for verdict, number in campaign.totals.most_common())
     click.echo(f"{len(sample)} of {len(shuffled):,} mutants: {counts}")
 
 

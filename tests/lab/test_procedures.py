@@ -350,7 +350,7 @@ def test_the_drill(lab, tmp_path, record_property):
         machine.run("timeout 60 sh -c 'until gossamer ready; do sleep 1; done'")
         assert values(machine) == {}
     machines[1].run("gossamer kv put mode newer --replicas 2")
-    merge, _ = blocks("operations.md", "Restore")
+    [merge] = blocks("operations.md", "Restore")
     for machine in machines:
         machine.run(merge)
 

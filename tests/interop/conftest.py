@@ -37,8 +37,6 @@ def eureka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Spring]:
     """Yield one real Eureka server for all tests, because its start takes half a minute."""
     with ExitStack() as stack:
         programs = Programs(tmp_path_factory.mktemp("eureka"), stack)
-        server = programs.server(
-            free_port(), **{"eureka.server.use-read-only-response-cache": False}
-        )
+        server = programs.server(free_port())
         server.await_ready("/eureka/apps")
         yield server

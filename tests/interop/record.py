@@ -97,7 +97,7 @@ class Recorder:
 
 def record(programs: Programs) -> list[dict[str, Any]]:
     """Return the recorded exchanges of one client after another."""
-    server = programs.server(free_port(), **{"eureka.server.use-read-only-response-cache": False})
+    server = programs.server(free_port())
     server.await_ready("/eureka/apps")
     python = Recorder("python", server.port)
     client = programs.client("python", "python-shop", [python.url])

@@ -91,8 +91,7 @@ def test_a_server_that_lists_the_dead_does_not_bring_them_back(
 def test_services_move_from_eureka_servers_to_peers(peers: Peers, programs: Programs) -> None:
     """No lookup and no call fails while clients get longer server lists and the servers stop."""
     ports = free_port(), free_port()
-    at_once = {"eureka.server.use-read-only-response-cache": False} | QUICK
-    servers = [programs.server(*ports, **at_once), programs.server(*ports[::-1], **at_once)]
+    servers = [programs.server(*ports, **QUICK), programs.server(*ports[::-1], **QUICK)]
     mesh = peers.mesh(2)
     old = [f"http://localhost:{port}/eureka" for port in ports]
     both = old + [f"http://{peer.http}/eureka" for peer in mesh]

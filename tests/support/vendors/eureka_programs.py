@@ -180,6 +180,9 @@ class Programs:
                 # Otherwise a server with others spends minutes looking for their instances before
                 # it serves.
                 "eureka.server.registry-sync-retries": 0,
+                "eureka.server.use-read-only-response-cache": False,
+                # The other cache misses a change while it loads, and would stay stale for 180 s.
+                "eureka.server.response-cache-auto-expiration-in-seconds": 1,
                 "eureka.client.register-with-eureka": bool(others),
                 "eureka.client.fetch-registry": bool(others),
                 "eureka.client.service-url.defaultZone": urls,

@@ -45,7 +45,9 @@ def loaded_functions(modules: Iterable[str]) -> dict[tuple[Path, int], FunctionT
     return {
         (Path(function.__code__.co_filename).resolve(), function.__code__.co_firstlineno): function
         for function in functions
-        if function.__code__.co_filename in files and "<" not in function.__code__.co_qualname
+        if function.__code__.co_filename in files
+        and "<" not in function.__code__.co_qualname
+        and function.__name__ != "__annotate__"  # from Python 3.14, it has the same first line
     }
 
 

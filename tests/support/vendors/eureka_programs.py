@@ -181,7 +181,7 @@ class Programs:
                 # it serves.
                 "eureka.server.registry-sync-retries": 0,
                 "eureka.server.use-read-only-response-cache": False,
-                # The other cache misses a change while it loads, and would stay stale for 180 s.
+                # By default, a stale response in the other cache would last for 180 s.
                 "eureka.server.response-cache-auto-expiration-in-seconds": 1,
                 "eureka.client.register-with-eureka": bool(others),
                 "eureka.client.fetch-registry": bool(others),

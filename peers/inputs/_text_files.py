@@ -76,8 +76,9 @@ def parse_json(data: bytes) -> Any:
         line, why = _find_twice(text)
     except json.JSONDecodeError as error:
         line, why = error.lineno, error.msg + name_foreign(text, error.pos)
-        start = error.pos if text.startswith(",", error.pos) else text.rfind(",", 0, error.pos)
-        if start >= 0 and _COMMA_AT_END.match(text, start, error.pos + 2):
+        # Python 3.13 and later point at the comma, earlier versions at the bracket.
+        start = text.rfind(",", 0, error.pos + 1)
+        if "trailing comma" in error.msg or _COMMA_AT_END.fullmatch(text, start, error.pos + 1):
             line = text.count("\n", 0, start) + 1
             why = "there is a comma after the last item, remove it"
     except RecursionError:

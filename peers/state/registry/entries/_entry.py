@@ -275,7 +275,7 @@ class Entry:
         if not self.remote_ops and isinstance(self._held, tuple) and not without:
             record = self._held[1]
             return Decision(record.override_stamp, record.override)
-        removed = self._removed()
+        removed = self.removed()
         best, best_rank = Decision(removed, None), (removed, True, False, "")
         for owner, record in self.records.items():
             rank = (record.override_stamp, True, record.override is None, owner)
@@ -337,7 +337,7 @@ class Entry:
         about = self.records.get(report.owner)
         return about is None or about.place == place
 
-    def _removed(self) -> int:
+    def removed(self) -> int:
         """Return the stamp of the latest deregistration that left no earlier record, or 0."""
         return max(
             (

@@ -39,7 +39,7 @@ from gossamer.peers.state.records import (
     with_names,
 )
 from gossamer.peers.state.registry.entries import (
-    NO_DECISION,
+    Decision,
     Entry,
     RemoteOp,
     RemoteOpKind,
@@ -205,36 +205,35 @@ class RemoteOpQueue:
             self._inherit(writer, now)
 
     def _review_override(self, subject: InstanceKey, status: RemoteOp, now: float) -> None:
-        """End an override that has expired, or was adopted and then replaced.
+        """End an override that has expired or was replaced.
 
         The record with the later decision may end first, and the override must not return then.
         """
-        entry = self._view.entry(subject)
-        latest = NO_DECISION if entry is None else entry.decision()
-        is_replaced = latest.stamp > status.stamp and self._is_done(subject, status)
-        if is_replaced and latest.override is not None:
-            # Clearing it would put the instance into service at peers that lack the later one.
-            self._drop(subject, now)
-        elif is_replaced or self._view.is_over(subject, status.stamp, now):
-            # Peers that receive it from now on only need to clear the override.
-            self._replace(subject, replace(status, kind=RemoteOpKind.CLEAR, override=None), now)
+        if (entry := self._view.entry(subject)) is None:
+            return
+        latest = entry.decision()
+        if latest.stamp <= status.stamp:
+            if self._view.is_over(subject, status.stamp, now):
+                self._follow(subject, status, Decision(status.stamp, None), now)
+        elif not self._is_done(subject, status):
+            # It waits for a dead owner, which needs the later decision when it returns.
+            if self._has_live_record(entry, latest):
+                self._follow(subject, status, latest, now)
+        elif latest.override is None and latest.stamp != entry.removed():
+            # With the later stamp, the clear also beats a delayed record with the override.
+            self._follow(subject, status, latest, now)
         else:
-            self._follow_later_decision(subject, status, now)
+            # A clear would put the instance into service at peers that lack the later decision.
+            self._drop(subject, now)
 
-    def _follow_later_decision(self, subject: InstanceKey, status: RemoteOp, now: float) -> None:
-        """Replace a pending override with a later decision that a live owner has published.
-
-        The remote op may wait for a dead owner, and outlive every record with that decision.
-        Merely clearing it would put the instance into service at an owner that returns.
-        """
-        entry = self._view.entry(subject)
-        if entry is None or (latest := entry.decision()).stamp <= status.stamp:
-            return
-        if not any(
-            record.override_stamp == latest.stamp and self._view.is_here(owner)
+    def _has_live_record(self, entry: Entry, decision: Decision) -> bool:
+        return any(
+            record.override_stamp == decision.stamp and self._view.is_here(owner)
             for owner, record in entry.records.items()
-        ):
-            return
+        )
+
+    def _follow(self, subject: InstanceKey, status: RemoteOp, latest: Decision, now: float) -> None:
+        """Replace this peer's override with the decision that has ended it."""
         kind = RemoteOpKind.for_override(latest.override)
         updated = replace(status, kind=kind, stamp=latest.stamp, override=latest.override)
         with suppress(RecordTooLarge):  # the next change of the instance retries it

@@ -1,6 +1,7 @@
 """For how long a peer keeps its remote ops, and when it copies those of a departed writer."""
 
 from dataclasses import replace
+from itertools import groupby, permutations
 from math import inf
 
 import pytest
@@ -253,12 +254,60 @@ def test_an_expired_override_becomes_a_clear_with_its_stamp():
     assert bench.remote_op() == replace(written, kind=RemoteOpKind.CLEAR, override=None)
 
 
-@pytest.mark.parametrize(("later", "remains"), [(DOWN, None), (None, decision(-40, "a", None))])
+@pytest.mark.parametrize(
+    ("later", "remains"),
+    [(DOWN, None), (None, replace(decision(-30, "a", None), written_ms=ms(-40)))],
+)
 def test_an_override_that_its_owner_has_replaced_cannot_return(later, remains):
     bench = _bench()
     bench.resume(OPS["override"])
     bench.put("a", record(**overridden(-30, later)))
     assert bench.remote_op() == remains
+
+
+def test_a_deregistration_does_not_turn_an_override_into_a_clear():
+    """A peer that got only that update would put the instance into service."""
+    bench = _bench()
+    bench.resume(OPS["override"])
+    bench.put("a", record(**overridden(-40)))
+    bench.put("b", removal(-30, "a"))
+    assert bench.remote_op() is None
+
+
+def test_a_peer_that_hears_only_the_writer_does_not_pass_on_a_cleared_override():
+    writer, third = _bench(), _bench()
+    writer.resume(OPS["override"])
+    writer.put("a", record(**overridden(-30, None)))
+    third.put("b", OPS["override"])
+    third.put("b", writer.remote_op())
+    third.withdraw("b", OPS["override"])
+    third.fail("a")
+    third.put("c", record())
+    third.run(5)
+    assert third.shown().status == "UP"
+    assert third.remote_op() is None or third.remote_op().override is None
+
+
+@pytest.mark.parametrize("later", [DOWN, None])
+def test_a_third_peer_never_goes_back_in_whatever_order_the_writer_and_the_owner_reach_it(later):
+    writer = _bench()
+    writer.resume(OPS["override"])
+    records = [record(**overridden(-40)), record(**overridden(-30, later))]
+    for published in records:
+        writer.put("a", published)
+    final_status = "UP" if later is None else later.status
+
+    for order in sorted(set(permutations("aabb"))):
+        third = _bench()
+        updates = {"a": iter(records), "b": iter([OPS["override"], writer.remote_op()])}
+        statuses = []
+        for sender in order:
+            if (update := next(updates[sender])) is None:
+                third.withdraw(sender, OPS["override"])
+            else:
+                third.put(sender, update)
+            statuses.append(third.shown().status)
+        assert [status for status, _ in groupby(statuses)] == [OUT.status, final_status], order
 
 
 @pytest.mark.parametrize("later", [DOWN, None])

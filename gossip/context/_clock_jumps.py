@@ -2,6 +2,9 @@
 
 A paused virtual machine stops all its clocks, so its peer sees only that the others have jumped
 ahead. A clock that was set says so in its acks. If they deny it, the time has really passed.
+
+A jump that causes no step is remembered, since more clocks may follow. Such an old jump must not
+date a later pause, which began after the last ack that each denying member sent before its jump.
 """
 
 from math import inf
@@ -14,6 +17,8 @@ class Jump(NamedTuple):
     """How far a member's clock has jumped ahead."""
 
     ms: float
+    previous_ack_ms: float
+    """This peer's time at the member's last ack before it."""
     noticed_ms: float
     """This peer's time at the first sign of it."""
     was_set: bool | None
@@ -27,6 +32,7 @@ class ClockJumps:
         self._tolerance = tolerance
         self._jumps = BoundedMap[str, Jump](max_members)
         self._readings = BoundedMap[str, int](max_members)
+        self._acked_ms = BoundedMap[str, float](max_members)
         self.accused_ms = inf
         """When this peer learned that others found it silent; the next ack's clock resets it."""
 
@@ -44,19 +50,23 @@ class ClockJumps:
         """Add up the moves of a clock: a greeting that waited in a buffer shows only a part."""
         has_jumped, jump = abs(moved) > self._tolerance, self._jumps.pop(name, None)
         if jump is None or (has_jumped and jump.was_set):
-            jump = Jump(0.0, min(self.accused_ms, time_ms), None)
+            noticed_ms = min(self.accused_ms, time_ms)
+            jump = Jump(0.0, min(self._acked_ms.get(name, -inf), noticed_ms), noticed_ms, None)
         if has_jumped or jump.was_set is None:
-            jump = Jump(jump.ms + moved, jump.noticed_ms, was_set)
+            jump = Jump(jump.ms + moved, jump.previous_ack_ms, jump.noticed_ms, was_set)
         if jump.ms > self._tolerance:
             self._jumps.keep(name, jump)
+        if was_set is not None:
+            self._acked_ms.keep(name, time_ms)
 
     def forget(self, name: str) -> None:
         """Drop a member's jump."""
         self._jumps.pop(name, None)
 
     def clear(self) -> None:
-        """Drop all jumps."""
+        """Drop all jumps, and the times from before a step."""
         self._jumps.clear()
+        self._acked_ms.clear()
 
     @property
     def are_unexplained(self) -> bool:
@@ -69,13 +79,18 @@ class ClockJumps:
         return answers.count(False) >= max(answers.count(True), 1)
 
     def catch_up(self, ms: float) -> dict[str, Jump]:
-        """Return the jumps that cover missed time, and keep only what exceeds it."""
+        """Return the jumps that a pause of this length caused, and keep only what exceeds it."""
         covering = self._covering(ms)
-        self._jumps.clear()
-        for name, jump in covering.items():
-            if jump.ms - ms > self._tolerance:
-                self._jumps.keep(name, Jump(jump.ms - ms, jump.noticed_ms + ms, jump.was_set))
-        return covering
+        denials = (jump for jump in covering.values() if jump.was_set is False)
+        last_ack_ms = max((jump.previous_ack_ms for jump in denials), default=-inf)
+        earliest_ms = last_ack_ms - self._tolerance  # it may have waited in a buffer meanwhile
+        caused = {name: jump for name, jump in covering.items() if jump.noticed_ms >= earliest_ms}
+        self.clear()
+        for name, (jumped_ms, previous_ack_ms, noticed_ms, was_set) in caused.items():
+            if jumped_ms - ms > self._tolerance:
+                rest = Jump(jumped_ms - ms, previous_ack_ms + ms, noticed_ms + ms, was_set)
+                self._jumps.keep(name, rest)
+        return caused
 
     def _covering(self, ms: float) -> dict[str, Jump]:
         least = ms - self._tolerance

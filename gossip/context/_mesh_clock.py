@@ -271,6 +271,8 @@ class MeshClock:
         """Decide why a member's clock has moved by these milliseconds, if it has."""
         own, self._moved = self._moved, 0.0
         self.jumps.note(name, moved, was_set, self.time(now))
+        if was_set and self._clocks[name] <= self._mesh + _STEP:
+            self.jumps.forget(name)  # it was set to the mesh's time, so it explains no later step
         if own > _STEP and abs(moved - own) <= _STEP and not was_set:
             self._wake(own, name)
         elif moved > _STEP and was_set is False and len(self._clocks) == 1:

@@ -124,6 +124,24 @@ def test_a_pause_revives_nothing_although_all_clocks_were_just_set(has_restarted
     expect_missing(site, others, BOTH, 15)
 
 
+@pytest.mark.parametrize("seed", range(2))
+def test_a_pause_revives_nothing_although_another_machine_was_paused_before(seed):
+    site = start(6, seed)
+    *others, paused = site.hosts
+    pause(site, others[0], 60)
+    site.sleep(120)  # until all have read its clock
+    others[0].move_clocks(ahead=60)
+    site.sleep(120)
+    put(paused, BOTH, ttl=30)
+    site.sleep(2)
+    cut_off(site, paused)
+    pause(site, paused, 50)
+    for other in others[1:]:  # so that it catches up before it hears the first machine
+        other.drop([], "", 100)
+    paused.drop(others[:1], "", 100)
+    expect_missing(site, others, BOTH, 15)
+
+
 @pytest.mark.parametrize("seed", range(3))
 def test_a_pause_changes_no_lifetime_and_keys_written_after_it_keep_their_ttl(seed):
     site = start(3, seed)
@@ -141,6 +159,24 @@ def test_a_pause_changes_no_lifetime_and_keys_written_after_it_keep_their_ttl(se
     assert not shown(site.hosts, ["before", *BOTH])
     [step] = [event for event in steps if isinstance(event, TimeStepped)]
     assert (step.cause, round(step.seconds)) == ("pause", 49)
+
+
+def test_a_slow_host_that_reboots_while_all_clocks_are_set_is_not_taken_for_a_pause():
+    site = start(5)
+    slow, keys = site.hosts[2], [host.name for host in site.hosts]
+    slow.move_clocks(ahead=-600)
+    site.sleep(20)
+    for host in site.hosts:
+        put(host, [host.name], ttl=300)
+    site.sleep(2)
+    for host in site.hosts:
+        if host is slow:
+            stop(host)
+        host.move_clocks(ahead=600)
+        if host is slow:
+            host.start()
+        site.sleep(12)
+    assert len(shown(site.hosts, keys)) == 25
 
 
 def test_clocks_that_are_corrected_by_rolling_restarts_are_not_taken_for_a_pause():

@@ -49,6 +49,12 @@ def test_hosts_that_boot_in_1970_do_not_degrade_the_peer_that_they_refuse():
     assert main([*options_of(30005), "--no-shrink"]) == 0
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [62111, 62137])
+def test_histories_with_clock_faults_that_once_broke_a_promise(seed):
+    assert main([*options_of(seed), "--no-shrink"]) == 0
+
+
 def test_these_seeds_bring_every_fault_and_every_client():
     plans = [make_plan(seed, read_options(options_of(seed))) for seed in SEEDS]
     assert {kind for plan in plans for _, kind in plan.rounds} == {*KINDS, *CLOCK_KINDS}

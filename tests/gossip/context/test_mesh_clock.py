@@ -1,5 +1,7 @@
 """The mesh's time: the median of the clocks that a peer knows."""
 
+import random
+
 import pytest
 from hypothesis import given, strategies as st
 from virtual.cores import EPOCH, NOW
@@ -215,3 +217,87 @@ def test_queueing_delays_do_not_move_the_time_of_a_busy_peer():
     for name in "abc":  # a short round trip shows that they were really set back
         clock.record(name, EPOCH, NOW + 5, between=(NOW + 4.9, NOW + 5.1))
     assert clock.offset == 5
+
+
+class _Observed:
+    """A peer's clock, and the members' clocks as milliseconds ahead of its monotonic time."""
+
+    def __init__(self, members, rng):
+        self.clock, self.now, self._rng = MeshClock(EPOCH, NOW), NOW, rng
+        self._ahead = dict.fromkeys(map(str, range(members)), 0)
+        self._own = 0
+        self.names, self.wrong = list(self._ahead), []
+        self.clock.expect(members + 1)
+        self.hear_all()
+
+    def hear_all(self, were_set=()):
+        """Deliver one ack of each member, a second apart."""
+        for name in self._rng.sample(self.names, len(self.names)):
+            self.now += 1
+            wall_ms = self._wall(self._ahead[name])
+            self.clock.record(name, wall_ms, self.now, was_set=name in were_set)
+
+    def move(self, names, ms):
+        for name in names:
+            self._ahead[name] += ms
+
+    def set_own(self, ms):
+        self._own += ms
+        self.clock.read(self._wall(self._own) / 1000, self.now)
+
+    def _wall(self, ahead):
+        return EPOCH + round((self.now - NOW) * 1000) + ahead
+
+    def step_all(self, ms):
+        self.move(self.names, ms)
+        self.set_own(ms)
+        self.hear_all(self.names)
+
+    def pause_member(self, ms):
+        name = self._rng.choice(self.names)
+        self.move([name], -ms)
+        self.hear_all()
+        self.move([name], ms)
+        self.hear_all([name])
+
+    def set_minority_ahead(self, ms):
+        # More clocks that say they were set could outvote the denials; keys then last longer.
+        self.wrong = self.names[: len(self.names) // 4 or 1]
+        self.move(self.wrong, ms)
+        self.hear_all(self.wrong)
+
+    def pause(self, ms):
+        self.move(self.names, ms)
+        self.hear_all()
+        self.set_own(ms)
+        self.hear_all()
+
+
+_EVENTS = [
+    _Observed.step_all,
+    _Observed.pause_member,
+    _Observed.set_minority_ahead,
+    _Observed.pause,
+]
+
+
+@pytest.mark.parametrize("members", [2, 3, 4, 5, 8, 30])
+def test_a_pause_is_recognized_and_dated_whatever_the_clocks_did_before(members):
+    for seed in range(150):
+        rng = random.Random(seed)
+        observed = _Observed(members, rng)
+        for event in rng.choices(_EVENTS, k=rng.randint(1, 3)):
+            event(observed, rng.choice([5_000, 31_000, 600_000]))
+            observed.now += rng.choice([3, 900])
+            observed.hear_all()
+
+        clock, pause_ms = observed.clock, rng.choice([5_000, 31_000, 600_000])
+        paused_at = clock.time(observed.now)
+        clock.unreported.clear()
+        observed.pause(pause_ms)
+        # It catches up in two parts if a wrong clock is the median for a moment.
+        assert {step.cause for step in clock.unreported} == {"pause"}, seed
+        assert sum(step.seconds for step in clock.unreported) * 1000 == pause_ms, seed
+        missed_ms, resumed_ms = clock.last_catch_up
+        noticed_after = (resumed_ms + missed_ms - paused_at - pause_ms) / 1000
+        assert 1 <= noticed_after <= 1 + len(observed.wrong), seed  # by the first right clock

@@ -105,6 +105,10 @@ class _Write:
     shown_at: Mapping[str, float] | None = None
     """When each life first showed it, as far as answers tell."""
 
+    @property
+    def is_in_unordered_period(self) -> bool:
+        return any(start <= self.end <= end for start, end in self.unordered)
+
     def is_before(self, other: "_Write") -> bool:
         if self.life == other.life or None in (self.life, other.life):
             return self.end < other.start
@@ -261,7 +265,10 @@ class _Case:
             writes = [_optional(x) if self._may_be_removed(x) else x for x in writes]
         if field != "status":
             writes += map(self._removal, self._removals)
+        repeats = [x for x in writes if x.end < start and x.value == shown.get(field)]
         writes = [each for each in writes if each.end >= start]
+        # Agreement does not show that other peers have heard of a write that changed nothing.
+        writes += [_optional(replace(x, end=end)) for x in repeats if x.is_in_unordered_period]
         if field != "value" and self._may_have_vanished(start):
             writes = [*map(_optional, [*writes, _Write(None, start, inf)])]
         elif field != "override" and self._subject.kind == "leased" and self._round.cut:
@@ -345,10 +352,17 @@ class _Case:
         is_blind = self._may_lack_stamps(self._lives[request.life], during)
         return is_blind and bool(self._steps_back(request.end))
 
-    @staticmethod
-    def _may_lack_stamps(life: Life, during: Round) -> bool:
+    def _may_lack_stamps(self, life: Life, during: Round) -> bool:
         """Whether a peer started without contact to those that have the latest writes."""
-        return life.began >= during.start and (during.outage or (during.cut and not life.from_disk))
+        if life.began < during.start:
+            return False
+        return during.outage or (during.cut and not self._has_current_disk(life))
+
+    def _has_current_disk(self, life: Life) -> bool:
+        """Whether a peer's disk has all that it knew; it saves others' instances once a minute."""
+        earlier = [x for x in self._lives.values() if x.disk == life.disk and x.began < life.began]
+        was_killed = bool(earlier) and earlier[-1].killed
+        return life.from_disk and (self._subject.kind == "key" or not was_killed)
 
     def _removal(self, removal: _Write) -> _Write:
         """Return a deregistration, which need not count if a heartbeat may have come after it."""

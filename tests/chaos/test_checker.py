@@ -184,6 +184,29 @@ def test_after_a_step_back_the_write_of_an_empty_peer_in_a_partition_may_lose(bu
     assert bool(story.broken()) == (but is not None)
 
 
+@pytest.mark.parametrize("but", [None, "no cut", "no step", "stopped in good order"])
+def test_after_a_step_back_a_registration_at_a_killed_peer_in_a_partition_may_lose(but):
+    story = Story("permanent")
+    story.history.steps = [] if but == "no step" else [ClockStep(2, 3, -600)]
+    story.round.cut = but != "no cut"
+    story.restart(15, "b", lose_disk=False)
+    story.lives["b"].killed = but != "stopped in good order"
+    story.ask(20, "b2", "register", "v2")
+    story.round.final = [story.answer(49, "a", "v1")]
+    assert bool(story.broken()) == (but is not None)
+
+
+@pytest.mark.parametrize("but", [None, "whole step", "before the step", "same peer", "long ago"])
+def test_a_write_may_lose_to_a_repeat_of_the_last_round_if_its_peer_notices_a_step_late(but):
+    story = Story("permanent")
+    stepped_at = -45 if but == "long ago" else 4
+    story.history.steps = [ClockStep(stepped_at, stepped_at, 600, is_partial=but != "whole step")]
+    story.ask(2, "a", "override", None)
+    story.ask(3 if but == "before the step" else 5, "a", "override", None)
+    story.ask(20, "a" if but == "same peer" else "b", "override", "o1")
+    assert bool(story.broken_if_it_ends_with("v1")) == (but is not None)
+
+
 @pytest.mark.parametrize("but", [None, "no cut", "no step", "heard of it", "long ago"])
 def test_after_a_step_back_a_write_may_lose_to_one_that_its_peer_has_not_heard_of(but):
     story = Story("key")

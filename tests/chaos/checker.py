@@ -105,9 +105,8 @@ class _Write:
     shown_at: Mapping[str, float] | None = None
     """When each life first showed it, as far as answers tell."""
 
-    @property
-    def is_in_unordered_period(self) -> bool:
-        return any(start <= self.end <= end for start, end in self.unordered)
+    def is_unordered_until(self, time: float) -> bool:
+        return any(start <= self.end and time <= end for start, end in self.unordered)
 
     def is_before(self, other: "_Write") -> bool:
         if self.life == other.life or None in (self.life, other.life):
@@ -268,7 +267,7 @@ class _Case:
         repeats = [x for x in writes if x.end < start and x.value == shown.get(field)]
         writes = [each for each in writes if each.end >= start]
         # Agreement does not show that other peers have heard of a write that changed nothing.
-        writes += [_optional(replace(x, end=end)) for x in repeats if x.is_in_unordered_period]
+        writes += [_optional(replace(x, end=end)) for x in repeats if x.is_unordered_until(end)]
         if field != "value" and self._may_have_vanished(start):
             writes = [*map(_optional, [*writes, _Write(None, start, inf)])]
         elif field != "override" and self._subject.kind == "leased" and self._round.cut:
@@ -361,8 +360,10 @@ class _Case:
     def _has_current_disk(self, life: Life) -> bool:
         """Whether a peer's disk has all that it knew; it saves others' instances once a minute."""
         earlier = [x for x in self._lives.values() if x.disk == life.disk and x.began < life.began]
-        was_killed = bool(earlier) and earlier[-1].killed
-        return life.from_disk and (self._subject.kind == "key" or not was_killed)
+        if self._subject.kind == "key" or not (life.from_disk and earlier and earlier[-1].killed):
+            return life.from_disk
+        writes = [x for x in self._requests if x.action != "heartbeat" and x.start < life.began]
+        return not writes or self._lives[writes[-1].life].disk == life.disk
 
     def _removal(self, removal: _Write) -> _Write:
         """Return a deregistration, which need not count if a heartbeat may have come after it."""

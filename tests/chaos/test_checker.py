@@ -184,15 +184,16 @@ def test_after_a_step_back_the_write_of_an_empty_peer_in_a_partition_may_lose(bu
     assert bool(story.broken()) == (but is not None)
 
 
-@pytest.mark.parametrize("but", [None, "no cut", "no step", "stopped in good order"])
+@pytest.mark.parametrize("but", [None, "no cut", "no step", "stopped in good order", "own write"])
 def test_after_a_step_back_a_registration_at_a_killed_peer_in_a_partition_may_lose(but):
     story = Story("permanent")
     story.history.steps = [] if but == "no step" else [ClockStep(2, 3, -600)]
     story.round.cut = but != "no cut"
-    story.restart(15, "b", lose_disk=False)
-    story.lives["b"].killed = but != "stopped in good order"
-    story.ask(20, "b2", "register", "v2")
-    story.round.final = [story.answer(49, "a", "v1")]
+    name = "a" if but == "own write" else "b"
+    story.restart(15, name, lose_disk=False)
+    story.lives[name].killed = but != "stopped in good order"
+    story.ask(20, f"{name}2", "register", "v2")
+    story.round.final = [story.answer(49, f"{name}2", "v1")]
     assert bool(story.broken()) == (but is not None)
 
 

@@ -50,7 +50,7 @@ def test_hosts_that_boot_in_1970_do_not_degrade_the_peer_that_they_refuse():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [62111, 62137])
+@pytest.mark.parametrize("seed", [62111, 62137, 63209])
 def test_histories_with_clock_faults_that_once_broke_a_promise(seed):
     assert main([*options_of(seed), "--no-shrink"]) == 0
 

@@ -274,6 +274,7 @@ class WriteRecovery:
         if drops_copies and self._notices.awaits_keys() and now < self._began + _LONGEST_WAIT:
             # A later disk is returning too, and has yet to show which keys still exist.
             self._absences.append(waiting._replace(due=now + 1))
+            self._set_waiting(False)  # with its notice, two such peers would await each other
             return
         if whole_days(absence.length) and not absence.has_older_member() and not drops_copies:
             self._publish_outage(absence.length * 1000, now)

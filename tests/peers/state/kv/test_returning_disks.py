@@ -164,6 +164,17 @@ def test_a_peer_waits_up_to_ten_minutes_for_the_keys_of_another_disk(withdrawn_a
     assert conflicts(store) == ["own"]
 
 
+@pytest.mark.parametrize("age", [47 * HOUR, 3 * DAY, inf])
+@pytest.mark.parametrize(("born", "records"), [(LONG_AGO, {}), (START, old_key(2 * HOUR))])
+def test_a_peer_that_waits_for_another_disk_does_not_make_that_one_wait(age, born, records):
+    store = StoreBench("c")
+    store.add("b", born=born)
+    store.receive("b", records)
+    store.receive("c", {KEY_NOTICE: encode([FORM, 3 * DAY * 1000])})
+    restore(store, age).run(62)
+    assert (store.reason, notice(store)) == ("keys-on-disk", None)
+
+
 @pytest.mark.parametrize("form", ["deletion", "packed", "expired"])
 @pytest.mark.parametrize("is_own", [False, True])
 def test_the_whole_days_of_an_absence_do_not_age_the_end_of_a_key(form, is_own):

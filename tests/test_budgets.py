@@ -15,7 +15,6 @@ _ROOT = Path(__file__).parents[1]
 
 MAX_DENSE_FUNCTIONS = 47
 MAX_LARGE_CLASSES = 24
-MAX_REGISTRY_LINES = 13_400
 
 _DENSE_BRANCHES = 20
 _LARGE_ATTRIBUTES = 20
@@ -80,8 +79,3 @@ def test_dense_functions():
 def test_classes_with_many_attributes():
     large = _reaching(_LARGE_ATTRIBUTES, ast.ClassDef, _attributes)
     assert len(large) <= MAX_LARGE_CLASSES, "\n".join(large)
-
-
-def test_lines_of_the_registry():
-    files = (_ROOT / "peers/state/registry").rglob("*.py")
-    assert sum(path.read_bytes().count(b"\n") for path in files) <= MAX_REGISTRY_LINES

@@ -20,12 +20,11 @@ from typing import Any
 import click
 
 from gossamer import __version__
-
-from .common.click_classes import CommandGroup
-from .common.failures import INTERRUPTED, sentence, tidy
-from .common.garbage import skip_last_collection
-from .common.options import server
-from .common.standard_streams import finish_streams, prepare_streams
+from gossamer.cli.common.click_classes import CommandGroup
+from gossamer.cli.common.failures import INTERRUPTED, sentence, tidy
+from gossamer.cli.common.garbage import skip_last_collection
+from gossamer.cli.common.options import server
+from gossamer.cli.common.standard_streams import finish_streams, prepare_streams
 
 SECTIONS: dict[str, dict[str, str]] = {
     "First steps": {
@@ -315,7 +314,7 @@ def _first(error: BaseException) -> BaseException:
 
 
 def _say(text: str) -> None:
-    from .common.failures import harmless
+    from gossamer.cli.common.failures import harmless
 
     try:
         click.echo(click.style("Error: ", fg="red") + harmless(text), err=True, color=_colour())

@@ -5,8 +5,7 @@ A component calls later ones through signals (context/_context.py).
 
 from collections.abc import Iterator
 
-from ._inbound_datagrams import InboundDatagrams
-from .admission import (
+from gossamer.gossip.admission import (
     EarlierMesh,
     Handshake,
     MeshAdmission,
@@ -15,9 +14,9 @@ from .admission import (
     Seeds,
     SplitOrders,
 )
-from .context import Context, SequenceNumbers
-from .dissemination import Broadcaster
-from .join import (
+from gossamer.gossip.context import Context, SequenceNumbers
+from gossamer.gossip.dissemination import Broadcaster
+from gossamer.gossip.join import (
     JoinDiagnosis,
     Joining,
     JoinRefusal,
@@ -27,7 +26,7 @@ from .join import (
     SplitCoordinator,
     YoungMesh,
 )
-from .membership import (
+from gossamer.gossip.membership import (
     ClockSkewMonitor,
     Coordinates,
     Doubts,
@@ -41,9 +40,15 @@ from .membership import (
     Prober,
     Relays,
 )
-from .paths import OutOfReach, PathFaults, SelfReachability
-from .replication import AbsentOwners, HeartbeatForwarder, LocalState, Replicas, WriteAcks
-from .sync import (
+from gossamer.gossip.paths import OutOfReach, PathFaults, SelfReachability
+from gossamer.gossip.replication import (
+    AbsentOwners,
+    HeartbeatForwarder,
+    LocalState,
+    Replicas,
+    WriteAcks,
+)
+from gossamer.gossip.sync import (
     AntiEntropy,
     ContactPings,
     DeathConfirmations,
@@ -55,7 +60,9 @@ from .sync import (
     SyncContext,
     UnfinishedSnapshots,
 )
-from .util import PROTOCOL, Metric, gauge, measured
+from gossamer.gossip.util import PROTOCOL, Metric, gauge, measured
+
+from ._inbound_datagrams import InboundDatagrams
 
 _STATISTICS = (
     gauge("timers", "timers", "Active protocol timers."),

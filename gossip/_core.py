@@ -8,17 +8,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from random import Random
 from typing import TYPE_CHECKING
 
-from gossamer.gossip.state import MissingPart
-
-from ._components import Components
-from ._new_mesh import enter_new_mesh
-from .admission import EarlierMesh, Given, MeshIds, as_given
-from .context import Context, Exchange, Identity, MeshClock
-from .envelope import BRIDGE_CLUSTER, ChecksumSeal, Seal
-from .join import SplitCoordinator
-from .membership import Quorum
-from .replication import WriteAck
-from .state import (
+from gossamer.gossip.admission import EarlierMesh, Given, MeshIds, as_given
+from gossamer.gossip.context import Context, Exchange, Identity, MeshClock
+from gossamer.gossip.envelope import BRIDGE_CLUSTER, ChecksumSeal, Seal
+from gossamer.gossip.join import SplitCoordinator
+from gossamer.gossip.membership import Quorum
+from gossamer.gossip.replication import WriteAck
+from gossamer.gossip.state import (
     VERSION_LENGTH,
     Address,
     Capacity,
@@ -26,15 +22,19 @@ from .state import (
     Event,
     Member,
     MemberFlags,
+    MissingPart,
     OwnerState,
     PartingOrdered,
     Reason,
 )
-from .sync import Answerer, QuestionCall
-from .util import GossipConfig, Metric, by_key
+from gossamer.gossip.sync import Answerer, QuestionCall
+from gossamer.gossip.util import GossipConfig, Metric, by_key
+
+from ._components import Components
+from ._new_mesh import enter_new_mesh
 
 if TYPE_CHECKING:
-    from .sync.queries import Queries
+    from gossamer.gossip.sync.queries import Queries
 
 # The suspicions of a whole zone can end together, and followers need 0.2 ms for each death.
 _TIMERS_IN_A_TICK = 64
@@ -572,7 +572,7 @@ class Gossip:
         """The queries of this peer, and those that it answers; loaded on first use."""
         inbound = self._components.inbound
         if inbound.queries is None:
-            from .sync.queries import Queries
+            from gossamer.gossip.sync.queries import Queries
 
             inbound.queries = Queries(self._context)
         return inbound.queries

@@ -6,13 +6,12 @@ If either of them is over, this peer answers with the later one, and acts on not
 
 from typing import TYPE_CHECKING, assert_never
 
-from ._rate_limits import MISDIRECTED, UNADDRESSED, RateLimits
-from .context import Component, Context, Outcome
-from .dissemination import Broadcaster, UnknownUpdates
-from .envelope import Refused
-from .join import PartitionHealing, SplitCoordinator
-from .membership import Channel, Membership, PingResponder, Prober, Relays
-from .messages import (
+from gossamer.gossip.context import Component, Context, Outcome
+from gossamer.gossip.dissemination import Broadcaster, UnknownUpdates
+from gossamer.gossip.envelope import Refused
+from gossamer.gossip.join import PartitionHealing, SplitCoordinator
+from gossamer.gossip.membership import Channel, Membership, PingResponder, Prober, Relays
+from gossamer.gossip.messages import (
     Ack,
     DatagramBody,
     Delta,
@@ -35,13 +34,15 @@ from .messages import (
     decode_body,
     decode_update,
 )
-from .replication import HeartbeatForwarder, Replicas, WriteAcks
-from .state import Address, Member, MemberUpdate, Status, format_address
-from .sync import AntiEntropy, ContactPings
-from .util import BoundedMap, Malformed
+from gossamer.gossip.replication import HeartbeatForwarder, Replicas, WriteAcks
+from gossamer.gossip.state import Address, Member, MemberUpdate, Status, format_address
+from gossamer.gossip.sync import AntiEntropy, ContactPings
+from gossamer.gossip.util import BoundedMap, Malformed
+
+from ._rate_limits import MISDIRECTED, UNADDRESSED, RateLimits
 
 if TYPE_CHECKING:
-    from .sync.queries import Queries
+    from gossamer.gossip.sync.queries import Queries
 
 # Updates that were seen lately are skipped. Up to twice this many are kept, at 200 bytes each.
 _SEEN_LIMIT = 2048

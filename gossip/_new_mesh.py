@@ -6,11 +6,12 @@ Every datagram and frame is addressed to an epoch.
 So this peer ignores whatever the old mesh still sends, and answers that it has left.
 """
 
+from gossamer.gossip.admission import EarlierMesh, as_given
+from gossamer.gossip.context import Context
+from gossamer.gossip.join import TOGETHER, farewell
+from gossamer.gossip.state import MemberFlags, MemberForgotten, PartingOrdered, read_tail
+
 from ._components import Components
-from .admission import EarlierMesh, as_given
-from .context import Context
-from .join import TOGETHER, farewell
-from .state import MemberFlags, MemberForgotten, PartingOrdered, read_tail
 
 # Members of the old mesh that are informed directly; they pass on that this peer has left.
 _NOTIFIED = 8

@@ -16,8 +16,8 @@ Once an account is used up, its datagrams are dropped before their seal is check
 
 from collections.abc import Callable
 
-from .state import Address, site_of
-from .util import GossipConfig
+from gossamer.gossip.state import Address, site_of
+from gossamer.gossip.util import GossipConfig
 
 _WINDOW = 1.0
 

@@ -18,10 +18,11 @@ from collections.abc import Callable, Iterator, Sequence
 from math import inf
 from typing import Protocol
 
+from gossamer.gossip.context import Exchange
+from gossamer.gossip.state import Address, Event, PartChanged
+from gossamer.gossip.util import STRICT, Backoff, Quarantine
+
 from ._core import Gossip
-from .context import Exchange
-from .state import Address, Event, PartChanged
-from .util import STRICT, Backoff, Quarantine
 
 # In seconds.
 _FIRST_REST = 0.1

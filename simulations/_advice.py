@@ -18,10 +18,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from ._shared import Progress, Watcher
-from ._simulate import simulate
-from .report import SHORTEST_OUTAGE, Advice, Reach, SimulationReport, listed
-from .scenario import (
+from gossamer.simulations.report import SHORTEST_OUTAGE, Advice, Reach, SimulationReport, listed
+from gossamer.simulations.scenario import (
     CrashAction,
     Layout,
     NamedService,
@@ -30,6 +28,9 @@ from .scenario import (
     ScenarioError,
     ServiceCaller,
 )
+
+from ._shared import Progress, Watcher
+from ._simulate import simulate
 
 # Events of the simulation, of which a small machine runs 20,000 a second. In larger scenarios,
 # changes are tried only on request, since each takes another run.

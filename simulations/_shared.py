@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 if TYPE_CHECKING:
-    from .report import SimulationReport
+    from gossamer.simulations.report import SimulationReport
 
 # Larger meshes get the fast model by default: this many faithful peers need several GiB.
 FAITHFUL_LIMIT = 2000

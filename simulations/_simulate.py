@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, assert_never
 
-from ._event_log import EventLog
-from ._shared import FAITHFUL_LIMIT, Watcher
-from .report import Model
-from .scenario import Scenario, ScenarioError
+from gossamer.simulations._event_log import EventLog
+from gossamer.simulations._shared import FAITHFUL_LIMIT, Watcher
+from gossamer.simulations.report import Model
+from gossamer.simulations.scenario import Scenario, ScenarioError
 
 if TYPE_CHECKING:
-    from .report import SimulationReport
+    from gossamer.simulations.report import SimulationReport
 
 Choice = Literal["auto", "faithful", "fast"]
 
@@ -47,12 +47,12 @@ def simulate(
         raise ValueError("this EventLog already holds a run; pass a new one")
     chosen, reason = choose_model(scenario, model)
     if chosen == "faithful":
-        from .faithful import run_faithful
+        from gossamer.simulations.faithful import run_faithful
 
         return run_faithful(scenario, reason, progress, events)
     if events is not None:
         raise ScenarioError(f"the fast model ({reason}) records no events; use model='faithful'")
-    from .fast import run_fast
+    from gossamer.simulations.fast import run_fast
 
     try:
         return run_fast(scenario, reason, progress)

@@ -9,9 +9,8 @@ from contextlib import suppress
 from random import Random
 from typing import Final, NamedTuple
 
-from ._shared import MissingExtra
-from .report import Model
-from .scenario import (
+from gossamer.simulations.report import Model
+from gossamer.simulations.scenario import (
     Action,
     CrashAction,
     CutAction,
@@ -23,6 +22,8 @@ from .scenario import (
     Scenario,
     ScenarioError,
 )
+
+from ._shared import MissingExtra
 
 # CPU seconds of the faithful model: for a second of a peer, for a peer to learn that a member
 # has failed and returned, and for a peer to store a member or a change, or to make a call.
@@ -91,7 +92,7 @@ def _members_hit(action: Action, layout: Layout, peers: int) -> int:
 
 def fast_model_covers(scenario: Scenario) -> bool:
     """Return whether the fast model is installed, and would run a scenario."""
-    from .fast import check_fast
+    from gossamer.simulations.fast import check_fast
 
     try:
         check_fast(scenario)

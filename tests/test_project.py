@@ -91,6 +91,19 @@ def test_folders_are_imported_under_their_one_name() -> None:
     assert not wrong, "\n".join(wrong)
 
 
+def test_subpackages_are_imported_by_absolute_path() -> None:
+    """In a file that is opened at the root, a relative import gives each class a second name."""
+    relative = [
+        f"{path.relative_to(ROOT)} imports .{name}"
+        for folder in FOLDERS
+        for path in sources(folder)
+        if path.name != "__init__.py"
+        for name in re.findall(r"from \.(\w+)", path.read_text())
+        if (path.parent / name / "__init__.py").exists()
+    ]
+    assert not relative, "\n".join(relative)
+
+
 @pytest.mark.long
 def test_what_a_core_keeps_inside_is_for_tests_alone() -> None:
     """Neither drivers nor the registry access the internal parts of the protocol."""

@@ -340,10 +340,9 @@ def _prepare(directory: Path) -> None:
 
 
 def _write(report: SimulationReport, events: EventLog | None, directory: Path) -> None:
+    from gossamer.cli.simulate.replay.document import replay_page
     from gossamer.simulations import MissingExtra
     from gossamer.simulations.report import write_report
-
-    from .replay.document import replay_page
 
     events_file, replay_file = directory / "events.jsonl", directory / "replay.html"
     with _naming(directory):

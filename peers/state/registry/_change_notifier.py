@@ -20,6 +20,17 @@ from gossamer.gossip import STRICT, Quarantine, Status
 from gossamer.peers.inputs import REGISTERED_FIELDS
 from gossamer.peers.model import Instance, one_name
 from gossamer.peers.state.records import FAILURE, InstanceKey, Replication
+from gossamer.peers.state.registry.entries import RemoteOpKind, registration_stamp
+from gossamer.peers.state.registry.lookups import (
+    FRESH,
+    LookupIndex,
+    PackedInstance,
+    Shown,
+    unpacked,
+)
+from gossamer.peers.state.registry.losses import FailedInstances, LostServices
+from gossamer.peers.state.registry.ownership import Contested, Notify, OwnChange
+from gossamer.peers.state.registry.view import Readiness, RegistryView
 from gossamer.peers.state.subscribers import (
     Changed,
     Subscribers,
@@ -27,12 +38,6 @@ from gossamer.peers.state.subscribers import (
     service_of,
     topics_of,
 )
-
-from .entries import RemoteOpKind, registration_stamp
-from .lookups import FRESH, LookupIndex, PackedInstance, Shown, unpacked
-from .losses import FailedInstances, LostServices
-from .ownership import Contested, Notify, OwnChange
-from .view import Readiness, RegistryView
 
 # If more instances of one service and owner come or go in one turn, they are reported together.
 TOLD_APART = 16

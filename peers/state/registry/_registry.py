@@ -44,6 +44,10 @@ from gossamer.peers.state.records import (
     Replication,
     raising_unavailable,
 )
+from gossamer.peers.state.registry.entries import Manner
+from gossamer.peers.state.registry.lookups import Shown, Snapshot
+from gossamer.peers.state.registry.ownership import Notify
+from gossamer.peers.state.registry.writes import check_stamp, read_override, read_registration
 from gossamer.peers.state.subscribers import (
     Subscription,
 )
@@ -51,10 +55,6 @@ from gossamer.peers.state.subscribers import (
 from ._statistics import registry_metrics
 from ._turns import Turns
 from ._wiring import RegistryObjects, update_reasons
-from .entries import Manner
-from .lookups import Shown, Snapshot
-from .ownership import Notify
-from .writes import check_stamp, read_override, read_registration
 
 if TYPE_CHECKING:
     from .backups import InstanceMerger

@@ -57,11 +57,8 @@ from gossamer.peers.state.records import (
     renewal_ms,
     report_key,
 )
-
-from ._change_notifier import ChangeNotifier, ServiceSubscribers
-from ._statistics import HasCounters
-from .entries import InstanceTombstones, Maintenances
-from .losses import (
+from gossamer.peers.state.registry.entries import InstanceTombstones, Maintenances
+from gossamer.peers.state.registry.losses import (
     AcceptedLosses,
     LossReports,
     LostServices,
@@ -69,7 +66,7 @@ from .losses import (
     SelfPreservation,
     SuspectedPartition,
 )
-from .ownership import (
+from gossamer.peers.state.registry.ownership import (
     AddressContests,
     DefaultAddress,
     FailingMarks,
@@ -79,7 +76,7 @@ from .ownership import (
     Provenances,
     Rivals,
 )
-from .upkeep import (
+from gossamer.peers.state.registry.upkeep import (
     InstanceRecovery,
     LeaseExpiry,
     OldDisk,
@@ -88,8 +85,11 @@ from .upkeep import (
     Sources,
     SourceStates,
 )
-from .view import PropagationDelays, Readiness, RegistryView
-from .writes import InstanceActions, InstanceFinder, RemoteOpQueue
+from gossamer.peers.state.registry.view import PropagationDelays, Readiness, RegistryView
+from gossamer.peers.state.registry.writes import InstanceActions, InstanceFinder, RemoteOpQueue
+
+from ._change_notifier import ChangeNotifier, ServiceSubscribers
+from ._statistics import HasCounters
 
 
 class Timed(Protocol):

@@ -36,10 +36,7 @@ from gossamer.peers.state.records import (
     stamp_at,
     whole_days,
 )
-
-from ._turns import Turns
-from ._wiring import RegistryObjects
-from .entries import (
+from gossamer.peers.state.registry.entries import (
     Decision,
     Entry,
     RemoteOp,
@@ -50,8 +47,11 @@ from .entries import (
     with_override,
     with_report,
 )
-from .ownership import on_trial
-from .writes import with_owner
+from gossamer.peers.state.registry.ownership import on_trial
+from gossamer.peers.state.registry.writes import with_owner
+
+from ._turns import Turns
+from ._wiring import RegistryObjects
 
 
 class StoredInstances(NamedTuple):

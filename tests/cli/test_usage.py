@@ -450,3 +450,15 @@ def test_a_remark_says_which_text_is_whose_and_is_whole() -> None:
     assert reported == f"reports DOWN (first second {'x' * 200})"
     assert overridden == "OUT_OF_SERVICE by b (disk swap)"
     assert lookup.remark({"status": "UP", "own_status": "UP"}) == ""
+
+
+@pytest.mark.parametrize(
+    "seed",
+    ["7940", ":7940", "10.0.0.256:7940", "seed:", "seed:99999", "a seed:7940", "srv:", "file:"],
+)
+def test_a_seed_that_can_never_be_one_is_refused(seed):
+    """A name that does not resolve yet is accepted, but not an address that is invalid forever."""
+    result = gossamer("run", "--join", seed)
+    assert (result.code, result.out) == (2, "")
+    assert result.err.startswith(f"Error: --join '{seed}'")
+    assert result.err.count("\n") == 1

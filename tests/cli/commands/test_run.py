@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from real.command_line import LIMIT, gossamer, spawn
-from real.needed import needs
+from real.needed import needs, outside_ci
 from real.processes import GOSSAMER, Peers, eventually, peers_in
 
 pytestmark = pytest.mark.processes
@@ -263,7 +263,7 @@ def test_a_flag_that_cannot_be_is_refused(arguments: list[str], named: str) -> N
     assert named in ended.err
 
 
-@pytest.mark.parametrize("abstract", [False, True])
+@pytest.mark.parametrize("abstract", [False, pytest.param(True, marks=outside_ci)])
 def test_systemd_is_told_when_the_peer_serves(
     tmp_path: Path, abstract: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -315,10 +315,3 @@ def test_the_wait_for_others_is_a_number_of_seconds(peers: Peers, tmp_path: Path
     config.write_text('bootstrap-wait = "soon"\n')
     assert "must be a number of seconds" in refused("--config", str(config))
     assert "--bootstrap-wait" in refused("--bootstrap-wait", "-1")
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", ["7940", "10.0.0.256:7940", "srv:", "file:"])
-def test_a_seed_that_can_never_be_one_is_refused(seed: str) -> None:
-    """A name that does not resolve yet is accepted, but not an address that is invalid forever."""
-    assert f"--join '{seed}'" in refused("--join", seed)

@@ -18,7 +18,7 @@ unexport PYTHONDONTWRITEBYTECODE
 define HELP
 make demo      install in .venv, and run a live demo
 make test      ruff, the tests on a virtual clock, and a few with real processes (3 minutes)
-make test-all  mypy and all other tests: real processes, extras, large meshes
+make test-all  mypy and the longer tests: real processes, extras, large meshes
 make lint      only ruff, import-linter and mypy
 make format    fix and format the code with ruff
 make docs      build the documentation site in build/docs
@@ -30,6 +30,7 @@ make pictures  take the dashboard screenshots (ALL=FOLDER: every view)
 
 More tests:
   release-check  all that CI leaves out: slow cases, third-party clients, versions (as root)
+  outside-ci   the surplus seeds, variants and slow cases that CI runs only at night
   behavior     the tests of earlier releases' public behavior, against this code
   long         only the tests of test-all on a virtual clock
   real         only the tests of test-all with real processes or sockets
@@ -72,7 +73,7 @@ test: $(VENV)/.installed-test
 test-all: $(VENV)/.installed-test-all
 	$(BIN)/lint-imports --no-cache --no-logo
 	$(BIN)/mypy
-	$(BIN)/pytest $(WAITING) -m "not quick"
+	$(BIN)/pytest $(WAITING) -m "not (quick or outside_ci)"
 
 lint: $(VENV)/.installed-test-all
 	$(BIN)/ruff check
@@ -120,7 +121,7 @@ behavior: $(VENV)/.installed-test-all
 
 .PHONY: outside-ci
 outside-ci: $(VENV)/.installed-test-all
-	GOSSAMER_LAB=1 $(BIN)/pytest $(WAITING) -m "outside_ci or only_lab" --ignore tests/interop
+	env -u CI $(BIN)/pytest $(WAITING) -m outside_ci --ignore tests/interop
 
 long: $(VENV)/.installed-test-all
 	$(BIN)/pytest -n auto $(BY_FILE) $(TIMED) -m "not quick and not (processes or sockets)"
@@ -208,10 +209,10 @@ pyright: $(VENV)/.installed-test-all
 chaos: $(VENV)/.installed
 	@$(BIN)/python -m tests.chaos $${SEED:+--seed $$SEED}
 
-# Also the cases that take too long for `make test-all`. What passes once may pass by luck.
+# What passes once may pass by luck.
 lab: $(VENV)/.installed-test
 	@for run in 1 2; do \
-		GOSSAMER_LAB=1 $(BIN)/pytest -n 4 --dist load tests/lab tests/real || exit 1; done
+		$(BIN)/pytest -n 4 --dist load tests/lab tests/real || exit 1; done
 
 # Takes some minutes. Each run has another seed; the printed seed repeats it.
 fuzz: $(VENV)/.installed-test-all

@@ -43,13 +43,6 @@ def run_pytest(*arguments, cwd):
     ).stdout
 
 
-def test_the_list_of_tests_outside_ci_names_existing_tests():
-    for line in (_TESTS / "support/outside_ci.txt").read_text().splitlines():
-        if not line.startswith("#"):
-            file, *_, function = line.partition("[")[0].split("::")
-            assert f"def {function}(" in (_TESTS / file).read_text(), line
-
-
 def test_each_promise_of_the_manual_has_guards():
     page = (_TESTS.parent / "docs/explanation/failure-model.md").read_text()
     promises = re.findall(

@@ -157,7 +157,6 @@ def test_the_readme_service_is_called_by_name(open_shell, tmp_path):
     assert open_shell().run("python caller.py").endswith("8001\n")
 
 
-@outside_ci
 def test_the_readme_finds_an_instance_at_another_peer(open_shell):
     _make, peers, commands, _simulation = code_blocks(_README, "")
     for command in peers.splitlines():
@@ -166,7 +165,6 @@ def test_the_readme_finds_an_instance_at_another_peer(open_shell):
     open_shell().follow(f"$ {register}\norders-127.0.0.1-8080\n$ {lookup}\n…127.0.0.1:8080…")
 
 
-@outside_ci
 def test_the_first_mesh_and_its_service(open_shell):
     peers, register, after_kill = code_blocks(manual_page("first-mesh.md"), "")
     serve, call, drain = code_blocks(manual_page("first-service.md"), "")

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from real.needed import outside_ci
+from real.needed import outside_ci, sampled
 from releases.versions import extract
 
 pytestmark = [pytest.mark.extras, pytest.mark.long, pytest.mark.processes]
@@ -140,7 +140,11 @@ def test_the_wheel_holds_every_module_and_nothing_else(wheel: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "form", ["sdist", "container_context", "without_symlinks", "updated_checkout"]
+    "form",
+    sampled(
+        ["sdist", "container_context", "without_symlinks", "updated_checkout"],
+        in_ci=["updated_checkout"],
+    ),
 )
 def test_every_form_of_the_source_builds_the_same_wheel(form, wheel, request, tmp_path) -> None:
     rebuilt = build("wheel", request.getfixturevalue(form), tmp_path / "dist")

@@ -22,11 +22,13 @@ jobs:
     container:
       image: debian:12
       options: --privileged --init
-    timeout-minutes: 30
+    timeout-minutes: ${{ matrix.stage == 'nightly' && 120 || 30 }}
     strategy:
       fail-fast: false
       matrix:
-        stage: [quick, lint, long, real]
+        stage: [quick, lint, long, real, nightly]
+        exclude:
+          - stage: ${{ github.event_name != 'schedule' && 'nightly' || '' }}
     steps:
       - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends ca-certificates git
       - uses: actions/checkout@v4

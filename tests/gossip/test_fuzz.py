@@ -12,6 +12,7 @@ import pytest
 from campaigns.captured import SEAL, TARGET, capture, record
 from campaigns.mutations import bytes_changed, value_changed
 from hypothesis import HealthCheck, Phase, given, note, settings, strategies as st
+from real.needed import sampled
 from virtual.cores import last_call, without_notices
 
 from gossamer.gossip import Address, Exchange, Gossip, Status, decode
@@ -293,7 +294,7 @@ def test_what_was_captured_has_every_kind() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", sampled(range(2), in_ci=[1]))
 def test_a_mesh_works_after_all_that(seed: int) -> None:
     """After thousands of forged datagrams, the peers of a mesh converge again and work as usual."""
     mesh = Mesh(seed, dead_for=5.0, left_for=1.0, part_for=5.0)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 from real.lab import PORT, NetworkLab
 from real.lab_peers import LabPeer
-from real.namespaces import needs_namespaces, only_lab
+from real.namespaces import needs_namespaces
 from real.needed import outside_ci
 from real.processes import eventually, everywhere, throughout
 
@@ -43,11 +43,12 @@ def changes(peer: LabPeer, name: str, seconds: float) -> list[str]:
     ("who", "elsewhere"),
     [
         pytest.param(0, False, id="the-seed-in-its-network"),
-        pytest.param(2, True, id="a-joiner-in-another-network", marks=outside_ci),
-        pytest.param(0, True, id="the-seed-in-another-network", marks=only_lab),
-        pytest.param(2, False, id="a-joiner-in-its-network", marks=only_lab),
+        pytest.param(2, True, id="a-joiner-in-another-network"),
+        pytest.param(0, True, id="the-seed-in-another-network"),
+        pytest.param(2, False, id="a-joiner-in-its-network"),
     ],
 )
+@outside_ci
 def test_a_new_address_is_known_everywhere_within_seconds(
     lab: NetworkLab, who: int, elsewhere: bool
 ) -> None:
@@ -80,6 +81,7 @@ def test_a_new_address_is_known_everywhere_within_seconds(
     eventually(lambda: mover.lookup("payments") == {"new"}, 3)
 
 
+@outside_ci
 def test_one_more_interface_moves_nobody(lab: NetworkLab) -> None:
     """If a tunnel or a container bridge appears and goes, the peer keeps its address."""
     peers = lab.mesh(3)
@@ -112,6 +114,7 @@ def test_a_whole_mesh_may_get_new_addresses_at_once(lab: NetworkLab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(3), 30)
 
 
+@outside_ci
 def test_a_given_address_that_is_gone_is_named(lab: NetworkLab) -> None:
     """With `--advertise` the peer keeps the address, logs both, and reports `degraded`."""
     seed, host = lab.hosts(2)
@@ -138,6 +141,7 @@ def test_a_host_may_be_without_any_address_for_a_while(lab: NetworkLab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(3), 30)
 
 
+@outside_ci
 def test_a_peer_may_start_before_its_network(lab: NetworkLab) -> None:
     """The peer serves, logs the missing address, and joins as soon as its host has one."""
     seed, host = lab.hosts(2)
@@ -181,10 +185,11 @@ def test_two_hosts_may_swap_their_addresses(lab: NetworkLab) -> None:
     [
         ((), ()),
         (("--bind", "127.0.0.1:7940"), ()),
-        pytest.param((), ("--bind", "127.0.0.1:7941"), marks=outside_ci),
-        pytest.param(("--bind", "0.0.0.0:7940"), ("--bind", "127.0.0.1:7941"), marks=outside_ci),
+        pytest.param((), ("--bind", "127.0.0.1:7941")),
+        pytest.param(("--bind", "0.0.0.0:7940"), ("--bind", "127.0.0.1:7941")),
     ],
 )
+@outside_ci
 def test_peers_of_one_host_meet_whatever_they_are_bound_to(
     lab: NetworkLab, first: tuple[str, ...], second: tuple[str, ...]
 ) -> None:
@@ -199,7 +204,8 @@ def test_peers_of_one_host_meet_whatever_they_are_bound_to(
     everywhere([one, two, three], lambda peer: peer.is_calm(3), 20)
 
 
-@pytest.mark.parametrize("who", ["the first", pytest.param("a joiner", marks=only_lab)])
+@pytest.mark.parametrize("who", ["the first", "a joiner"])
+@outside_ci
 def test_a_hosts_file_that_gives_the_own_name_loopback_does_no_harm(
     lab: NetworkLab, who: str
 ) -> None:
@@ -217,9 +223,8 @@ def test_a_hosts_file_that_gives_the_own_name_loopback_does_no_harm(
     throughout(lambda: one.is_calm(2) and two.is_calm(2), 5)
 
 
-@pytest.mark.parametrize(
-    "ipv6", [pytest.param(False, id="ipv4", marks=only_lab), pytest.param(True, id="ipv6")]
-)
+@pytest.mark.parametrize("ipv6", [pytest.param(False, id="ipv4"), pytest.param(True, id="ipv6")])
+@outside_ci
 def test_a_host_without_a_default_route_tells_the_address_of_its_interface(
     lab: NetworkLab, ipv6: bool
 ) -> None:
@@ -234,6 +239,7 @@ def test_a_host_without_a_default_route_tells_the_address_of_its_interface(
     throughout(lambda: all(peer.is_calm(3) for peer in peers), 5)
 
 
+@outside_ci
 def test_who_claims_loopback_is_let_in_by_no_other_host(lab: NetworkLab) -> None:
     """No other host accepts its updates, and both sides log the reason."""
     one, two, three = lab.hosts(3)
@@ -259,7 +265,8 @@ def test_peers_of_one_host_may_all_claim_loopback(lab: NetworkLab) -> None:
 # Peers that no member reaches at their advertised address
 
 
-@pytest.mark.parametrize("change_ports", [True, pytest.param(False, marks=only_lab)])
+@pytest.mark.parametrize("change_ports", [True, False])
+@outside_ci
 def test_a_peer_behind_nat_names_both_addresses_and_the_flag(
     lab: NetworkLab, change_ports: bool
 ) -> None:
@@ -279,6 +286,7 @@ def test_a_peer_behind_nat_names_both_addresses_and_the_flag(
     assert len(changes(peers[2], "hidden", 15)) <= 3
 
 
+@outside_ci
 def test_a_forwarded_port_that_is_advertised_works(lab: NetworkLab) -> None:
     """A peer behind NAT is a normal member if it advertises its forwarded port."""
     peers = lab.mesh(3)
@@ -289,7 +297,7 @@ def test_a_forwarded_port_that_is_advertised_works(lab: NetworkLab) -> None:
     throughout(lambda: all(each.is_calm(4) for each in [*peers, peer]), 6)
 
 
-@only_lab
+@outside_ci
 def test_a_site_behind_nat_is_told_so_though_its_peers_reach_each_other(lab: NetworkLab) -> None:
     """Its peers report the address that others see, and their status at others is stable."""
     peers = lab.mesh(3)
@@ -306,7 +314,7 @@ def test_a_site_behind_nat_is_told_so_though_its_peers_reach_each_other(lab: Net
 
 @pytest.mark.parametrize(
     "claim",
-    ["nobody", *(pytest.param(each, marks=only_lab) for each in ("closed-port", "another-host"))],
+    ["nobody", "closed-port", "another-host"],
 )
 @outside_ci
 def test_a_peer_that_is_reached_nowhere_is_told_so_and_damped(lab: NetworkLab, claim: str) -> None:
@@ -327,7 +335,7 @@ def test_a_peer_that_is_reached_nowhere_is_told_so_and_damped(lab: NetworkLab, c
     assert all(each.is_calm(3) or each.member("lost") for each in peers)
 
 
-@only_lab
+@outside_ci
 def test_refutations_grow_ever_more_rare(lab: NetworkLab) -> None:
     """In two minutes other members see few changes, instead of forty in thirty seconds."""
     peers = lab.mesh(3)
@@ -340,6 +348,7 @@ def test_refutations_grow_ever_more_rare(lab: NetworkLab) -> None:
 
 
 @pytest.mark.parametrize("form", ["name", "interface"])
+@outside_ci
 def test_advertise_takes_a_name_or_an_interface(lab: NetworkLab, form: str) -> None:
     """`interface:eth1` stands for the present address of this interface."""
     backbone = lab.network()
@@ -357,6 +366,7 @@ def test_advertise_takes_a_name_or_an_interface(lab: NetworkLab, form: str) -> N
 # Peers with both IP versions
 
 
+@outside_ci
 def test_one_socket_serves_both_families(lab: NetworkLab) -> None:
     """Without any flag, a peer with both IP versions is a member for peers with only one."""
     both, four, six = lab.host(ipv6=True), lab.host(), lab.host(ipv4=False, ipv6=True)
@@ -368,6 +378,7 @@ def test_one_socket_serves_both_families(lab: NetworkLab) -> None:
     eventually(lambda: set(first.members("alive")) == {"both", "four", "six"}, 30)
 
 
+@outside_ci
 def test_a_death_is_known_in_the_other_family_as_soon(lab: NetworkLab) -> None:
     """A peer with both versions detects the death, and needs no witness that has only the other."""
     both, four, six = lab.host(ipv6=True), lab.host(), lab.host(ipv4=False, ipv6=True)
@@ -381,6 +392,7 @@ def test_a_death_is_known_in_the_other_family_as_soon(lab: NetworkLab) -> None:
     eventually(lambda: second.member("six")["status"] == "dead", 4)
 
 
+@outside_ci
 def test_a_wildcard_of_ipv6_next_to_ipv4_peers_is_healthy(lab: NetworkLab) -> None:
     """Packets from IPv4 peers have mapped addresses, which must not be reported as a fault."""
     both, four = lab.host(ipv6=True), lab.host()
@@ -400,6 +412,7 @@ def test_a_seed_of_the_other_family_is_named_for_what_it_is(lab: NetworkLab) -> 
     assert not peer.logged("seed.example.* does not resolve")
 
 
+@outside_ci
 def test_a_link_local_seed_works_or_is_refused(lab: NetworkLab) -> None:
     """A link-local address has a zone, which is valid only on the host that names it."""
     network = lab.network()
@@ -423,6 +436,7 @@ def test_a_link_local_seed_works_or_is_refused(lab: NetworkLab) -> None:
 # Interfaces that appear, and addresses that move between hosts
 
 
+@outside_ci
 def test_a_peer_waits_for_the_interface_that_it_is_to_advertise(lab: NetworkLab) -> None:
     """A VPN often starts after the peer, which joins without waiting for it."""
     one, two = lab.hosts(2)
@@ -434,6 +448,7 @@ def test_a_peer_waits_for_the_interface_that_it_is_to_advertise(lab: NetworkLab)
 
 
 @pytest.mark.parametrize("device", ["eth0", "lo"])
+@outside_ci
 def test_a_virtual_address_can_be_the_seed(lab: NetworkLab, device: str) -> None:
     """The host that has the address does not take the seed for itself, and all join through it."""
     one, two = lab.hosts(2)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from real.lab import NetworkLab
 from real.lab_peers import LabPeer
-from real.namespaces import needs_namespaces, only_lab
+from real.namespaces import needs_namespaces
 from real.needed import outside_ci
 from real.processes import eventually, everywhere, throughout
 from real.relay import Shape
@@ -32,9 +32,7 @@ def ready(peer: LabPeer) -> bool:
 # Three days ahead
 
 
-@pytest.mark.parametrize(
-    "kept", [pytest.param(False, id="no-data", marks=only_lab), pytest.param(True, id="data")]
-)
+@pytest.mark.parametrize("kept", [pytest.param(False, id="no-data"), pytest.param(True, id="data")])
 @outside_ci
 def test_a_restart_days_ahead_is_told_and_joins_when_its_clock_is_right(
     lab: NetworkLab, tmp_path: Path, kept: bool
@@ -63,11 +61,12 @@ def test_a_restart_days_ahead_is_told_and_joins_when_its_clock_is_right(
 @pytest.mark.parametrize(
     "start",
     [
-        pytest.param("1970", marks=outside_ci),
+        "1970",
         "suspended",
-        pytest.param("3-days-behind", marks=only_lab),
+        "3-days-behind",
     ],
 )
+@outside_ci
 def test_after_all_clocks_were_set_right_peers_restart_and_come(
     lab: NetworkLab, start: str
 ) -> None:
@@ -94,7 +93,7 @@ def test_after_all_clocks_were_set_right_peers_restart_and_come(
     everywhere(peers, lambda peer: peer.lookup("orders") == {"orders-1"}, 10)
 
 
-@only_lab
+@outside_ci
 def test_one_peer_that_starts_in_1970_is_a_member_before_and_after(lab: NetworkLab) -> None:
     """A machine without a battery for its clock joins, and is known again after a restart."""
     peers = lab.mesh(3)
@@ -124,7 +123,7 @@ def test_a_restart_in_1970_of_a_peer_that_was_known_is_accepted(lab: NetworkLab)
     everywhere([*peers, again], lambda peer: len(peer.members("alive")) == 4, 30)
 
 
-@only_lab
+@outside_ci
 @pytest.mark.parametrize("step", [3 * DAY, -3 * DAY, -365 * DAY])
 def test_a_step_while_running_ends_no_lease_early_or_late(lab: NetworkLab, step: float) -> None:
     """Leases run on the monotonic clock, so setting the wall clock does not change them."""
@@ -146,7 +145,7 @@ def test_a_step_while_running_ends_no_lease_early_or_late(lab: NetworkLab, step:
 # Differences are shown
 
 
-@only_lab
+@outside_ci
 @pytest.mark.parametrize("ahead", [120.0, -300.0])
 def test_a_clock_that_is_off_is_shown_to_all(lab: NetworkLab, ahead: float) -> None:
     """The peer shows the difference in `info` and its log, the others in `members`."""
@@ -164,6 +163,7 @@ def test_a_clock_that_is_off_is_shown_to_all(lab: NetworkLab, ahead: float) -> N
         assert abs(peer.info()["clock_offset"] or 0) < 5
 
 
+@outside_ci
 def test_a_way_that_is_slow_in_one_direction_is_no_wrong_clock(lab: NetworkLab) -> None:
     """The clock seems off by half of the extra delay in one direction, and by no more."""
     peers = lab.mesh(3)
@@ -182,9 +182,7 @@ def test_a_way_that_is_slow_in_one_direction_is_no_wrong_clock(lab: NetworkLab) 
 # An expiry is a duration
 
 
-@pytest.mark.parametrize(
-    "ahead", [120.0, *(pytest.param(each, marks=only_lab) for each in (-120.0, -300.0))]
-)
+@pytest.mark.parametrize("ahead", [120.0, -120.0, -300.0])
 @outside_ci
 def test_an_override_holds_for_as_long_as_was_asked(lab: NetworkLab, ahead: float) -> None:
     """At a peer whose clock is minutes off, an override of 10 s ends after 10 s at all peers."""
@@ -255,9 +253,7 @@ def _let_pass(seconds: float) -> None:
 # Leases across restarts and changes of owner
 
 
-@pytest.mark.parametrize(
-    "kept", [pytest.param(False, id="no-data", marks=only_lab), pytest.param(True, id="data")]
-)
+@pytest.mark.parametrize("kept", [pytest.param(False, id="no-data"), pytest.param(True, id="data")])
 @outside_ci
 def test_a_lease_that_is_over_does_not_begin_again_with_a_restart(
     lab: NetworkLab, tmp_path: Path, kept: bool
@@ -278,7 +274,7 @@ def test_a_lease_that_is_over_does_not_begin_again_with_a_restart(
     assert again.info()["joined"]
 
 
-@only_lab
+@outside_ci
 def test_restarts_give_a_lease_no_more_time(lab: NetworkLab) -> None:
     """The lease ends its full time after the last contact with the life that got the heartbeat."""
     peers = lab.mesh(3)
@@ -296,7 +292,7 @@ def test_restarts_give_a_lease_no_more_time(lab: NetworkLab) -> None:
     assert 23 <= time.monotonic() - heard <= 32
 
 
-@only_lab
+@outside_ci
 def test_a_lease_that_ended_where_it_was_taken_over_is_over_for_its_first_owner(
     lab: NetworkLab,
 ) -> None:
@@ -319,7 +315,7 @@ def test_a_lease_that_ended_where_it_was_taken_over_is_over_for_its_first_owner(
     throughout(lambda: not any(peer.lookup("orders") for peer in all_of_them), 20)
 
 
-@only_lab
+@outside_ci
 def test_what_was_deregistered_behind_a_partition_does_not_come_back_with_its_owner(
     lab: NetworkLab,
 ) -> None:
@@ -347,9 +343,7 @@ def test_what_was_deregistered_behind_a_partition_does_not_come_back_with_its_ow
 # A stored epoch that is ahead
 
 
-@pytest.mark.parametrize(
-    "damage", ["clock-was-ahead", "huge", pytest.param("a-digit", marks=only_lab)]
-)
+@pytest.mark.parametrize("damage", ["clock-was-ahead", "huge", "a-digit"])
 @outside_ci
 def test_a_kept_epoch_that_is_ahead_is_set_aside(
     lab: NetworkLab, tmp_path: Path, damage: str

@@ -6,12 +6,14 @@ import subprocess
 import pytest
 from real.lab import HTTP_PORT, NetworkLab
 from real.namespaces import needs_namespaces
+from real.needed import outside_ci
 from real.processes import eventually, everywhere
 from samples.deployed import blocks
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
 
 
+@outside_ci
 def test_a_mesh_lives_behind_the_firewall_of_the_page(quick_lab: NetworkLab) -> None:
     """Members reach each other, other hosts do not, and a death is still detected on evidence."""
     (rules,) = blocks("nft")

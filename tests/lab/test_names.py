@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from real.lab import Host, NetworkLab
 from real.lab_peers import LabPeer
-from real.namespaces import needs_namespaces, only_lab
+from real.namespaces import needs_namespaces
 from real.needed import outside_ci
 from real.processes import eventually, everywhere, throughout
 
@@ -62,8 +62,8 @@ def last_sentence(log: str) -> str:
     [
         ("a third", "none"),
         ("the namesake", "copied"),
-        pytest.param("a third", "copied", marks=only_lab),
-        pytest.param("the namesake", "none", marks=only_lab),
+        ("a third", "copied"),
+        ("the namesake", "none"),
     ],
 )
 @outside_ci
@@ -98,6 +98,7 @@ def test_a_second_peer_of_a_name_on_the_same_host_is_refused_too(lab: NetworkLab
     throughout(known.all_are_well, 5)
 
 
+@outside_ci
 def test_attempts_without_end_are_logged_ever_more_rarely(lab: NetworkLab) -> None:
     """If a supervisor restarts the newcomer repeatedly, the logs stay short."""
     known = Known(lab)
@@ -126,7 +127,7 @@ def test_of_two_that_start_together_one_stays(lab: NetworkLab) -> None:
     throughout(lambda: all(peer.member("web")["address"] == stays.gossip for peer in peers), 5)
 
 
-@only_lab
+@outside_ci
 def test_a_conflict_ends_when_the_other_has_gone(lab: NetworkLab) -> None:
     """All members show the conflict for 60 s after the last attempt, and not much longer."""
     known = Known(lab)
@@ -180,8 +181,8 @@ def test_an_embedded_newcomer_hears_of_the_conflict_and_goes_on_answering(lab: N
     [
         (False, "copied"),
         (True, "none"),
-        pytest.param(False, "none", marks=only_lab),
-        pytest.param(True, "copied", marks=only_lab),
+        (False, "none"),
+        (True, "copied"),
     ],
 )
 @outside_ci
@@ -255,7 +256,7 @@ def test_after_a_partition_that_hid_a_namesake_the_earlier_one_stays(lab: Networ
     assert later.logged(known.address)
 
 
-@pytest.mark.parametrize("how", ["stopped", pytest.param("cut off", marks=only_lab)])
+@pytest.mark.parametrize("how", ["stopped", "cut off"])
 @outside_ci
 def test_a_peer_that_was_away_while_another_took_its_name_is_the_later_one(
     lab: NetworkLab, how: str
@@ -291,6 +292,7 @@ def test_a_peer_that_was_away_while_another_took_its_name_is_the_later_one(
     throughout(replaced, 5)
 
 
+@outside_ci
 def test_two_peers_without_a_name_on_one_host_are_two_members(lab: NetworkLab) -> None:
     """`run` uses the host's name, and appends the port if it is not the default one."""
     seed, host = lab.host("seed"), lab.host(hostname="web-1")
@@ -316,6 +318,7 @@ trio.run(main)
 """
 
 
+@outside_ci
 def test_services_that_embed_a_peer_without_a_name_do_not_collide(
     lab: NetworkLab, tmp_path: Path
 ) -> None:

@@ -7,7 +7,7 @@ import pytest
 from real.faults import Transport
 from real.lab import NetworkLab
 from real.lab_peers import LabPeer
-from real.namespaces import needs_namespaces, only_lab
+from real.namespaces import needs_namespaces
 from real.needed import outside_ci
 from real.processes import eventually, everywhere, throughout
 from real.relay import Shape
@@ -31,7 +31,7 @@ def named(*others: str) -> Callable[[LabPeer], bool]:
 # Large packets are lost
 
 
-@only_lab
+@outside_ci
 def test_a_limit_of_size_is_found_in_an_idle_mesh(lab: NetworkLab) -> None:
     """Both ends report the path and the loss of large packets, without any registration."""
     peers = lab.mesh(3)
@@ -92,7 +92,7 @@ def test_another_peer_brings_what_one_path_loses(lab: NetworkLab) -> None:
 # One direction, or one pair
 
 
-@only_lab
+@outside_ci
 @pytest.mark.parametrize("transport", ["udp", "tcp", None], ids=["udp", "tcp", "both"])
 @pytest.mark.parametrize("above", [None, 1280], ids=["all", "large"])
 def test_one_direction_between_two_peers_is_named(
@@ -122,7 +122,7 @@ def test_a_pair_that_is_cut_is_named_by_both(lab: NetworkLab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(4), _FOUND)
 
 
-@only_lab
+@outside_ci
 def test_a_peer_that_hears_one_other_alone_is_named(lab: NetworkLab) -> None:
     """The peer stays a member, and reports all others from which it receives nothing."""
     peers = lab.mesh(5)
@@ -136,6 +136,7 @@ def test_a_peer_that_hears_one_other_alone_is_named(lab: NetworkLab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(5), _FOUND)
 
 
+@outside_ci
 def test_a_path_that_doubles_and_reorders_is_no_fault(lab: NetworkLab) -> None:
     """Packets that arrive twice, or out of order, change nothing and are not reported."""
     peers = lab.mesh(2)

@@ -27,7 +27,7 @@ import dns.resolver
 import pytest
 from manual import manual_page
 from real.command_line import gossamer
-from real.namespaces import needs_namespaces, only_lab
+from real.namespaces import needs_namespaces
 from real.needed import outside_ci
 from real.processes import eventually
 from releases.versions import earlier_version
@@ -37,7 +37,7 @@ from samples.deployed import DEPLOY
 from gossamer import __version__
 from gossamer.client import Client
 
-pytestmark = [*needs_namespaces(), pytest.mark.long, only_lab]
+pytestmark = [*needs_namespaces(), pytest.mark.long, outside_ci]
 
 UNIT = (DEPLOY / "gossamer.service").read_text().replace("%N", "gossamer")
 SOURCES = ("src", "gossip", "peers", "cli", "simulations")
@@ -308,7 +308,6 @@ def writes(machines, ask):
     assert statuses[201] > max(30, 10 * statuses[503]), statuses
 
 
-@outside_ci
 def test_the_drill(lab, tmp_path, record_property):
     def read(machine, path):
         return json.loads(ask(machine, "GET", path)[1])

@@ -1,13 +1,14 @@
 """Compare-and-set across a partition that a real firewall makes with REJECT."""
 
 import pytest
-from real.namespaces import needs_namespaces, only_lab
+from real.namespaces import needs_namespaces
+from real.needed import outside_ci
 from real.processes import eventually, everywhere, throughout
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
 
 
-@only_lab
+@outside_ci
 def test_evidence_gives_a_minority_no_quorum(lab):
     """The minority has two members, since evidence needs a relay as a witness."""
     hosts = lab.hosts(5)

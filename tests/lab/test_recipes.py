@@ -7,6 +7,7 @@ import subprocess
 import pytest
 from manual import manual_page
 from real.namespaces import ip, needs_namespaces
+from real.needed import outside_ci
 from real.processes import everywhere
 from samples.deployed import blocks
 
@@ -20,6 +21,7 @@ def recipe(word):
     return block
 
 
+@outside_ci
 def test_a_mesh_runs_over_an_overlay_with_a_small_mtu(quick_lab):
     """The network silently drops larger packets."""
     overlay, hosts = quick_lab.network(), quick_lab.hosts(2)
@@ -42,6 +44,7 @@ def test_a_mesh_runs_over_an_overlay_with_a_small_mtu(quick_lab):
     everywhere(peers, lambda peer: peer.lookup("orders") == set(sizes) and peer.is_calm(2), 60)
 
 
+@outside_ci
 def test_seeds_come_from_the_cli_of_a_cloud(quick_lab, tmp_path):
     """A failed or empty listing keeps the seeds."""
     hosts = quick_lab.hosts(2)

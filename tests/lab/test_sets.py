@@ -7,12 +7,14 @@ from real.command_line import gossamer
 from real.lab import Host, NetworkLab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces
+from real.needed import outside_ci
 from real.processes import eventually, everywhere
 from samples.deployed import manifests, peer_container
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
 
 
+@outside_ci
 def test_an_ordered_set_starts_and_is_replaced_peer_by_peer(
     lab: NetworkLab, tmp_path: Path
 ) -> None:

@@ -10,7 +10,7 @@ import pytest
 from real.command_line import gossamer
 from real.lab import PORT, Host, NetworkLab
 from real.lab_peers import LabPeer
-from real.namespaces import needs_namespaces, only_lab
+from real.namespaces import needs_namespaces
 from real.needed import outside_ci
 from real.processes import eventually, everywhere, throughout
 
@@ -25,7 +25,8 @@ def ready(peer: LabPeer) -> bool:
 # Names that do not resolve yet
 
 
-@pytest.mark.parametrize("how", ["hosts", "dns-was-silent", pytest.param("dns", marks=only_lab)])
+@pytest.mark.parametrize("how", ["hosts", "dns-was-silent", "dns"])
+@outside_ci
 def test_a_seed_that_does_not_resolve_yet_is_tried_for_ever(lab: NetworkLab, how: str) -> None:
     """The peer serves, warns, and joins as soon as the name resolves."""
     seed, host = lab.hosts(2)
@@ -69,16 +70,7 @@ def test_a_service_that_embeds_a_peer_starts_without_dns(lab: NetworkLab) -> Non
         assert program.stdout.readline() == "first service\n"
 
 
-@pytest.mark.parametrize(
-    "seed", ["seed.example:", "seed.example:99999", "seed example:7940", ":7940", "10.0.0.256:7940"]
-)
-def test_bad_syntax_is_refused(lab: NetworkLab, seed: str) -> None:
-    """An invalid seed ends the start with exit code 2, and the error names the flag."""
-    code, log = lab.host().peer("a", "--join", seed, serves=False).ended()
-    assert code == 2
-    assert "--join" in log
-
-
+@outside_ci
 def test_a_seed_that_moves_is_found_at_its_new_address(lab: NetworkLab) -> None:
     """A peer resolves its seeds' names repeatedly, also after it has joined."""
     seed, other, host = lab.hosts(3)
@@ -93,6 +85,7 @@ def test_a_seed_that_moves_is_found_at_its_new_address(lab: NetworkLab) -> None:
     eventually(lambda: "peer" in second.members("alive"), 30)
 
 
+@outside_ci
 def test_seeds_may_be_srv_names(lab: NetworkLab) -> None:
     """An SRV record also has the port, and the peer follows its changes."""
     seed, host = lab.hosts(2)
@@ -104,6 +97,7 @@ def test_seeds_may_be_srv_names(lab: NetworkLab) -> None:
     everywhere([first, peer], lambda each: each.is_calm(2), 60)
 
 
+@outside_ci
 def test_seeds_may_stand_in_a_file_that_is_read_again(lab: NetworkLab, tmp_path: Path) -> None:
     """The file may appear after the peer has started, and may change."""
     seed, host = lab.hosts(2)
@@ -119,7 +113,8 @@ def test_seeds_may_stand_in_a_file_that_is_read_again(lab: NetworkLab, tmp_path:
 # The first of its mesh
 
 
-@pytest.mark.parametrize("seeds", ["itself", "nothing", pytest.param("both", marks=only_lab)])
+@pytest.mark.parametrize("seeds", ["itself", "nothing", "both"])
+@outside_ci
 def test_a_peer_that_finds_only_itself_begins_a_mesh_and_goes_on_looking(
     lab: NetworkLab, seeds: str
 ) -> None:
@@ -245,13 +240,14 @@ def cause(lab: NetworkLab, why: str, seed: Host, host: Host, tmp_path: Path) -> 
 @pytest.mark.parametrize(
     ("why", "sentence"),
     [
-        pytest.param("refused", "refused", marks=only_lab),
+        ("refused", "refused"),
         ("nothing", "does not respond"),
-        pytest.param("tcp", "TCP", marks=only_lab),
+        ("tcp", "TCP"),
         ("cluster", "cluster"),
-        pytest.param("key", "key", marks=only_lab),
+        ("key", "key"),
     ],
 )
+@outside_ci
 def test_a_peer_that_cannot_join_names_each_seed_and_why(
     lab: NetworkLab, tmp_path: Path, why: str, sentence: str
 ) -> None:
@@ -280,6 +276,7 @@ def test_several_seeds_are_named_each_with_its_own_reason(lab: NetworkLab) -> No
     eventually(all_are_named, 20)
 
 
+@outside_ci
 def test_the_log_tells_serving_from_joined(lab: NetworkLab) -> None:
     """Standard output has only the ready line; the log has one line for each of the two."""
     seed, host = lab.hosts(2)
@@ -321,7 +318,7 @@ def test_a_peer_that_has_met_nobody_says_so_in_each_answer(lab: NetworkLab) -> N
 # Meshes that meet
 
 
-@only_lab
+@outside_ci
 def test_meshes_that_meet_by_a_reused_address_stay_apart(lab: NetworkLab) -> None:
     """One mesh still lists a dead member at an address that a peer of another mesh uses."""
     network = lab.network()

@@ -31,7 +31,7 @@ def _holders(peers: list[SimulatedPeer], owner: SimulatedPeer, key: str) -> int:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("count", [2, 5, 64])
+@pytest.mark.parametrize("count", [2, 5, pytest.param(64, marks=outside_ci)])
 def test_an_address_that_changes_is_known_to_all_at_once(count: int) -> None:
     """A new address spreads as an update of the same life, without suspicions or lost records."""
     mesh = Mesh(count)
@@ -70,7 +70,9 @@ def test_addresses_that_change_all_at_once_are_learned() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("count", [2, 3, 5, pytest.param(32, marks=outside_ci)])
+@pytest.mark.parametrize(
+    "count", [2, 3, pytest.param(5, marks=outside_ci), pytest.param(32, marks=outside_ci)]
+)
 @pytest.mark.parametrize("closed", [False, True])
 def test_a_peer_at_a_wrong_address_stays_and_is_told(count: int, closed: bool) -> None:
     """A peer with an unreachable address stays a member, after a few accusations at most.

@@ -2,6 +2,7 @@
 
 import pytest
 from campaigns.visitors import come_and_go
+from real.needed import outside_ci
 from virtual.seeds import SOAK
 
 from gossamer.simulations import Mesh
@@ -16,7 +17,7 @@ def test_what_is_kept_does_not_grow_with_who_has_gone() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("farewell", ["crash", "leave"])
+@pytest.mark.parametrize("farewell", [pytest.param("crash", marks=outside_ci), "leave"])
 def test_newcomers_do_not_keep_the_gone_alive_in_lists(farewell: str) -> None:
     """A gone member is forgotten in time, even if no peer lives as long as its entry."""
     mesh = Mesh(4, dead_for=30.0, left_for=30.0, part_for=10.0, tombstone_for=35.0)

@@ -4,6 +4,7 @@ from itertools import combinations
 from statistics import median
 
 import pytest
+from real.needed import outside_ci
 
 from gossamer.simulations import Carrier, Loss, Mesh, Packet, Rule, SimulatedPeer, host_address
 
@@ -46,7 +47,7 @@ def test_a_small_mesh_knows_its_distances_within_seconds() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("zones", [False, True])
+@pytest.mark.parametrize("zones", [False, pytest.param(True, marks=outside_ci)])
 def test_a_peer_estimates_members_that_it_has_never_probed(zones: bool) -> None:
     errors = []
     for seed in 1, 2, 3:  # this early, the errors of single runs differ by a factor of five

@@ -3,6 +3,7 @@
 import random
 
 import pytest
+from real.needed import sampled
 
 from gossamer.gossip import Doubt, DoubtChanged, MemberFailed
 from gossamer.simulations import Loss, Mesh
@@ -74,7 +75,7 @@ def test_a_short_lag_does_not_delay_doubts_after_three_periods(seed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sampled(range(3), in_ci=[1]))
 def test_a_peer_that_is_paused_repeatedly_doubts_no_healthy_member(seed):
     mesh, rng = Mesh(seed, trace=False), random.Random(seed)
     busy, *_ = mesh.settle(6)

@@ -3,6 +3,7 @@
 from statistics import median
 
 import pytest
+from real.needed import sampled
 from virtual.seeds import trial_seeds
 
 from gossamer.gossip import MemberFailed, MemberSuspected, Status
@@ -68,7 +69,9 @@ def test_a_host_that_goes_with_its_process_leaves_silence() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("fault", ["slow", "paused", "one-way", "other way"])
+@pytest.mark.parametrize(
+    "fault", sampled(["slow", "paused", "one-way", "other way"], in_ci=["paused"])
+)
 def test_who_is_only_slow_or_half_cut_off_is_never_definitely_dead(fault: str) -> None:
     """Slow hosts, and hosts that lose packets in one direction, give no evidence of a death."""
     mesh = Mesh(11, trace=False)

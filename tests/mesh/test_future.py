@@ -184,7 +184,9 @@ def test_exchanges_bring_deltas_and_snapshots_of_the_other_version(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("keyed", [False, True], ids=["without keys", "with keys"])
+@pytest.mark.parametrize(
+    "keyed", [pytest.param(False, marks=outside_ci), True], ids=["without keys", "with keys"]
+)
 def test_updates_that_travel_by_stream_alone_keep_what_is_new(keyed: bool) -> None:
     """Without datagrams, exchanges deliver members and parts of the other version unchanged."""
     with _mixed(["p1", "p4"], [["p1"], ["p4"]], keyed=keyed) as mixed:
@@ -235,7 +237,9 @@ def test_accusations_and_obituaries_keep_the_fields_of_a_member(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("keyed", [False, True], ids=["without keys", "with keys"])
+@pytest.mark.parametrize(
+    "keyed", [False, pytest.param(True, marks=outside_ci)], ids=["without keys", "with keys"]
+)
 def test_a_lease_that_an_old_peer_takes_over_keeps_the_fields_of_its_record(keyed: bool) -> None:
     """A record that changes its owner twice, new to old to new, keeps its first owner's fields."""
     with _mixed(["p1", "p4"], [["p1"], ["p4"]], keyed=keyed) as mixed:
@@ -260,7 +264,9 @@ def test_a_lease_that_an_old_peer_takes_over_keeps_the_fields_of_its_record(keye
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("keyed", [False, True], ids=["without keys", "with keys"])
+@pytest.mark.parametrize(
+    "keyed", [False, pytest.param(True, marks=outside_ci)], ids=["without keys", "with keys"]
+)
 def test_a_mesh_is_upgraded_and_taken_back_peer_by_peer(keyed: bool) -> None:
     """At each step all peers show all instances, and each member with its version's fields."""
     with _mixed([], [], keyed=keyed) as mixed:

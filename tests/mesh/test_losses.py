@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import pytest
 from campaigns.losses import lose_most
-from real.needed import outside_ci
+from real.needed import outside_ci, sampled
 
 from gossamer.gossip import MemberFailed, Status
 from gossamer.simulations import Mesh, SimulatedPeer, host_address
@@ -31,7 +31,10 @@ def _held(peer: SimulatedPeer, others: Iterable[SimulatedPeer]) -> int:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("survivors", "victims"), [(3, 60), (2, 9), (20, 20)])
+@pytest.mark.parametrize(
+    ("survivors", "victims"),
+    [pytest.param(3, 60, marks=outside_ci), (2, 9), pytest.param(20, 20, marks=outside_ci)],
+)
 def test_most_of_a_mesh_dies_on_a_host_that_lives(survivors: int, victims: int) -> None:
     """All survivors list all dead members within 10 s, and report doubtful answers after 2 s."""
     for seed in range(4):
@@ -166,7 +169,7 @@ def test_what_the_other_side_knows_for_certain_is_believed_after_the_partition()
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", sampled(range(8), in_ci=[2]))
 def test_a_firewall_of_ones_own_is_no_mass_death(seed: int) -> None:
     """A peer that all hosts refuse is degraded within a second, and declares no member dead."""
     mesh = Mesh(seed, trace=False)

@@ -1,6 +1,7 @@
 """Joining, crashing, leaving, pausing and restarting, with cores in virtual time."""
 
 import pytest
+from real.needed import outside_ci
 from virtual.seeds import trial_seeds
 
 from gossamer.gossip import (
@@ -110,7 +111,7 @@ def test_three_of_sixteen_crash_at_once(seed: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("count", [2, 5, 32])
+@pytest.mark.parametrize("count", [2, 5, pytest.param(32, marks=outside_ci)])
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_a_leave_is_known_within_300_ms(count: int, seed: int) -> None:
     """All members list a leaving peer as `left` within 300 ms, and no member accuses it."""
@@ -151,7 +152,7 @@ def test_leaving_across_a_partition_ends() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("count", [2, 5, 16])
+@pytest.mark.parametrize("count", [2, 5, pytest.param(16, marks=outside_ci)])
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_a_stopped_peer_comes_back(count: int, seed: int) -> None:
     """A peer suspended for 20 s is declared dead, refutes when it resumes, and accuses no other."""

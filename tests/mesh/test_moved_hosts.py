@@ -4,6 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from real.needed import outside_ci
 from virtual.seeds import trial_seeds
 
 from gossamer.gossip import MeshesMerged, Status
@@ -66,7 +67,7 @@ def test_a_peer_waits_for_a_seed_that_comes_up_late(seed: int, late: float) -> N
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
-@pytest.mark.parametrize("is_earlier", [False, True])
+@pytest.mark.parametrize("is_earlier", [False, pytest.param(True, marks=outside_ci)])
 def test_a_seed_that_moves_takes_nobody_along(seed: int, is_earlier: bool) -> None:
     """The others have the moved peer as their seed and ping it for ever, but do not follow it."""
     mesh = Mesh(seed, trace=False)

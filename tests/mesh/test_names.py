@@ -165,7 +165,9 @@ def test_two_that_start_at_the_same_moment_end_as_one(seed: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("skew", [0.0, -600.0, 600.0])
+@pytest.mark.parametrize(
+    "skew", [0.0, pytest.param(-600.0, marks=outside_ci), pytest.param(600.0, marks=outside_ci)]
+)
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_a_partition_that_hid_the_namesake(seed: int, skew: float) -> None:
     """After the partition the earlier process keeps the name, whatever the other's clock says."""
@@ -269,7 +271,10 @@ def test_a_firewall_between_the_two_does_not_take_the_name_from_the_earlier(seed
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("alone", "count"), [(False, 8), (True, 8), (True, 3)])
+@pytest.mark.parametrize(
+    ("alone", "count"),
+    [pytest.param(False, 8, marks=outside_ci), pytest.param(True, 8, marks=outside_ci), (True, 3)],
+)
 def test_a_process_that_was_away_when_it_was_replaced(alone: bool, count: int) -> None:
     """A process that was suspended or cut off does not take its name back from its successor.
 

@@ -53,7 +53,7 @@ def test_nobody_takes_itself_for_stopped_because_of_a_partition() -> None:
         (2, 1, 30),
         (4, 2, 30),
         (5, 2, 30),
-        (5, 1, 180),
+        pytest.param(5, 1, 180, marks=outside_ci),
         pytest.param(16, 8, 180, marks=outside_ci),
         pytest.param(32, 10, 30, marks=outside_ci),
     ],

@@ -24,7 +24,7 @@ def _told(peer: SimulatedPeer) -> list[tuple[str, str | None]]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("path", [_UDP, _TCP])
+@pytest.mark.parametrize("path", [_UDP, pytest.param(_TCP, marks=outside_ci)])
 def test_a_blocked_pair_names_each_other(path: str) -> None:
     """Both peers report the other and the transport until the block ends, without accusations."""
     mesh = Mesh(3, trace=False)
@@ -44,7 +44,7 @@ def test_a_blocked_pair_names_each_other(path: str) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("path", [_UDP, _TCP])
+@pytest.mark.parametrize("path", [pytest.param(_UDP, marks=outside_ci), _TCP])
 @pytest.mark.parametrize("whom", ["one", pytest.param("all", marks=outside_ci)])
 def test_a_blocked_transport_is_named_and_kills_nobody(path: str, whom: str) -> None:
     """A blocked transport, of one peer or of all, is reported, and causes no death and no flood."""
@@ -296,7 +296,7 @@ def _part_and_heal(mesh: Mesh, rng: Random) -> None:
         _lose,
         pytest.param(_slow_down, marks=outside_ci),
         pytest.param(_pause, marks=outside_ci),
-        _take_power,
+        pytest.param(_take_power, marks=outside_ci),
         pytest.param(_part_and_heal, marks=outside_ci),
     ],
     ids=["loss", "slow", "paused", "no power", "partitions"],

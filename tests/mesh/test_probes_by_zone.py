@@ -143,7 +143,14 @@ def test_a_zone_is_suspect_as_a_whole_before_its_first_death(delay: float) -> No
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("delay", "named"), [(0.3, True), (0.3, False), (0.7, True)])
+@pytest.mark.parametrize(
+    ("delay", "named"),
+    [
+        pytest.param(0.3, True, marks=outside_ci),
+        (0.3, False),
+        pytest.param(0.7, True, marks=outside_ci),
+    ],
+)
 def test_a_long_path_raises_no_suspicions(delay: float, named: bool) -> None:
     """Timeouts follow the round trip, also without zones, and also beyond a period."""
     mesh = mesh_of(1, "aaaabbbb", delay, named=named)

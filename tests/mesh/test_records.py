@@ -1,6 +1,7 @@
 """Publishing, withdrawing and repairing records, with cores in virtual time."""
 
 import pytest
+from real.needed import outside_ci
 from virtual.seeds import trial_seeds
 
 from gossamer.gossip import PartChanged, PreviousLife, RecordTooLarge
@@ -20,7 +21,7 @@ def _held_by_all(mesh: Mesh, owner: SimulatedPeer, key: str, value: bytes | None
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("count", [2, 5, 16, 64])
+@pytest.mark.parametrize("count", [2, 5, 16, pytest.param(64, marks=outside_ci)])
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_a_record_is_everywhere_within_100_ms(count: int, seed: int) -> None:
     """A published record reaches all peers within 100 ms, and so does its withdrawal."""
@@ -111,7 +112,7 @@ def test_three_hundred_records_of_two_kibibytes(seed: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("count", [5, 32])
+@pytest.mark.parametrize("count", [5, pytest.param(32, marks=outside_ci)])
 @pytest.mark.parametrize("size", [1200, 1400, 8 * 1024 + 1, 64 * 1024])
 def test_a_record_larger_than_a_datagram(count: int, size: int) -> None:
     """A single large record reaches all peers within a second, and datagrams keep their limit."""
@@ -232,7 +233,7 @@ def test_a_newcomer_gets_everything(seed: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("size", [100, 5_000])
+@pytest.mark.parametrize("size", [pytest.param(100, marks=outside_ci), 5_000])
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_a_peer_that_restarts_publishes_before_it_has_joined(size: int, seed: int) -> None:
     """A restarted service's registration spreads without waiting for repair, whatever its size.

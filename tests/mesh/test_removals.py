@@ -3,6 +3,7 @@
 from typing import Any
 
 import pytest
+from real.needed import outside_ci
 from virtual.liars import invent
 from virtual.seeds import trial_seeds
 
@@ -80,7 +81,7 @@ def test_a_removed_member_that_was_only_stopped_comes_back_at_once() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("wait", [5.0, 120.0])
+@pytest.mark.parametrize("wait", [5.0, pytest.param(120.0, marks=outside_ci)])
 def test_a_removed_member_that_lives_comes_back_by_itself(wait: float) -> None:
     """A removed member that was only cut off takes a new epoch, and all get its records again."""
     mesh = _mesh(2)

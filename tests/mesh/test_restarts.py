@@ -1,6 +1,7 @@
 """Restarts of one peer, of all, and one after another: no living member is listed as dead."""
 
 import pytest
+from real.needed import outside_ci
 from virtual.registries import Registries
 
 from gossamer.gossip import MemberFailed, Status
@@ -50,7 +51,7 @@ WAYS = ("a new epoch", "the epoch kept", "a clock an hour behind")
 
 @pytest.mark.long
 @pytest.mark.parametrize("how", WAYS)
-@pytest.mark.parametrize("away", [0.0, 0.5, 30.0])
+@pytest.mark.parametrize("away", [0.0, 0.5, pytest.param(30.0, marks=outside_ci)])
 def test_one(how: str, away: float) -> None:
     """A restarted peer is alive to all within 5 s, however long it was down, with any epoch."""
     mesh, peers = _settled(16, 3)
@@ -66,7 +67,7 @@ def test_one(how: str, away: float) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("how", WAYS)
-@pytest.mark.parametrize("apart", [0.0, 0.05])
+@pytest.mark.parametrize("apart", [pytest.param(0.0, marks=outside_ci), 0.05])
 def test_all_at_once(how: str, apart: float) -> None:
     """If power returns to all, together or within a second, no member is declared dead."""
     mesh, peers = _settled(16, 4)
@@ -85,7 +86,7 @@ def test_all_at_once(how: str, apart: float) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("how", WAYS)
-@pytest.mark.parametrize("graceful", [True, False])
+@pytest.mark.parametrize("graceful", [True, pytest.param(False, marks=outside_ci)])
 def test_one_after_another(how: str, graceful: bool) -> None:
     """After a rolling restart of twelve peers, all are alive and none was declared dead."""
     mesh, peers = _settled(12, 5)

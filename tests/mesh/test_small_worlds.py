@@ -287,7 +287,10 @@ def test_a_seed_that_was_a_member_leads_back_although_it_is_gone(end: str) -> No
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("kind", "shown"), [("override", ["OUT_OF_SERVICE"]), ("deregister", [])])
+@pytest.mark.parametrize(
+    ("kind", "shown"),
+    [("override", ["OUT_OF_SERVICE"]), pytest.param("deregister", [], marks=outside_ci)],
+)
 def test_a_pending_operation_outlives_a_seed_that_restarts_into_another_mesh(kind, shown) -> None:
     """The seed has written there, so its new records replace the previous ones at the reunion."""
     world = SmallWorld(4)

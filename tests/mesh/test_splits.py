@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 import pytest
+from real.needed import outside_ci
 from virtual.seeds import trial_seeds
 
 from gossamer.gossip import (
@@ -80,7 +81,9 @@ def _living(peer: SimulatedPeer) -> set[str]:
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(5))
-@pytest.mark.parametrize("asked", ["a member that stays", "a member that parts"])
+@pytest.mark.parametrize(
+    "asked", ["a member that stays", pytest.param("a member that parts", marks=outside_ci)]
+)
 def test_members_are_parted_and_stay_apart(seed: int, asked: str) -> None:
     """Parted members share one new id, list each other, and keep their records."""
     mesh, one, other = _mistake(seed)
@@ -151,7 +154,7 @@ def test_the_asked_peer_stays_until_all_others_have_parted() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("after", [0.0, 0.1, 0.41, 0.45])
+@pytest.mark.parametrize("after", [pytest.param(0.0, marks=outside_ci), 0.1, 0.41, 0.45])
 def test_no_member_is_in_both_meshes_if_the_asked_peer_dies(after: float) -> None:
     """Each member has ids of only one mesh, and another peer can repeat the order."""
     mesh, one, other = _mistake(2)
@@ -199,8 +202,10 @@ def test_an_operator_can_join_them_again() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(5))
-@pytest.mark.parametrize("joins", ["a member that stayed", "a member that parted"])
-@pytest.mark.parametrize("after", [3.0, 60.0])
+@pytest.mark.parametrize(
+    "joins", [pytest.param("a member that stayed", marks=outside_ci), "a member that parted"]
+)
+@pytest.mark.parametrize("after", [3.0, pytest.param(60.0, marks=outside_ci)])
 def test_they_are_parted_again_after_they_were_joined_again(
     seed: int, joins: str, after: float
 ) -> None:
@@ -218,7 +223,7 @@ def test_they_are_parted_again_after_they_were_joined_again(
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
-@pytest.mark.parametrize("later", [1, 2])
+@pytest.mark.parametrize("later", [1, pytest.param(2, marks=outside_ci)])
 def test_an_order_in_steps_at_several_peers_makes_one_mesh(seed: int, later: int) -> None:
     """The last asked peer does not have the id of the members that parted first."""
     mesh, one, other = _mistake(seed, staging=4)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from manual import manual_page
-from real.needed import needs
+from real.needed import needs, outside_ci
 from real.processes import eventually, peers_in
 from samples.certificates import certificate_for
 
@@ -62,7 +62,7 @@ def test_curl_with_a_token_over_tls(tmp_path: Path) -> None:
         assert "orders at 127.0.0.1 registered a of orders" in peer.log.read_text()
 
 
-@pytest.mark.parametrize("name", ["http.md", "kv.md"])
+@pytest.mark.parametrize("name", ["http.md", pytest.param("kv.md", marks=outside_ci)])
 def test_the_requests_of_a_page(name: str, tmp_path: Path) -> None:
     """All requests of the page succeed at a new peer, in their order."""
     page = manual_page(name).read_text()

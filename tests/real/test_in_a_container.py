@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 from real.command_line import gossamer
-from real.needed import needs
+from real.needed import needs, outside_ci
 from real.ports import free_port
 from real.processes import eventually, peers_in
 
@@ -28,7 +28,7 @@ def request(address, path, method="GET"):
         return response.status, response.read().decode()
 
 
-@pytest.mark.parametrize("shows_services", [False, True])
+@pytest.mark.parametrize("shows_services", [pytest.param(False, marks=outside_ci), True])
 def test_the_port_for_probes_needs_no_token_and_has_no_registry(tmp_path, shows_services):
     tokens, services = tmp_path / "tokens.toml", tmp_path / "services"
     tokens.write_text(f'[a]\ntoken = "{"0123456789abcdef" * 2}"\nscopes = ["read"]\n')

@@ -8,6 +8,7 @@ from real.faults import Transport
 from real.lab import QUICK, Host, NetworkLab, open_network_lab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces
+from real.needed import outside_ci
 from real.processes import eventually, everywhere
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
@@ -72,7 +73,10 @@ def test_a_partition_heals_by_itself(halves: Halves) -> None:
     everywhere(halves.all, lambda peer: len(peer.members("alive")) == 5, 30)
 
 
-@pytest.mark.parametrize(("transport", "path"), [("udp", "udp blocked"), ("tcp", "tcp blocked")])
+@pytest.mark.parametrize(
+    ("transport", "path"),
+    [pytest.param("udp", "udp blocked", marks=outside_ci), ("tcp", "tcp blocked")],
+)
 def test_a_blocked_transport_is_named_and_nobody_dies(
     tmp_path: Path, transport: Transport, path: str
 ) -> None:

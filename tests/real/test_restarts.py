@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from real.namespaces import only_lab
+from real.needed import outside_ci
 from real.ports import free_address
 from real.processes import RunningPeer, eventually, everywhere
 
@@ -154,7 +154,7 @@ def _is_done(answer: tuple[int, Any] | None) -> bool:
 
 
 @pytest.mark.parametrize(
-    ("count", "clients"), [(3, 4), pytest.param(16, 20, marks=only_lab)], ids=["few", "many"]
+    ("count", "clients"), [(3, 4), pytest.param(16, 20, marks=outside_ci)], ids=["few", "many"]
 )
 def test_nothing_durable_is_lost_by_crashes(tmp_path: Path, count: int, clients: int) -> None:
     """Peers are killed one by one, then all together; running peers answer every lookup."""

@@ -11,8 +11,8 @@
 4. In CI, a test in real time that fails is repeated once, and is named as flaky if it then passes.
    A test on a virtual clock is never repeated: if its result varies, that is a fault.
    Neither is one that looks for lost writes; see `guarantees.py`.
-5. CI skips the tests that are marked `outside_ci`, and `make release-check` runs them.
-   The tests in `outside_ci.txt` get this mark.
+5. CI skips the tests that are marked `outside_ci`. `make outside-ci` runs them, every night and in
+   the release check.
 6. `--real-files` imports only the files that can have tests in real time, to start sooner.
    Every other run fails if that would miss a test.
 """
@@ -39,7 +39,6 @@ from gossamer.peers.runtime.peer._loop_lag import TOLERANCE_VARIABLE
 _SLOW = {"extras", "long", "processes", "sockets"}
 _REAL_TIME = {"processes", "sockets"}
 _NEVER_QUICK = {"extras", "outside_ci", *_REAL_TIME}
-_OUTSIDE_CI = {*Path(__file__).with_name("outside_ci.txt").read_text("utf-8").splitlines()}
 _REGISTRY = "tests/peers/state/registry/"
 _REAL_FOLDERS = {"lab", "real"}
 _REAL_SOURCE = re.compile(r"mark\.(processes|sockets)|from real\.namespaces")
@@ -95,20 +94,16 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             raise pytest.UsageError(f"{file} must itself name `mark.processes` or `mark.sockets`.")
     first_cases = _first_registry_cases(items)
     for item in items:
-        if item.nodeid.removeprefix("tests/") in _OUTSIDE_CI:
-            item.add_marker("outside_ci")
         marks = _marks(item)
         if "smoke" in marks or not marks & _SLOW or item in first_cases:
             item.add_marker("quick")
         if "extras" in marks and not _HAS_EXTRAS:
             item.add_marker(pytest.mark.skip("needs extras; `make test-all` installs them"))
-        if "only_lab" in marks and "GOSSAMER_LAB" not in os.environ:
-            item.add_marker(pytest.mark.skip("for `make lab`"))
         is_virtual = not _VIRTUAL_CLOCKS.isdisjoint(getattr(item, "fixturenames", ()))
         if not os.environ.get("CI"):
             continue
         if "outside_ci" in marks:
-            item.add_marker(pytest.mark.skip("for `make release-check`"))
+            item.add_marker(pytest.mark.skip("for `make outside-ci`"))
         if marks & _REAL_TIME and not (is_virtual or looks_for_lost_writes(item.nodeid)):
             item.add_marker(pytest.mark.flaky(reruns=1))
 

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 from real.command_line import gossamer
+from real.needed import outside_ci
 
 from gossamer.cli.bench.cost import NoisyMeasurement, _check_fit, _divide, _PhaseWork
 from gossamer.cli.bench.peer_processes import real_mesh
@@ -22,7 +23,15 @@ def test_costs_are_found_that_explain_all_phases() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("phase", "factor"), [(1, 3.0), (3, 2.0), (4, 0.4), (5, 0.5)])
+@pytest.mark.parametrize(
+    ("phase", "factor"),
+    [
+        pytest.param(1, 3.0, marks=outside_ci),
+        pytest.param(3, 2.0, marks=outside_ci),
+        (4, 0.4),
+        pytest.param(5, 0.5, marks=outside_ci),
+    ],
+)
 def test_a_noisy_measurement_is_refused(phase: int, factor: float) -> None:
     """One phase that took much more or less CPU time than its work explains spoils the table."""
     # Recorded on an idle machine.

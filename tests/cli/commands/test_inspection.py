@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from real.command_line import gossamer, in_terminal, spawn
+from real.needed import outside_ci
 from real.processes import eventually, peers_in
 
 from gossamer.cli.common.output import natural
@@ -146,7 +147,14 @@ def test_a_watch_says_why_and_runs_a_command_for_each_change(tmp_path: Path) -> 
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGINT])
+@pytest.mark.parametrize(
+    "number",
+    [
+        pytest.param(signal.SIGTERM, marks=outside_ci),
+        signal.SIGHUP,
+        pytest.param(signal.SIGINT, marks=outside_ci),
+    ],
+)
 def test_a_watch_ends_its_command_with_itself(tmp_path: Path, number: signal.Signals) -> None:
     """Whichever signal ends the watch, its command and the child processes of that end too."""
     pid = tmp_path / "pid"

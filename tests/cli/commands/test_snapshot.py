@@ -13,6 +13,7 @@ from random import Random
 
 import pytest
 from real.command_line import gossamer
+from real.needed import outside_ci
 from real.processes import eventually, peers_in
 
 from gossamer.cli.commands.snapshot_merge import read_backup
@@ -250,7 +251,10 @@ action(first, second)
 """
 
 
-@pytest.mark.parametrize("moment", [("shutil.copyfile", "peer.json"), ("os.rename", "partial")])
+@pytest.mark.parametrize(
+    "moment",
+    [pytest.param(("shutil.copyfile", "peer.json"), marks=outside_ci), ("os.rename", "partial")],
+)
 def test_a_save_removes_what_a_killed_one_left(saved, tmp_path, moment):
     data, backups = tmp_path / "data", tmp_path / "backups"
     snapshot("restore", saved, data)

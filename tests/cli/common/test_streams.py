@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from real.command_line import LIMIT
+from real.needed import sampled
 from real.processes import GOSSAMER, RunningPeer, eventually, peers_in
 
 from gossamer.cli.common.standard_streams import BUFFER_LIMIT, NonBlockingStream
@@ -53,7 +54,10 @@ def run_beside(stack: ExitStack, seed: RunningPeer, redirection: str, **options:
     return process
 
 
-@pytest.mark.parametrize("redirection", [">&-", "2>&-", "<&- >&- 2>&-", ">/dev/full 2>/dev/full"])
+@pytest.mark.parametrize(
+    "redirection",
+    sampled([">&-", "2>&-", "<&- >&- 2>&-", ">/dev/full 2>/dev/full"], in_ci=["2>&-"]),
+)
 def test_a_peer_serves_without_its_streams(
     seed: RunningPeer, stack: ExitStack, redirection: str
 ) -> None:

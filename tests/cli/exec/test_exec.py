@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 from real.command_line import gossamer
+from real.needed import outside_ci
 from real.ports import free_port
 from real.processes import GOSSAMER, RunningPeer, eventually, peers_in
 
@@ -95,7 +96,7 @@ def entries(diary: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in diary.read_text().splitlines()] if diary.exists() else []
 
 
-@pytest.mark.parametrize("home", [OWN, RUNNING])
+@pytest.mark.parametrize("home", [pytest.param(OWN, marks=outside_ci), RUNNING])
 def test_a_command_is_an_instance_from_its_first_answer_to_its_last(
     home: str, seed: RunningPeer, start: Callable[..., subprocess.Popen[str]], tmp_path: Path
 ) -> None:
@@ -136,13 +137,13 @@ def test_a_command_is_an_instance_from_its_first_answer_to_its_last(
 @pytest.mark.parametrize(
     ("home", "command", "code"),
     [
-        (OWN, ["sh", "-c", "kill -9 $$"], 137),
-        (OWN, ["/no/such"], 127),
-        (RUNNING, ["/no/such"], 127),
-        (RUNNING, ["/"], 126),
-        (OWN, ["sleep", "1"], 0),
-        (RUNNING, ["true"], 0),
-        (RUNNING, ["false"], 1),
+        pytest.param(OWN, ["sh", "-c", "kill -9 $$"], 137, marks=outside_ci),
+        pytest.param(OWN, ["/no/such"], 127, marks=outside_ci),
+        pytest.param(RUNNING, ["/no/such"], 127, marks=outside_ci),
+        pytest.param(RUNNING, ["/"], 126, marks=outside_ci),
+        pytest.param(OWN, ["sleep", "1"], 0, marks=outside_ci),
+        pytest.param(RUNNING, ["true"], 0, marks=outside_ci),
+        pytest.param(RUNNING, ["false"], 1, marks=outside_ci),
         (RUNNING, ["sh", "-c", "exit 143"], 143),  # as a JVM does after SIGTERM
     ],
 )
@@ -210,7 +211,7 @@ def test_a_name_that_is_taken_is_told(
     assert process.wait(LIMIT) in {2, 128 + signal.SIGTERM}
 
 
-@pytest.mark.parametrize("mode", [OWN, RUNNING])
+@pytest.mark.parametrize("mode", [pytest.param(OWN, marks=outside_ci), RUNNING])
 def test_the_command_inherits_only_variables_that_peers_can_share(
     mode: str,
     start: Callable[..., subprocess.Popen[str]],
@@ -244,7 +245,9 @@ def test_an_instance_goes_with_the_process_that_the_user_started(
     os.kill(entries(diary)[0]["pid"], signal.SIGKILL)
 
 
-@pytest.mark.parametrize("before", [GOSSAMER, WITHOUT_ORIGIN], ids=["Linux", "macOS"])
+@pytest.mark.parametrize(
+    "before", [GOSSAMER, pytest.param(WITHOUT_ORIGIN, marks=outside_ci)], ids=["Linux", "macOS"]
+)
 def test_a_key_of_the_terminal_reaches_the_command_once(
     before: list[str],
     seed: RunningPeer,
@@ -308,7 +311,7 @@ def test_what_cannot_be_meant_is_refused_before_anything_starts(
     assert found.err.count("\n") == 1
 
 
-@pytest.mark.parametrize("home", [OWN, RUNNING])
+@pytest.mark.parametrize("home", [pytest.param(OWN, marks=outside_ci), RUNNING])
 def test_a_missing_service_is_named_or_waited_for(
     home: str, seed: RunningPeer, start: Callable[..., subprocess.Popen[str]]
 ) -> None:

@@ -5,6 +5,7 @@ import subprocess
 import sys
 
 import pytest
+from real.needed import outside_ci
 
 # The command in a process of its own, with the test's ports in place of the default ones.
 SCRIPT = """
@@ -17,7 +18,14 @@ main(["exec", "orders", "--port", "80", "--bind", "127.0.0.1:0", *sys.argv[3:], 
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize(("listens", "has_seed"), [(True, False), (True, True), (False, False)])
+@pytest.mark.parametrize(
+    ("listens", "has_seed"),
+    [
+        (True, False),
+        pytest.param(True, True, marks=outside_ci),
+        pytest.param(False, False, marks=outside_ci),
+    ],
+)
 def test_it_warns_only_of_a_peer_that_it_does_not_join(listens, has_seed):
     with socket.socket() as http, socket.socket() as gossip:
         for port in (http, gossip):

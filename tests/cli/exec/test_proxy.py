@@ -6,6 +6,7 @@ import sys
 
 import pytest
 from real.command_line import gossamer
+from real.needed import outside_ci
 from real.processes import GOSSAMER
 from trio._core import _thread_cache
 
@@ -37,8 +38,12 @@ def test_a_taken_port_is_refused_before_envoy_starts(flag: str) -> None:
 @pytest.mark.parametrize(
     ("flags", "text"),
     [
-        ((), "exited during startup (exit code 1)"),
-        (("--inbound", "127.0.0.1:19102", "--metrics", "127.0.0.1:19102"), "both need port"),
+        pytest.param((), "exited during startup (exit code 1)", marks=outside_ci),
+        pytest.param(
+            ("--inbound", "127.0.0.1:19102", "--metrics", "127.0.0.1:19102"),
+            "both need port",
+            marks=outside_ci,
+        ),
         (("--access-log", "/"), "/ cannot be written (Is a directory); see --access-log."),
     ],
 )

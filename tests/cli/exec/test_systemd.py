@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from real.needed import outside_ci
 from real.processes import GOSSAMER
 
 pytestmark = [
@@ -155,7 +156,9 @@ def test_a_unit_works_as_without_exec(stack: ExitStack, tmp_path: Path) -> None:
     assert process.wait(LIMIT) == -signal.SIGTERM  # systemd counts this as success
 
 
-@pytest.mark.parametrize(("end", "code"), [("exit 143", 143), ("kill -9 $$", 137)])
+@pytest.mark.parametrize(
+    ("end", "code"), [pytest.param("exit 143", 143, marks=outside_ci), ("kill -9 $$", 137)]
+)
 def test_a_failure_stays_one(stack: ExitStack, end: str, code: int) -> None:
     """`exec` repeats only signals that systemd counts as success."""
     assert start(stack, None, {}, "sh", "-c", end).wait(LIMIT) == code

@@ -11,6 +11,7 @@ from urllib.request import Request, urlopen
 import pytest
 from real.command_line import LIMIT, gossamer
 from real.importing import await_event, importing
+from real.needed import outside_ci
 from real.ports import free_address
 from real.processes import Peers, RunningPeer, eventually, meanwhile, peers_in
 from vendors.recorded_nacos import recorded_nacos
@@ -65,7 +66,10 @@ def instances(peer: RunningPeer, service: str) -> dict[str, dict[str, Any]]:
     return {each["address"]: each for each in found}
 
 
-@pytest.mark.parametrize(("server", "options"), [("3.0.3", ()), ("2.5.1", ("--group", "shop"))])
+@pytest.mark.parametrize(
+    ("server", "options"),
+    [pytest.param("3.0.3", (), marks=outside_ci), ("2.5.1", ("--group", "shop"))],
+)
 def test_copies_have_all_fields_of_an_instance(
     peers: Peers, server: str, options: tuple[str, ...]
 ) -> None:
@@ -112,6 +116,7 @@ def test_configurations_are_copied_on_request(peers: Peers) -> None:
     assert read.out == "x: 2 ä\n"
 
 
+@outside_ci
 def test_a_server_is_followed(peers: Peers) -> None:
     """What changes or ends at the server does so in the mesh; what the mesh has written stays."""
     old, new = peers.start("old", "--nacos", "127.0.0.1:0"), peers.start("new")
@@ -138,7 +143,7 @@ def test_a_server_is_followed(peers: Peers) -> None:
         assert read("a") == "of the mesh"
 
 
-@pytest.mark.parametrize("namespace", ["", "imp2"])
+@pytest.mark.parametrize("namespace", [pytest.param("", marks=outside_ci), "imp2"])
 def test_a_service_with_a_slash_stays_in_its_namespace(peers: Peers, namespace: str) -> None:
     """It must not become the service `web` of the namespace `prod`."""
     peer = peers.start("mesh", "--nacos", "127.0.0.1:0")
@@ -149,6 +154,7 @@ def test_a_service_with_a_slash_stays_in_its_namespace(peers: Peers, namespace: 
     assert hosts(peer, "web", "prod") == []
 
 
+@outside_ci
 def test_a_namespace_is_copied_into_the_same_one(peers: Peers) -> None:
     """Its clients find their services at a peer, and those of others do not."""
     old = peers.start("old", "--nacos", "127.0.0.1:0")
@@ -172,6 +178,7 @@ def test_a_namespace_is_copied_into_the_same_one(peers: Peers) -> None:
         eventually(lambda: hosts(new, "orders", "staging") == [], LIMIT)
 
 
+@outside_ci
 def test_copies_outlive_a_restart_of_the_server(peers: Peers) -> None:
     """A server lists nothing at first, until its clients have registered again."""
     new, place = peers.start("new"), free_address()
@@ -188,6 +195,7 @@ def test_copies_outlive_a_restart_of_the_server(peers: Peers) -> None:
         assert instances(new, "orders").keys() == {"10.0.0.1", "10.0.0.2"}
 
 
+@outside_ci
 def test_services_move_to_the_mesh_without_a_gap(peers: Peers) -> None:
     """Callers see one instance all the time; the command ends when the old servers have stopped."""
     old = peers.start("old", "--nacos", "127.0.0.1:0")
@@ -212,6 +220,7 @@ def test_services_move_to_the_mesh_without_a_gap(peers: Peers) -> None:
             assert command.wait(LIMIT) == 0
 
 
+@outside_ci
 def test_a_service_can_go_back(peers: Peers) -> None:
     """Its new registration at the server counts when the one in the mesh has ended."""
     old = peers.start("old", "--nacos", "127.0.0.1:0")

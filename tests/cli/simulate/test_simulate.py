@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from click.shell_completion import ShellComplete
 from real.command_line import LIMIT, gossamer, in_terminal, spawn
+from real.needed import outside_ci, sampled
 from samples.reports import partition_report
 
 from gossamer.cli import main
@@ -257,7 +258,10 @@ def test_an_interrupt_ends_with_130(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("model", ["faithful", pytest.param("fast", marks=pytest.mark.extras)])
+@pytest.mark.parametrize(
+    "model",
+    [pytest.param("faithful", marks=outside_ci), pytest.param("fast", marks=pytest.mark.extras)],
+)
 def test_an_interrupt_prints_what_was_measured(model, monkeypatch: pytest.MonkeyPatch) -> None:
     def interrupt_halfway(_bar, progress) -> None:
         if progress.share >= 0.5:
@@ -511,7 +515,7 @@ def test_python_gives_the_figures_of_the_command() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("lasts", ["", ", for = 99", ', for = "$length"'])
+@pytest.mark.parametrize("lasts", sampled(["", ", for = 99", ', for = "$length"'], in_ci=[""]))
 def test_the_advice_for_an_unhealed_partition_ends_it(tmp_path: Path, lasts: str) -> None:
     path = tmp_path / "cut.toml"
     mesh = "peers = 3\nduration = 22\nworkload = { lookups = 0 }\n"

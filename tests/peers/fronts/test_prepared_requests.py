@@ -7,6 +7,7 @@ from itertools import count
 
 import pytest
 import trio
+from real.needed import sampled
 from virtual.guarded_peer import _without_sockets
 from virtual.http_wire import serve_lab
 from virtual.whole_peers import open_town, vanish
@@ -74,7 +75,7 @@ class Site:
                 vanish(self.town.network, peer)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sampled(range(4), in_ci=[1]))
 async def test_a_prepared_request_gets_the_response_of_a_new_one(
     seed, tmp_path, monkeypatch, autojump_clock
 ):

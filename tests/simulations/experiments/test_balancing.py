@@ -3,6 +3,7 @@
 from math import log
 
 import pytest
+from real.needed import outside_ci
 
 from gossamer.simulations.experiments import ExperimentResult, Options
 from gossamer.simulations.experiments.balancing import experiment
@@ -14,6 +15,7 @@ def found() -> ExperimentResult:
 
 
 @pytest.mark.long
+@outside_ci
 def test_two_choices_keep_the_busiest_near_log_log_n(found: ExperimentResult) -> None:
     """The maximum is within 1.5 calls of ln ln n / ln 2; one choice leads to two calls more."""
     for n in (2**8, 2**10):

@@ -168,7 +168,9 @@ def test_configurations_differ_in_lifeguards_parts_alone() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("k", "residue", "traffic"), [(1, 0.18, 1.7), (2, 0.037, 3.3)])
+@pytest.mark.parametrize(
+    ("k", "residue", "traffic"), [pytest.param(1, 0.18, 1.7, marks=outside_ci), (2, 0.037, 3.3)]
+)
 def test_rumors_leave_out_as_many_as_in_demers_table(
     epidemics_found: ExperimentResult, k: int, residue: float, traffic: float
 ) -> None:
@@ -237,6 +239,7 @@ def test_the_smallest_epidemics_end(in_step: bool) -> None:
 
 
 @pytest.mark.long
+@outside_ci
 def test_the_same_seed_gives_the_same_tables(epidemics_found: ExperimentResult) -> None:
     """The figures are equal, and so is the text."""
     assert epidemics(_QUICK).text("x") == epidemics_found.text("x")
@@ -251,6 +254,7 @@ def test_the_same_seed_gives_the_same_trials() -> None:
 
 
 @pytest.mark.processes
+@outside_ci
 def test_trials_are_the_same_on_however_many_cores() -> None:
     """The results come in the order of the tasks."""
     tasks = [(seed, 8, 6) for seed in range(3)]

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from real.needed import outside_ci, sampled
 from samples.scenario_files import simulate_text
 
 from gossamer.cli.simulate._summary import show_summary
@@ -44,9 +45,14 @@ def test_a_restart_without_disks_loses_keys_and_permanent_instances(capsys):
     assert "10 lost" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize("disks", ["all", "p0", "p3"])
+@pytest.mark.parametrize("disks", sampled(["all", "p0", "p3"], in_ci=["p0"]))
 @pytest.mark.parametrize(
-    "event", [RESTART, f"{RESTART}, graceful = true", 'at = 2, for = 1, crash = "all", host = true']
+    "event",
+    [
+        pytest.param(RESTART, marks=outside_ci),
+        pytest.param(f"{RESTART}, graceful = true", marks=outside_ci),
+        'at = 2, for = 1, crash = "all", host = true',
+    ],
 )
 def test_one_disk_restores_everything(event, disks):
     report = run(event, disks=disks)
@@ -56,8 +62,8 @@ def test_one_disk_restores_everything(event, disks):
     assert not report.lookups.still_wrong
 
 
-@pytest.mark.parametrize("graceful", ["true", "false"])
-@pytest.mark.parametrize("disks", ["p3", "p2..p3"])
+@pytest.mark.parametrize("graceful", [pytest.param("true", marks=outside_ci), "false"])
+@pytest.mark.parametrize("disks", ["p3", pytest.param("p2..p3", marks=outside_ci)])
 def test_a_disk_that_starts_after_its_seeds_restores_everything(graceful, disks):
     report = run(
         f'at = 1, restart = "p0..p1", down = 4, graceful = {graceful}',
@@ -70,7 +76,10 @@ def test_a_disk_that_starts_after_its_seeds_restores_everything(graceful, disks)
     assert report.converged
 
 
-@pytest.mark.parametrize("event", [f"{RESTART}, graceful = true", 'at = 2, crash = "all"'])
+@pytest.mark.parametrize(
+    "event",
+    [pytest.param(f"{RESTART}, graceful = true", marks=outside_ci), 'at = 2, crash = "all"'],
+)
 def test_writes_are_lost_with_the_last_disk(event):
     report = run(f"{event}, lose_disk = true", disks="a")
 
@@ -129,7 +138,11 @@ def test_a_loss_without_a_limit_is_a_warning():
 
 @pytest.mark.parametrize(
     ("host", "external", "fails"),
-    [("false", "false", False), ("true", "false", True), ("true", "true", False)],
+    [
+        ("false", "false", False),
+        ("true", "false", True),
+        pytest.param("true", "true", False, marks=outside_ci),
+    ],
 )
 def test_a_permanent_instance_dies_only_with_its_host(host, external, fails):
     report = run(
@@ -179,7 +192,9 @@ def test_a_deregistration_replaces_the_registration():
     assert (report.writes.replaced, report.writes.lost, report.writes.offline) == (2, 0, 0)
 
 
-@pytest.mark.parametrize(("heal", "missed"), [("", 2), (", for = 3", 0)])
+@pytest.mark.parametrize(
+    ("heal", "missed"), [pytest.param("", 2, marks=outside_ci), (", for = 3", 0)]
+)
 def test_a_broadcast_crosses_a_partition_when_it_heals(heal, missed):
     events = f'at = 1, cut = ["a", "b"]{heal}', 'at = 2, broadcast = "p0"'
     report = run(*events, measure="missed_broadcasts")
@@ -211,7 +226,9 @@ def test_what_cannot_happen_is_refused(event, db, message):
         run(event, db=db)
 
 
-@pytest.mark.parametrize(("skew", "is_lost"), [(0, False), (20, True)])
+@pytest.mark.parametrize(
+    ("skew", "is_lost"), [pytest.param(0, False, marks=outside_ci), (20, True)]
+)
 def test_a_write_that_loses_to_an_earlier_one_is_lost(skew, is_lost):
     report = run(
         'at = 1, for = 7, cut = ["a", "b"]',

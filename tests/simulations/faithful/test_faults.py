@@ -1,6 +1,7 @@
 """Each fault has its effect on calls and expectations, or the run is refused."""
 
 import pytest
+from real.needed import outside_ci, sampled
 from samples.scenario_files import simulate_text
 
 from gossamer.simulations import ScenarioError
@@ -24,15 +25,18 @@ def run(*events, expect="", **changes):
 
 @pytest.mark.parametrize(
     "fault",
-    [
-        'disturb = "b", loss = 0.99',
-        'disturb = "b", lag_ms = 10000',
-        'disturb = "b", bandwidth_mbit = 0.005',
-        'slow = "b", each_ms = 3000',
-        'block = "b", transport = "stream", above = 100',
-        'hold = "b"',
-        'pause = "b"',
-    ],
+    sampled(
+        [
+            'disturb = "b", loss = 0.99',
+            'disturb = "b", lag_ms = 10000',
+            'disturb = "b", bandwidth_mbit = 0.005',
+            'slow = "b", each_ms = 3000',
+            'block = "b", transport = "stream", above = 100',
+            'hold = "b"',
+            'pause = "b"',
+        ],
+        in_ci=['block = "b", transport = "stream", above = 100'],
+    ),
 )
 def test_calls_time_out_and_recovery_is_timed(fault):
     """None of these is a partition."""
@@ -50,7 +54,10 @@ def test_a_lucky_caller_does_not_hide_the_outage_of_another():
     assert "1 of 2 callers hit" in reach_findings(report)[0]
 
 
-@pytest.mark.parametrize(("sender", "receiver", "fails"), [("a", "b", False), ("b", "a", True)])
+@pytest.mark.parametrize(
+    ("sender", "receiver", "fails"),
+    [("a", "b", False), pytest.param("b", "a", True, marks=outside_ci)],
+)
 def test_a_fault_can_be_on_one_link_in_one_direction(sender, receiver, fails):
     """Only the responses are too large for this link, and the third zone is unaffected."""
     link = f'disturb = "{sender}", to = "{receiver}", one_way = true'
@@ -70,17 +77,27 @@ def test_a_burst_ends():
 @pytest.mark.parametrize(
     ("event", "measure", "limit", "status"),
     [
-        ('cut = ["a", "rest"]', "healing_max", 100, "not measured"),
-        ('disturb = "a", loss = 1', "healing_max", 100, "not measured"),
-        ('for = 12, disturb = "a", loss = 1', "healing_max", 0.001, "missed"),
+        pytest.param('cut = ["a", "rest"]', "healing_max", 100, "not measured", marks=outside_ci),
+        pytest.param(
+            'disturb = "a", loss = 1', "healing_max", 100, "not measured", marks=outside_ci
+        ),
+        pytest.param(
+            'for = 12, disturb = "a", loss = 1', "healing_max", 0.001, "missed", marks=outside_ci
+        ),
         ('crash = "p0", host = true', "healing_max", 1, "missed"),
         ('for = 2, crash = "p0", host = true', "detection_max", 0.5, "missed"),
-        ('for = 2, crash = "p0", host = true', "detection_max", 100, "not measured"),
-        ('crash = "p0"', "detection_max", 100, "met"),
-        ('crash = "b"', "outage", 100, "not measured"),
-        ('crash = "b"', "outage", 10, "missed"),
-        ('cut = ["p0", "rest"]', "outage", 100, "not measured"),
-        ('for = 14, cut = ["p0", "rest"]', "outage", 100, "met"),
+        pytest.param(
+            'for = 2, crash = "p0", host = true',
+            "detection_max",
+            100,
+            "not measured",
+            marks=outside_ci,
+        ),
+        pytest.param('crash = "p0"', "detection_max", 100, "met", marks=outside_ci),
+        pytest.param('crash = "b"', "outage", 100, "not measured", marks=outside_ci),
+        pytest.param('crash = "b"', "outage", 10, "missed", marks=outside_ci),
+        pytest.param('cut = ["p0", "rest"]', "outage", 100, "not measured", marks=outside_ci),
+        pytest.param('for = 14, cut = ["p0", "rest"]', "outage", 100, "met", marks=outside_ci),
     ],
 )
 def test_only_a_measured_expectation_is_met(event, measure, limit, status):
@@ -109,7 +126,10 @@ def test_a_partition_excuses_only_its_own_accusations():
     assert both.deaths > both.deaths_by_cut == alone.deaths_by_cut
 
 
-@pytest.mark.parametrize("event", ['crash = "b"', 'pause = "b"', 'leave = "p2"', 'stop = "db"'])
+@pytest.mark.parametrize(
+    "event",
+    sampled(['crash = "b"', 'pause = "b"', 'leave = "p2"', 'stop = "db"'], in_ci=['leave = "p2"']),
+)
 def test_an_impossible_event_is_an_error(event):
     """Its peers have crashed before."""
     with pytest.raises(ScenarioError, match=f"the event '{event.split()[0]}' at 2 s cannot happen"):
@@ -123,7 +143,9 @@ def test_a_partition_takes_whole_hosts():
         run('at = 1, cut = ["p0", "rest"]', hosts=3)
 
 
-@pytest.mark.parametrize(("side", "zone"), [('"rest"', ""), ('["b", "c"]', "b")])
+@pytest.mark.parametrize(
+    ("side", "zone"), [('"rest"', ""), pytest.param('["b", "c"]', "b", marks=outside_ci)]
+)
 def test_a_joining_peer_does_not_bridge_a_partition(side, zone):
     """It belongs to the rest, or to its zone."""
     assert not run(f'at = 1, cut = ["a", {side}]', f'at = 2, join = 1, zone = "{zone}"').converged
@@ -136,7 +158,9 @@ def test_a_percentile_is_exact_only_if_open_waits_cannot_change_it():
     assert Durations.of([1, 2], [0.5]).max == Duration(2, censored=True)
 
 
-@pytest.mark.parametrize("event", ['restart = "all"', 'leave = "all"', "join = 6"])
+@pytest.mark.parametrize(
+    "event", sampled(['restart = "all"', 'leave = "all"', "join = 6"], in_ci=['restart = "all"'])
+)
 def test_a_staggered_event_must_fit_into_the_run(event):
     """Otherwise a rolling deploy would pass although most peers were never restarted."""
     with pytest.raises(ScenarioError, match=r"after 2 of its 6 peers.* --set duration=71"):
@@ -158,7 +182,9 @@ def test_a_restart_that_is_not_over_has_no_recovery_time():
     assert report.expectations[0].reason == "a fault never ended"
 
 
-@pytest.mark.parametrize("measure", ["wrong_for", "dead_verified_for"])
+@pytest.mark.parametrize(
+    "measure", ["wrong_for", pytest.param("dead_verified_for", marks=outside_ci)]
+)
 def test_a_lookup_that_is_still_wrong_meets_no_limit(measure):
     """The run ends before any peer has noticed the crash."""
     expect = f'{{ measure = "{measure}", at_most = 1 }}'
@@ -167,7 +193,9 @@ def test_a_lookup_that_is_still_wrong_meets_no_limit(measure):
     assert (check.status, check.more_than) == ("not measured", pytest.approx(0.2))
 
 
-@pytest.mark.parametrize(("schedule", "periods"), [("true", 1.5), ("false", 1.672)])
+@pytest.mark.parametrize(
+    ("schedule", "periods"), [("true", 1.5), pytest.param("false", 1.672, marks=outside_ci)]
+)
 def test_theory_follows_the_way_of_probing(schedule, periods):
     """The shortest suspicion, of 4 s, comes on top."""
     report = run('at = 1, crash = "p0", host = true', duration=2, probe_schedule=schedule)

@@ -6,7 +6,7 @@ from math import inf
 from random import Random
 
 import pytest
-from real.needed import sampled
+from real.needed import outside_ci, sampled
 from samples.scenario_files import simulate_text
 
 from gossamer.gossip import PartChanged
@@ -63,7 +63,7 @@ class Oracle:
         return next((at for at in times if at >= since), inf)
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", sampled(range(10), in_ci=[2, 3]))
 def test_every_change_is_accounted_for(seed, monkeypatch):
     """Under random faults, the report has the counts and the waits that the peers' events give."""
     rng, oracle = Random(seed), Oracle(monkeypatch)
@@ -89,7 +89,7 @@ def test_every_change_is_accounted_for(seed, monkeypatch):
     assert measured.to_all.max.censored == bool({"lost", "open"} & {*outcomes})
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sampled(range(3), in_ci=[1]))
 def test_no_change_is_open_in_a_converged_mesh(seed):
     """Not even one that was undone before the partition healed."""
     cut = 'event = [{ at = 1, for = 15, cut = ["2", "rest"] }]'
@@ -125,8 +125,10 @@ def test_almost_total_loss_reads_like_a_partition(seed):
     ("key", "values"),
     [
         ("loss", (0, 0.4, 0.999)),
-        ("lag_ms", (1, 600, 30_000)),  # a round trip must exceed the timeout to fail a call
-        ("bandwidth_mbit", (100, 0.02, 0.0002)),
+        pytest.param(
+            "lag_ms", (1, 600, 30_000), marks=outside_ci
+        ),  # a round trip must exceed the timeout to fail a call
+        pytest.param("bandwidth_mbit", (100, 0.02, 0.0002), marks=outside_ci),
     ],
 )
 def test_a_much_worse_network_never_looks_much_better(key, values, seed):

@@ -1,6 +1,7 @@
 """Instances and callers have a place in the network, and every outage has a cause."""
 
 import pytest
+from real.needed import outside_ci, sampled
 from samples.scenario_files import simulate_text
 
 from gossamer.simulations import EventLog, ScenarioError, simulate
@@ -31,11 +32,14 @@ def run(service, *events, caller='peers = "b"', limit='measure = "outage", at_mo
 
 @pytest.mark.parametrize(
     "event",
-    [
-        CUT,
-        'at = 2, for = 10, disturb = "a", loss = 1',
-        'at = 2, for = 10, cut = ["a1", ["b", "c"]]',
-    ],
+    sampled(
+        [
+            CUT,
+            'at = 2, for = 10, disturb = "a", loss = 1',
+            'at = 2, for = 10, cut = ["a1", ["b", "c"]]',
+        ],
+        in_ci=['at = 2, for = 10, disturb = "a", loss = 1'],
+    ),
 )
 def test_no_call_crosses_a_cut_to_an_external_instance(event):
     report = run(f'{AT_A1}, lease = 90, external = true, zone = "a"', event)
@@ -57,7 +61,12 @@ def test_a_host_without_a_peer_is_a_group_and_relays_no_gossip():
 
 @pytest.mark.parametrize(
     ("site", "meant"),
-    [('zone = "B"', "b"), ('zone = "b "', "b"), ('host = "B1."', "b1"), ('zone = "d"', None)],
+    [
+        pytest.param('zone = "B"', "b", marks=outside_ci),
+        ('zone = "b "', "b"),
+        pytest.param('host = "B1."', "b1", marks=outside_ci),
+        pytest.param('zone = "d"', None, marks=outside_ci),
+    ],
 )
 def test_a_site_that_looks_like_one_with_a_peer_is_reported(site, meant):
     report = run(f"{AT_A1}, permanent = true, external = true, {site}", duration=1)
@@ -73,8 +82,21 @@ def test_a_fault_of_a_host_without_a_peer_needs_the_host_flag(action):
         run(service, f'at = 2, for = 5, {action} = "db"')
 
 
-@pytest.mark.parametrize("event", ['at = 1, for = 30, cut = ["a", "rest"]', 'at = 1, crash = "a1"'])
-@pytest.mark.parametrize(("fallback", "fails"), [("[]", True), ('"c1"', False), ("", False)])
+@pytest.mark.parametrize(
+    "event",
+    [
+        pytest.param('at = 1, for = 30, cut = ["a", "rest"]', marks=outside_ci),
+        'at = 1, crash = "a1"',
+    ],
+)
+@pytest.mark.parametrize(
+    ("fallback", "fails"),
+    [
+        pytest.param("[]", True, marks=outside_ci),
+        ('"c1"', False),
+        pytest.param("", False, marks=outside_ci),
+    ],
+)
 def test_heartbeats_cross_the_network_to_the_peers_that_a_program_knows(event, fallback, fails):
     report = run(REMOTE + (fallback and f", fallback = {fallback}"), event, duration=20)
 
@@ -91,7 +113,7 @@ def test_a_leased_instance_on_another_members_host_dies_with_that_host():
     assert not run(service, 'at = 2, for = 6, crash = "a1", host = true').reach[0].unreached
 
 
-@pytest.mark.parametrize("fault", ['crash = "b1"', 'pause = "b1"'])
+@pytest.mark.parametrize("fault", ['crash = "b1"', pytest.param('pause = "b1"', marks=outside_ci)])
 def test_a_caller_uses_its_cache_without_its_peer(fault):
     report = run(AT_A1, f"at = 2, {fault}")
     assert report.reach[0].calls > 60
@@ -101,8 +123,12 @@ def test_a_caller_uses_its_cache_without_its_peer(fault):
     assert report.reach[0].cause == "its 2 instances are stopped, but still listed"
 
 
-@pytest.mark.parametrize("place", ['peers = "b1"', 'peers = "b1", zone = "c"'])
-@pytest.mark.parametrize(("fallback", "recovers"), [("[]", False), ('"c1"', True)])
+@pytest.mark.parametrize(
+    "place", [pytest.param('peers = "b1"', marks=outside_ci), 'peers = "b1", zone = "c"']
+)
+@pytest.mark.parametrize(
+    ("fallback", "recovers"), [pytest.param("[]", False, marks=outside_ci), ('"c1"', True)]
+)
 def test_only_a_caller_with_a_fallback_learns_of_changes_without_its_peer(
     place, fallback, recovers
 ):
@@ -113,8 +139,12 @@ def test_only_a_caller_with_a_fallback_learns_of_changes_without_its_peer(
     assert reach.zone == ("c" if "zone" in place else "b")
 
 
-@pytest.mark.parametrize("measure", ["outage", "unreached", "wrong"])
-@pytest.mark.parametrize("fault", ['crash = "all"', 'pause = "all"', 'crash = "b"'])
+@pytest.mark.parametrize(
+    "measure", [pytest.param("outage", marks=outside_ci), "unreached", "wrong"]
+)
+@pytest.mark.parametrize(
+    "fault", sampled(['crash = "all"', 'pause = "all"', 'crash = "b"'], in_ci=['pause = "all"'])
+)
 def test_time_in_which_no_caller_ran_meets_no_limit(fault, measure):
     event = f"at = 2, for = 6, {fault}, host = true"
     report = run(AT_A1, event, limit=f'measure = "{measure}", at_most = 100')
@@ -133,11 +163,11 @@ def test_the_callers_of_other_zones_observe_the_loss_of_one():
 @pytest.mark.parametrize(
     ("fault", "reason", "is_retried"),
     [
-        ('errors = "cart", peers = "a1"', "error", False),
-        ('hang = "cart", peers = "a1"', "timeout", False),
-        ('pause = "a1"', "timeout", False),
+        pytest.param('errors = "cart", peers = "a1"', "error", False, marks=outside_ci),
+        pytest.param('hang = "cart", peers = "a1"', "timeout", False, marks=outside_ci),
+        pytest.param('pause = "a1"', "timeout", False, marks=outside_ci),
         ('crash = "a1"', None, True),
-        ('block = "a1", transport = "stream"', "cut", False),
+        pytest.param('block = "a1", transport = "stream"', "cut", False, marks=outside_ci),
     ],
 )
 def test_only_what_the_clients_retry_is_retried(fault, reason, is_retried):
@@ -149,7 +179,7 @@ def test_only_what_the_clients_retry_is_retried(fault, reason, is_retried):
     assert is_retried or reach.reason == reason
 
 
-@pytest.mark.parametrize("action", ["errors", "hang"])
+@pytest.mark.parametrize("action", ["errors", pytest.param("hang", marks=outside_ci)])
 def test_a_helper_spares_other_callers_the_failures_of_a_broken_application(action):
     def failed(helper):
         event = f'at = 1, {action} = "cart", peers = "p0"'

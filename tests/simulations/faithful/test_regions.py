@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from real.needed import outside_ci
 
 from gossamer.simulations import advise, simulate
 from gossamer.simulations.faithful._region_measures import ServiceInRegion
@@ -57,7 +58,12 @@ def test_a_call_that_fails_over_is_no_failure(tmp_path: Path) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    "change", [{"us": "routed = false"}, {"us": 'routed = true, export = "db*"'}, {"rule": ""}]
+    "change",
+    [
+        pytest.param({"us": "routed = false"}, marks=outside_ci),
+        {"us": 'routed = true, export = "db*"'},
+        pytest.param({"rule": ""}, marks=outside_ci),
+    ],
 )
 def test_calls_fail_over_only_to_what_is_offered(tmp_path: Path, change: dict[str, str]) -> None:
     """A limit for a fail-over that never happened is missed."""

@@ -226,7 +226,7 @@ def test_heal_ends_what_has_no_end() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("host", [False, True])
+@pytest.mark.parametrize("host", [pytest.param(False, marks=outside_ci), True])
 def test_a_crash_is_detected_in_time(host: bool) -> None:
     """The time is at least that of a probe, and at most that of the longest suspicion."""
     report = run(at(2, CrashAction(who=("p7",), host=host)), duration=40.0, seed=3)
@@ -354,7 +354,7 @@ def test_those_who_leave_are_no_crashes() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("graceful", [False, True])
+@pytest.mark.parametrize("graceful", [pytest.param(False, marks=outside_ci), True])
 def test_a_restart_is_another_life(graceful: bool) -> None:
     """Restarted peers are listed again, with their former instances."""
     report = run(

@@ -4,6 +4,8 @@ import pytest
 
 pytest.importorskip("numpy")
 
+from real.needed import outside_ci
+
 from gossamer.simulations import ScenarioError, load_scenario, simulate
 from gossamer.simulations.fast.compare_partition import partition_scenario, partition_times
 
@@ -44,7 +46,9 @@ def test_peers_that_are_never_quiet_sync_anyway():
     assert report.recovery.times.max.seconds < 20
 
 
-@pytest.mark.parametrize("changes", [{"cut_for": 1000}, {"duration": 30.1}, {"loss": 1}])
+@pytest.mark.parametrize(
+    "changes", [{"cut_for": 1000}, {"duration": 30.1}, pytest.param({"loss": 1}, marks=outside_ci)]
+)
 def test_a_recovery_that_the_run_does_not_see_is_unknown(changes):
     report = run(200, **changes)
 

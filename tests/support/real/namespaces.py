@@ -16,8 +16,6 @@ from real.needed import missing
 
 T = TypeVar("T")
 
-only_lab = pytest.mark.only_lab
-
 _CLONE_NEWNET: Final = 0x40000000
 _RUN = Path("/run/netns")
 

@@ -4,6 +4,7 @@ import random
 
 import pytest
 import trio
+from real.needed import sampled
 from trio.testing import MockClock
 
 from gossamer import Instance
@@ -12,7 +13,7 @@ from gossamer.testing import memory_mesh
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("policy", ["p2c", "peak-ewma", "ring"])
+@pytest.mark.parametrize("policy", sampled(["p2c", "peak-ewma", "ring"], in_ci=["p2c"]))
 async def test_a_crashed_instance_costs_retries_for_a_second(
     policy: PolicyName, autojump_clock: MockClock
 ) -> None:

@@ -3,6 +3,7 @@
 import pytest
 import trio
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
+from real.needed import outside_ci
 from virtual.http_wire import serve_lab
 from virtual.whole_peers import alive, all_see, open_town, until, vanish
 
@@ -109,7 +110,7 @@ async def test_a_service_deregistered_during_a_restart_is_not_lost(autojump_cloc
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("has_disk", [False, True])
+@pytest.mark.parametrize("has_disk", [pytest.param(False, marks=outside_ci), True])
 async def test_a_peer_that_was_down_learns_of_a_loss(autojump_clock, tmp_path, has_disk):
     settings = {"data_dir": tmp_path} if has_disk else {}
     async with open_town() as town:
@@ -156,8 +157,8 @@ async def test_an_edited_instance_is_lost_with_its_process(autojump_clock):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("cut_off", [0, 4])
-@pytest.mark.parametrize("failed", [False, True])
+@pytest.mark.parametrize("cut_off", [0, pytest.param(4, marks=outside_ci)])
+@pytest.mark.parametrize("failed", [False, pytest.param(True, marks=outside_ci)])
 async def test_peers_agree_on_an_end_that_one_has_missed(autojump_clock, cut_off, failed):
     """The first three peers publish the losses, and the fifth does not."""
     async with open_town() as town:

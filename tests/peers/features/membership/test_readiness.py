@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 import trio
+from real.needed import outside_ci
 from trio.testing import MockClock
 
 from gossamer.peers import Lookup, Peer
@@ -130,7 +131,7 @@ async def test_peers_have_agreed_when_they_show_all_records(autojump_clock: Mock
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seconds", [3, 15])
+@pytest.mark.parametrize("seconds", [3, pytest.param(15, marks=outside_ci)])
 async def test_after_a_partition_a_peer_stays_ready_and_is_degraded_while_it_reads(
     autojump_clock: MockClock, seconds: int
 ) -> None:
@@ -206,7 +207,7 @@ async def test_a_peer_is_ready_from_its_disk_when_it_shows_the_records(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("left", [1, MANY - 1])
+@pytest.mark.parametrize("left", [pytest.param(1, marks=outside_ci), MANY - 1])
 async def test_a_peer_from_its_disk_stays_ready_while_it_joins(
     autojump_clock: MockClock, tmp_path: Path, left: int
 ) -> None:

@@ -2,6 +2,7 @@
 
 import pytest
 import trio
+from real.needed import outside_ci
 from virtual.whole_peers import open_town, until, vanish
 
 from gossamer import Unavailable
@@ -13,7 +14,7 @@ def is_loss(peer):
     return "loss" in [reason.code for reason in peer.lookup("orders").reasons]
 
 
-@pytest.mark.parametrize("is_replaced", [True, False])
+@pytest.mark.parametrize("is_replaced", [True, pytest.param(False, marks=outside_ci)])
 async def test_loss_ends_if_the_seed_name_leads_only_to_live_members(is_replaced, autojump_clock):
     async with open_town() as town:
         town.network.name("seeds", "10.0.0.1")
@@ -35,9 +36,9 @@ async def test_loss_ends_if_the_seed_name_leads_only_to_live_members(is_replaced
 @pytest.mark.parametrize(
     ("name", "has_instance", "pause", "expected"),
     [
-        ("host-1a2b3c4", False, 30, False),
-        ("host-1a2b3c4", False, 0, True),
-        ("host-1a2b3c4", True, 30, True),
+        pytest.param("host-1a2b3c4", False, 30, False, marks=outside_ci),
+        pytest.param("host-1a2b3c4", False, 0, True, marks=outside_ci),
+        pytest.param("host-1a2b3c4", True, 30, True, marks=outside_ci),
         ("web-", False, 30, True),
     ],
 )

@@ -4,6 +4,7 @@ import socket
 
 import pytest
 import trio
+from real.needed import outside_ci
 from virtual.seeds import trial_seeds
 from virtual.whole_peers import alive, open_town, schedule_by_seed, until
 
@@ -48,7 +49,12 @@ async def stay_apart(ours, theirs, seconds=70):
 @pytest.mark.parametrize("seed", trial_seeds(20, quick=1))
 @pytest.mark.parametrize(
     ("seeds", "restarted", "gracefully", "pause"),
-    [(2, 2, False, 0), (2, 2, True, 70), (1, 2, True, 0), (4, 5, False, 5)],
+    [
+        pytest.param(2, 2, False, 0, marks=outside_ci),
+        pytest.param(2, 2, True, 70, marks=outside_ci),
+        (1, 2, True, 0),
+        pytest.param(4, 5, False, 5, marks=outside_ci),
+    ],
 )
 async def test_seeds_that_restart_together_rejoin(
     seeds, restarted, gracefully, pause, seed, monkeypatch, autojump_clock
@@ -93,7 +99,7 @@ async def test_new_peers_behind_the_seed_name_rejoin(autojump_clock):
         await become_one(peers[2:] + await start(town, 5, 6, join=["seeds"]), 40)
 
 
-@pytest.mark.parametrize("is_older", [False, True])
+@pytest.mark.parametrize("is_older", [pytest.param(False, marks=outside_ci), True])
 async def test_a_name_that_moves_to_another_mesh_merges_nothing(is_older, autojump_clock):
     """That mesh was founded before we lost our seed, or we have not lost it."""
     async with open_town() as town:

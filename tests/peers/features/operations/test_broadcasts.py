@@ -6,6 +6,7 @@ from contextlib import closing
 
 import pytest
 import trio
+from real.needed import sampled
 from virtual.whole_regions import open_regions
 
 from gossamer.testing import memory_mesh
@@ -85,7 +86,7 @@ async def test_they_cause_no_event_no_unknown_record_and_no_write(autojump_clock
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("end", ["crash", "crash after a write", "leave"])
+@pytest.mark.parametrize("end", sampled(["crash", "crash after a write", "leave"], in_ci=["leave"]))
 async def test_a_restart_with_a_disk_replays_none_and_hides_no_gap(autojump_clock, tmp_path, end):
     async with memory_mesh(2) as mesh:
         sender = await mesh.start(data_dir=tmp_path)

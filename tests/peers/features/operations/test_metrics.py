@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 import trio
+from real.needed import outside_ci
 from samples.keys import key, ring
 from trio.testing import MockClock
 from virtual.registries import Registries
@@ -147,7 +148,7 @@ async def test_lookups_are_counted_and_doubts_named(autojump_clock: MockClock) -
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=outside_ci)])
 def test_counters_never_go_down(seed: int) -> None:
     """Counters only grow while a peer runs, also during partitions and crashes."""
     mesh = Mesh(seed)

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from real.needed import outside_ci
 from samples.keys import key, ring
 from trio.testing import MockClock
 from virtual.planted import PlantedError
@@ -59,7 +60,11 @@ def followers(monkeypatch: pytest.MonkeyPatch) -> list[Watched]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("names", [["one"], ["one", "two", "three"]], ids=["once", "for good"])
+@pytest.mark.parametrize(
+    "names",
+    [pytest.param(["one"], marks=outside_ci), ["one", "two", "three"]],
+    ids=["once", "for good"],
+)
 async def test_a_fault_in_any_follower_harms_no_other(
     names: list[str],
     followers: list[Watched],

@@ -8,6 +8,7 @@ from random import Random
 import pytest
 import trio
 from campaigns.gray_matrix import CALLER, LARGE_METADATA, RULES, SCENARIOS, Call, outages, region_of
+from real.needed import sampled
 from vendors.consul import open_client
 from virtual.resolvers import open_resolver
 from virtual.whole_peers import until, vanish
@@ -156,7 +157,7 @@ async def measure(scenario, seed):
         return outages(calls, fault_at, trio.current_time())
 
 
-@pytest.mark.parametrize("fault", SCENARIOS)
+@pytest.mark.parametrize("fault", sampled(SCENARIOS, in_ci=["one-way-loss", "partial-partition"]))
 async def test_calls_stop_failing_within_seconds(autojump_clock, fault):
     seconds = await measure(SCENARIOS[fault], seed=1)
     assert max(seconds.values()) < {"killed-process": 1.5, "silent-host": 3}.get(fault, 10), seconds

@@ -4,6 +4,7 @@ from random import Random
 
 import pytest
 import trio
+from real.needed import outside_ci, sampled
 from trio.testing import MockClock
 from vendors.consul import Client, open_client
 from virtual.whole_peers import Town, until
@@ -66,7 +67,7 @@ async def act(rng: Random, town: Town, running: dict[int, Peer], reader: Client)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sampled(range(3), in_ci=[2]))
 async def test_they_agree_in_every_state_of_a_history(
     seed: int, town: Town, client: Client, autojump_clock: MockClock
 ) -> None:
@@ -83,7 +84,7 @@ async def test_they_agree_in_every_state_of_a_history(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("others", [0, 150])
+@pytest.mark.parametrize("others", [0, pytest.param(150, marks=outside_ci)])
 async def test_a_watch_of_the_catalog_sees_a_dead_hosts_service_end(
     others: int, town: Town, peer: Peer, client: Client, autojump_clock: MockClock
 ) -> None:

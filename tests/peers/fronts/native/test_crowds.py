@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 import trio
+from real.needed import sampled
 from trio.testing import MockClock
 from virtual.http_wire import HttpLab, Wire, serve_lab
 
@@ -49,7 +50,7 @@ async def beat_and_ask(lab: HttpLab) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("hold", [idle, silent, slow, stream, poll])
+@pytest.mark.parametrize("hold", sampled([idle, silent, slow, stream, poll], in_ci=[silent, slow]))
 async def test_a_crowd_keeps_nobody_from_being_served(
     peer: Peer, hold: Callable[[Wire], Awaitable[None]], autojump_clock: MockClock
 ) -> None:

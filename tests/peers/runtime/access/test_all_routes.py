@@ -182,10 +182,7 @@ def faults(entry: Entry, effects: Iterable[Effect], token: Token) -> Iterator[st
 
 @pytest.mark.parametrize(
     "name",
-    [
-        pytest.param(name, marks=outside_ci if name == "default-namespace" else ())
-        for name in TOKENS
-    ],
+    [pytest.param(name, marks=() if name in (None, "reader") else outside_ci) for name in TOKENS],
 )
 async def test_a_token_reaches_only_what_it_covers(
     peer: GuardedPeer, name: str | None, autojump_clock: MockClock

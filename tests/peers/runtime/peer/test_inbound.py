@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 import trio
+from real.needed import outside_ci
 from trio.testing import MockClock
 from virtual.whole_peers import PORT, Town, alive, open_town, schedule_by_seed, until
 
@@ -58,7 +59,7 @@ async def attacked(town: Town, addresses: int, wire: bytes) -> AsyncIterator[Non
         (64, b""),
         (64, b"\0\0\1\0abc"),  # a frame that never ends
         (64, b"\0\0\0\4abcd"),  # not a valid frame
-        (200, b""),
+        pytest.param(200, b"", marks=outside_ci),
     ],
 )
 async def test_silent_streams_from_many_hosts_keep_nobody_from_joining(

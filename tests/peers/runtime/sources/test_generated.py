@@ -10,7 +10,7 @@ from itertools import count
 import pytest
 import trio
 from real.json_api import Said, Told
-from real.needed import sampled
+from real.needed import outside_ci, sampled
 from trio.testing import memory_stream_pair
 from vendors.container_engine import Engine, container
 from vendors.slices_api import SlicesApi, endpoint, failure, piece
@@ -302,7 +302,7 @@ async def test_a_replica_leaves_the_running_pods_of_other_namespaces(
         await until(lambda: listed_up(observer) == [[], []], 2)
 
 
-@pytest.mark.parametrize("is_graceful", [True, False])
+@pytest.mark.parametrize("is_graceful", [True, pytest.param(False, marks=outside_ci)])
 async def test_after_a_cold_start_a_disk_stands_in_until_a_replica_is_current(
     is_graceful, api, tmp_path, autojump_clock, monkeypatch
 ):

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import trio
 from real.json_api import Said
+from real.needed import outside_ci
 from trio.testing import MockClock
 from vendors.slices_api import SLICES, SlicesApi, endpoint, failure, piece
 from virtual.whole_peers import Town, ids, open_town, until
@@ -314,7 +315,7 @@ async def test_a_reload_lists_all_at_once(
 
 
 @pytest.mark.sockets
-@pytest.mark.parametrize("how", ["event", "status"])
+@pytest.mark.parametrize("how", [pytest.param("event", marks=outside_ci), "status"])
 async def test_all_is_listed_again_when_a_version_is_gone(
     api: SlicesApi, nursery: trio.Nursery, autojump_clock: MockClock, how: str
 ) -> None:

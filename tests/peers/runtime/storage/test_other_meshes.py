@@ -251,7 +251,7 @@ async def test_seeds_of_both_join_two_meshes_at_a_start(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("beside_another", [False, True])
+@pytest.mark.parametrize("beside_another", [pytest.param(False, marks=outside_ci), True])
 async def test_a_registry_that_is_restored_alone_leads_back_to_its_mesh(
     autojump_clock: MockClock, tmp_path: Path, beside_another: bool
 ) -> None:
@@ -339,7 +339,7 @@ async def test_checks_return_from_an_earlier_mesh(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("waits", [False, True])
+@pytest.mark.parametrize("waits", [pytest.param(False, marks=outside_ci), True])
 async def test_a_copy_that_was_elsewhere_brings_back_nothing_that_has_ended(
     autojump_clock: MockClock, tmp_path: Path, waits: bool
 ) -> None:

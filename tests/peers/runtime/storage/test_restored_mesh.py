@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import trio
+from real.needed import outside_ci
 from trio.testing import MockClock
 from virtual.http_wire import open_peer_lab
 from virtual.whole_peers import (
@@ -309,7 +310,7 @@ async def _restart_with_former_owner(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("former", [1, 3])
+@pytest.mark.parametrize("former", [1, pytest.param(3, marks=outside_ci)])
 async def test_a_heartbeat_before_joining_reaches_the_present_owner(
     autojump_clock: MockClock, tmp_path: Path, former: int
 ) -> None:
@@ -324,7 +325,7 @@ async def test_a_heartbeat_before_joining_reaches_the_present_owner(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("former", [1, 3])
+@pytest.mark.parametrize("former", [pytest.param(1, marks=outside_ci), 3])
 async def test_heartbeats_do_not_bring_back_the_values_of_a_disk(
     autojump_clock: MockClock, tmp_path: Path, former: int
 ) -> None:

@@ -6,7 +6,7 @@ import tarfile
 
 import pytest
 import trio
-from real.needed import sampled
+from real.needed import outside_ci, sampled
 from virtual.backups import merge, save
 from virtual.whole_peers import PORT, alive, ids, open_town, schedule_by_seed, until
 
@@ -165,7 +165,9 @@ async def test_newer_values_and_deletions_win_a_merge(autojump_clock, site, tmp_
     await site.until(lambda peer: peer.info().drains)
 
 
-@pytest.mark.parametrize("order", [("early", "late"), ("late", "early")])
+@pytest.mark.parametrize(
+    "order", [pytest.param(("early", "late"), marks=outside_ci), ("late", "early")]
+)
 async def test_old_snapshots_merge_in_any_order(autojump_clock, site, tmp_path, order):
     peer = site.peers[1]
     await save(peer, tmp_path / "early.snap")

@@ -9,7 +9,7 @@ import pytest
 pytest.importorskip("django")
 
 from real.http_services import http_services
-from real.needed import needs, outside_ci
+from real.needed import needs
 from real.ports import free_port
 from real.processes import eventually
 from real.web_servers import servers_in
@@ -111,13 +111,11 @@ print("same handlers", logging.getLogger("django").handlers == ours[:1] != [])
     assert not [event for event in seed.events() if event.service == "shop"]
 
 
-@outside_ci
 def test_a_django_project_without_register_is_told_where_it_belongs(seed, tmp_path):
     (tmp_path / "shop/wsgi.py").write_text("")
     assert "register has not been called in shop.wsgi" in shell("import shop.calls as c; c.call()")
 
 
-@outside_ci
 def test_runserver_registers_after_its_checks_have_used_the_handle(seed, tmp_path, monkeypatch):
     port = free_port()
     monkeypatch.setenv("PORT", str(port))
@@ -129,7 +127,6 @@ def test_runserver_registers_after_its_checks_have_used_the_handle(seed, tmp_pat
         assert seed.wait_for("shop", timeout=60)[0].port == port
 
 
-@outside_ci
 def test_celery_tasks_call_by_name_with_the_handle_of_django(seed, tmp_path):
     python("-c", "from shop.tasks import call; call.delay(); call.delay()")
     with servers_in(tmp_path) as start:
@@ -142,7 +139,6 @@ def test_celery_tasks_call_by_name_with_the_handle_of_django(seed, tmp_path):
     assert not seed.knows("shop")
 
 
-@outside_ci
 @needs("redis-server")
 @pytest.mark.parametrize("job", ["web.call", "shop.calls.call"])
 def test_rq_jobs_leave_the_mesh(seed, tmp_path, job):
@@ -198,7 +194,6 @@ worker.kill()
 """
 
 
-@outside_ci
 def test_terminate_still_ends_a_worker_that_hangs_outside_python(seed):
     assert "alive False" in shell(_STUCK)
     assert final_statuses(seed) == ["left"]
@@ -227,7 +222,6 @@ worker.join()
 """
 
 
-@outside_ci
 @pytest.mark.parametrize("meanwhile", ["os._exit(0)", "time.sleep(60)"])
 def test_sigterm_waits_for_a_peer_that_is_leaving(seed, meanwhile):
     """A `Pool` tells its workers to exit, and terminates them at the same moment."""

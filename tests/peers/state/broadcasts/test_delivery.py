@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from real.needed import outside_ci
 from virtual.registries import Registries
 
 from gossamer.gossip import encode
@@ -280,7 +281,7 @@ def test_they_take_no_room_from_registrations():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("size", [10, 4000])
+@pytest.mark.parametrize("size", [10, pytest.param(4000, marks=outside_ci)])
 def test_a_flood_delays_no_probe_and_no_registration_of_another_peer(size):
     world = World(5)
     slowest = 0.0
@@ -301,7 +302,14 @@ def test_a_flood_delays_no_probe_and_no_registration_of_another_peer(size):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("size", "at_once"), [(50, 1000), (1000, 5), (16_000, 2)])
+@pytest.mark.parametrize(
+    ("size", "at_once"),
+    [
+        (50, 1000),
+        pytest.param(1000, 5, marks=outside_ci),
+        pytest.param(16_000, 2, marks=outside_ci),
+    ],
+)
 def test_a_registration_overtakes_a_flood_of_its_own_peer_on_one_host(size, at_once):
     world = World(0)
     mesh = world.mesh

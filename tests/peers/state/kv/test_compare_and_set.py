@@ -366,7 +366,15 @@ async def add(mesh, number, times, found):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("killed", [pytest.param(None, marks=outside_ci), 0, 1, 2])
+@pytest.mark.parametrize(
+    "killed",
+    [
+        pytest.param(None, marks=outside_ci),
+        pytest.param(0, marks=outside_ci),
+        pytest.param(1, marks=outside_ci),
+        2,
+    ],
+)
 async def test_no_addition_to_a_counter_is_lost(killed, monkeypatch, autojump_clock):
     schedule_by_seed(monkeypatch, 1)
     async with memory_mesh(3) as mesh:

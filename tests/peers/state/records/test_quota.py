@@ -4,6 +4,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 import pytest
+from real.needed import outside_ci
 from virtual.instant_mesh import InstantMesh
 
 from gossamer.gossip import PART_RECORDS, VALUE_LIMIT, RecordTooLarge
@@ -55,7 +56,10 @@ def test_one_instance_too_many_is_refused_by_the_limits_name() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("limit", "sizes"), [("records", [0]), ("bytes", [VALUE_LIMIT, 1000, 0])])
+@pytest.mark.parametrize(
+    ("limit", "sizes"),
+    [pytest.param("records", [0], marks=outside_ci), ("bytes", [VALUE_LIMIT, 1000, 0])],
+)
 def test_the_limits_of_one_owner_are_told_alike(limit: str, sizes: list[int]) -> None:
     """The mesh limits the records and the bytes of one peer.
 

@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 from campaigns.exploring import broken_rule
+from real.needed import outside_ci, sampled
 from virtual.regions import Regions
 
 from gossamer.gossip import Capacity
@@ -74,7 +75,9 @@ def test_a_change_arrives_after_the_delay_of_the_link_also_just_after_a_bridge_d
 
 
 @long
-@pytest.mark.parametrize("slow", ["inside", "outside", "importer", "paused"])
+@pytest.mark.parametrize(
+    "slow", sampled(["inside", "outside", "importer", "paused"], in_ci=["outside", "importer"])
+)
 def test_a_slow_bridge_never_turns_an_answer_back(slow):
     world, eu, us = two_regions()
     answers, expected = world.record(eu[2], "us", "orders"), [UP]
@@ -101,7 +104,7 @@ def test_a_slow_bridge_never_turns_an_answer_back(slow):
 
 
 @long
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=outside_ci)])
 def test_instances_that_many_peers_register_under_loss_never_disappear(seed):
     world = Regions(seed)
     eu, us = world.add("eu"), world.add("us", 5)
@@ -116,8 +119,8 @@ def test_instances_that_many_peers_register_under_loss_never_disappear(seed):
 
 
 @long
-@pytest.mark.parametrize("side", ["eu", "us"])
-@pytest.mark.parametrize("how", ["crash", "host", "leave"])
+@pytest.mark.parametrize("side", ["eu", pytest.param("us", marks=outside_ci)])
+@pytest.mark.parametrize("how", sampled(["crash", "host", "leave"], in_ci=["leave"]))
 def test_bridges_that_end_and_start_in_turn_change_no_answer(side, how):
     world, eu, _ = two_regions()
     world.register(world.peers["us"][2], "stock", "s")
@@ -145,7 +148,7 @@ def test_an_instance_ends_with_the_host_of_its_bridge():
 
 
 @long
-@pytest.mark.parametrize("cut_off", [[0], [0, 2]])
+@pytest.mark.parametrize("cut_off", [[0], pytest.param([0, 2], marks=outside_ci)])
 def test_a_bridge_on_the_small_side_of_a_partition_neither_removes_nor_keeps(cut_off):
     world, eu, us = two_regions(5)
     register(world, us[4], "stock", "s")
@@ -161,8 +164,8 @@ def test_a_bridge_on_the_small_side_of_a_partition_neither_removes_nor_keeps(cut
 
 
 @long
-@pytest.mark.parametrize("fault", ["inside", "outside", "paused"])
-@pytest.mark.parametrize("side", ["eu", "us"])
+@pytest.mark.parametrize("fault", sampled(["inside", "outside", "paused"], in_ci=["paused"]))
+@pytest.mark.parametrize("side", [pytest.param("eu", marks=outside_ci), "us"])
 def test_a_bridge_that_returns_after_long_brings_nothing_back(side, fault):
     world, eu, us = two_regions()
     answers = world.record(eu[2], "us", "orders")
@@ -195,7 +198,7 @@ def test_a_new_bridge_ends_what_one_beyond_a_partition_still_shows():
 
 
 @long
-@pytest.mark.parametrize("peers", [2, 5])
+@pytest.mark.parametrize("peers", [2, pytest.param(5, marks=outside_ci)])
 def test_the_only_bridge_withdraws_nothing_while_it_is_isolated(peers):
     world, eu, us = two_regions(peers, 1)
     object.__setattr__(world[us[0]].config, "preserve_for", 60.0)
@@ -211,7 +214,7 @@ def test_the_only_bridge_withdraws_nothing_while_it_is_isolated(peers):
 
 
 @long
-@pytest.mark.parametrize("has_seeds", [True, False])
+@pytest.mark.parametrize("has_seeds", [True, pytest.param(False, marks=outside_ci)])
 def test_the_only_bridge_withdraws_nothing_while_it_has_not_joined(has_seeds):
     world, eu, us = two_regions(3, 1)
     world.mesh.run_for(3)
@@ -446,7 +449,7 @@ def test_the_copies_of_all_bridges_take_a_quarter_of_the_store():
 
 
 @long
-@pytest.mark.parametrize("exports", [(), ("others",)])
+@pytest.mark.parametrize("exports", [pytest.param((), marks=outside_ci), ("others",)])
 def test_imports_give_way_to_local_registrations(exports):
     def count(peer):
         with suppress(Unavailable):
@@ -463,7 +466,7 @@ def test_imports_give_way_to_local_registrations(exports):
 
 
 @long
-@pytest.mark.parametrize("skew", [0.0, -300.0])
+@pytest.mark.parametrize("skew", [pytest.param(0.0, marks=outside_ci), -300.0])
 def test_a_second_mesh_with_a_regions_name_is_refused_also_while_the_first_is_away(skew):
     world, eu, us = two_regions()
     answers = world.record(eu[2], "us", "orders")
@@ -549,7 +552,9 @@ def test_bridges_that_restart_during_a_cut_meet_again_and_the_meshes_stay_apart(
 
 
 @long
-@pytest.mark.parametrize("event", ["restart", "restart all", "replace all", "hours"])
+@pytest.mark.parametrize(
+    "event", sampled(["restart", "restart all", "replace all", "hours"], in_ci=["hours"])
+)
 def test_the_imports_of_a_lost_region_stay(event):
     world, eu, _ = two_regions()
     answers = world.record(eu[2], "us", "orders")
@@ -633,17 +638,20 @@ def test_a_region_that_is_given_up_goes_and_returns_and_can_be_lost_again():
 @long
 @pytest.mark.parametrize(
     "trace",
-    [
-        "isolate 0, unexport, renew 1",
-        "isolate 0, export, renew 1",
-        "isolate 3, unexport, kill 4",
-        "kill 4, kill 3",
-        "unlink 3, unexport, kill 4, linger, renew 3",
-        "sever, unexport, linger, kill 4, mend, renew 3",
-        "export, isolate 3, export, sever, linger",
-        "kill 0, export, unexport, slow 0, kill 1",
-        "isolate 0, unexport, linger, kill 1, linger",
-    ],
+    sampled(
+        [
+            "isolate 0, unexport, renew 1",
+            "isolate 0, export, renew 1",
+            "isolate 3, unexport, kill 4",
+            "kill 4, kill 3",
+            "unlink 3, unexport, kill 4, linger, renew 3",
+            "sever, unexport, linger, kill 4, mend, renew 3",
+            "export, isolate 3, export, sever, linger",
+            "kill 0, export, unexport, slow 0, kill 1",
+            "isolate 0, unexport, linger, kill 1, linger",
+        ],
+        in_ci=["isolate 0, unexport, renew 1", "isolate 0, export, renew 1"],
+    ),
 )
 def test_what_the_search_has_found(trace):
     assert broken_rule(trace, peers=6) is None

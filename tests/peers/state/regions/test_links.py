@@ -2,6 +2,7 @@
 
 import pytest
 from campaigns.gray_matrix import LARGE_METADATA
+from real.needed import outside_ci, sampled
 from virtual.regions import Regions
 
 from gossamer.peers import Registration
@@ -43,7 +44,9 @@ def info(world, peer, name):
     return next(row for row in world.directory(peer).regions(peer.now) if row.name == name)
 
 
-@pytest.mark.parametrize("above", [0, 1400], ids=["closed TCP", "small MTU"])
+@pytest.mark.parametrize(
+    "above", [0, pytest.param(1400, marks=outside_ci)], ids=["closed TCP", "small MTU"]
+)
 def test_a_frozen_copy_is_degraded_and_ages_until_the_link_is_fixed(above):
     world, eu, us = two_regions()
     rules = block(world, [world.outer[peer] for peer in eu[:2]], above)
@@ -62,7 +65,9 @@ def test_a_frozen_copy_is_degraded_and_ages_until_the_link_is_fixed(above):
     assert info(world, eu[2], "us").age == 0
 
 
-@pytest.mark.parametrize("stuck", ["importer", "exporter", "inside us", "inside eu"])
+@pytest.mark.parametrize(
+    "stuck", sampled(["importer", "exporter", "inside us", "inside eu"], in_ci=["inside eu"])
+)
 def test_a_stuck_copy_loses_to_a_current_one(stuck):
     world, eu, us = two_regions()
     outer = {"importer": world.outer[eu[0]], "exporter": world.outer[us[0]]}

@@ -1,0 +1,79 @@
+"""Builds the commands that messages suggest, so that they are safe to paste into a shell.
+
+A suggestion reaches the same peer and namespace as the command that prints it. It also repeats what
+came from environment variables, since those may have been set for that one command. It names a
+token's file, never the token.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Iterator
+
+import click
+from click.core import ParameterSource
+
+from .click_classes import CONNECTION
+from .failures import harmless
+
+
+def suggest(command: str, /, *arguments: object, **options: object) -> str:
+    """Return a command line, as in `suggest("kv export", key, snapshot=path, exact=True)`.
+
+    `command` has only the names of commands. An option that is True is a flag, and one that is None
+    or False is left out. The connection and the namespace are added if that command takes them, and
+    `options` lacks them. Call this in the main thread: click keeps its context for each thread.
+    """
+    for name, value in _inherited_options(command).items():
+        options.setdefault(name, value)
+    if options.get("namespace") == "" and not os.environ.get("GOSSAMER_NAMESPACE"):
+        del options["namespace"]
+    flags = [word for name, value in options.items() for word in _option_words(name, value)]
+    names = [str(argument) for argument in arguments]
+    looks_like_option = any(name.startswith("-") and name != "-" for name in names)
+    words = [*flags, "--", *names] if looks_like_option else [*names, *flags]
+    return " ".join(["gossamer", command, *map(_quote, words)])
+
+
+def _inherited_options(command: str) -> dict[str, object]:
+    """Return the options of the running command that `command` must repeat."""
+    context = click.get_current_context(silent=True)
+    if context is None or not context.params.keys() >= CONNECTION:
+        return {}
+    accepted = _parameter_names(context.find_root(), command)
+    if not accepted >= CONNECTION:
+        return {}  # it calls no peer; the --http of `run` is where a new peer listens
+    options: dict[str, object] = {}
+    if "namespace" in accepted:
+        namespace = context.params.get("namespace")
+        options["namespace"] = "" if namespace == "*" else namespace
+    if context.get_parameter_source("http") is not ParameterSource.DEFAULT:
+        http = context.params["http"]
+        options["http"] = http[0] if isinstance(http, tuple) else http
+    for name in sorted(CONNECTION - {"http"}):
+        options[name] = context.params[name] or os.environ.get(f"GOSSAMER_{name.upper()}") or None
+    return options
+
+
+def _parameter_names(root: click.Context, command: str) -> set[str | None]:
+    target: click.Command | None = root.command
+    for name in command.split():
+        target = target.get_command(root, name) if isinstance(target, click.Group) else None
+    return {parameter.name for parameter in target.params} if target else set()
+
+
+def _option_words(name: str, value: object) -> Iterator[str]:
+    if value is None or value is False:
+        return
+    yield f"--{name.replace('_', '-')}"
+    if value is not True:
+        yield str(value)
+
+
+def _quote(word: str) -> str:
+    if harmless(word) == word:
+        return shlex.quote(word)
+    # The output would show an escape for an invisible character, and so name something else.
+    octal = "".join(f"\\{byte:03o}" for byte in word.encode(errors="surrogateescape"))
+    return f"\"$(printf '{octal}')\""

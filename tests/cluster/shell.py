@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-LAST_RELEASE = "3008464a"
+LAST_RELEASE = "4ceb4eca"
 
 
 class Failure(Exception):

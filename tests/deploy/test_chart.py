@@ -120,15 +120,22 @@ def test_all_objects_have_labels_and_the_users_change_no_selector():
 
 
 @needs_helm
-def test_the_defaults_of_the_last_chart_give_the_same_objects(tmp_path):
+@pytest.mark.parametrize(
+    ("release", "changed"),
+    [
+        ("4ceb4eca", {}),
+        ("3008464a", {"podSecurityContext": {"fsGroupChangePolicy": "OnRootMismatch"}}),
+    ],
+)
+def test_the_defaults_of_earlier_charts_give_the_same_objects(tmp_path, release, changed):
     """`helm upgrade --reuse-values` uses them in place of this chart's."""
-    show = ["git", "-C", CHART, "show", "3008464a:./values.yaml"]
+    show = ["git", "-C", CHART, "show", f"{release}:./values.yaml"]
     old = subprocess.run(show, capture_output=True, text=True, check=False)
     if old.returncode:
         pytest.skip("needs the history of the repository")
     chart = shutil.copytree(CHART, tmp_path / "gossamer")
     (chart / "values.yaml").write_text(old.stdout)
-    expected = render({"podSecurityContext": {"fsGroupChangePolicy": "OnRootMismatch"}})
+    expected = render(changed)
     assert helm("template", "gossamer", str(chart), "--namespace=default") == expected
 
 

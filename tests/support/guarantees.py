@@ -18,7 +18,7 @@ _ORDERS = "mesh/test_small_worlds.py::test_no_order_of_events_breaks_a_promise"
 _ROLLING_UPGRADES = [
     "real/test_rolling_upgrade.py"
     f"::test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback[{commit}]"
-    for commit in ("7790b951", "3008464a")
+    for commit in ("7790b951", "3008464a", "4ceb4eca")
 ]
 
 # The first five are those of docs/explanation/failure-model.md.
@@ -63,6 +63,7 @@ GUARDS = {
         *_ROLLING_UPGRADES,
         "promises/test_pickles.py",
         "promises/test_stored.py",
+        "promises/test_stored_0_15.py",
         "promises/test_stored_3008464a.py",
         "promises/test_stored_6fc8d742.py",
         "promises/test_stored_7790b951.py",
@@ -78,6 +79,7 @@ _LOST_WRITES = (
     "peers/features/keys/test_compare_and_set.py",
     "peers/features/keys/test_group_commit.py",
     "promises/test_stored.py",
+    "promises/test_stored_0_15.py",
     "promises/test_stored_3008464a.py",
     "promises/test_stored_6fc8d742.py",
     "promises/test_stored_7790b951.py",

@@ -12,6 +12,7 @@ from gossamer.cli.common.completion import suggest_files, suggest_key_ids
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.options import json_option, peer_options
 from gossamer.cli.common.output import Column, Row, note, print_json, say, show
+from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import Json, routes
 
 _force = click.option("--force", is_flag=True, help="Proceed even if some members are not ready.")
@@ -132,7 +133,8 @@ def _answer(found: Json, as_json: bool) -> None:
     rows = [{**row, "members": members, "own": row.get("in_use")} for row in found.get("keys", ())]
     show(_KEY, rows)
     if found.get("plain"):
-        note("The mesh still accepts plain text; disable that with 'gossamer keys remove plain'.")
+        command = suggest("keys remove", "plain")
+        note(f"The mesh still accepts plain text; disable that with '{command}'.")
 
 
 def _accepted_by(row: Row) -> str:

@@ -14,6 +14,7 @@ from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.mesh_problems import find_problems
 from gossamer.cli.common.options import peer_options
 from gossamer.cli.common.output import brief, moment, number, print_json, show_pairs, terminal
+from gossamer.cli.common.suggestions import retarget
 from gossamer.peers.inputs import Json, routes
 
 from .lookup import clock, why
@@ -89,7 +90,10 @@ def show_info(
 def _diagnose(client: PeerClient, document: Json) -> _Findings:
     # Older peers lack some of these fields.
     troubles = [
-        pair for name in _TROUBLES if name in document for pair in _pairs(name, document[name])
+        (label, retarget(text))
+        for name in _TROUBLES
+        if name in document
+        for label, text in _pairs(name, document[name])
     ]
     has_unnamed = bool(troubles)  # problems without a clause of their own
     clauses = []

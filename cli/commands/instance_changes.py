@@ -27,6 +27,7 @@ from gossamer.cli.common.options import (
 )
 from gossamer.cli.common.output import moment, note, print_json, say
 from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_option
+from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import Json, routes
 
 if TYPE_CHECKING:
@@ -177,11 +178,11 @@ def status(
         show_info(PeerClient(peer), as_json=as_json)
         return
     if service and id and id.upper() in STATUSES and status is None and not clear:
-        raise click.UsageError(f"Name the service first: gossamer status SERVICE {service} {id}.")
+        command = suggest("status", "SERVICE", service, id)
+        raise click.UsageError(f"Name the service first: '{command}'.")
     if not service or not id:
-        raise click.UsageError(
-            "Give a service and the id of an instance; 'gossamer lookup SERVICE --all' lists them."
-        )
+        command = suggest("lookup", "SERVICE", all=True)
+        raise click.UsageError(f"Give a service and the id of an instance; '{command}' lists them.")
     if not clear and status is None:
         if reason is not None or expires is not None:
             raise click.UsageError(f"--reason and --expires need a status: {', '.join(STATUSES)}.")

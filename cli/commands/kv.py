@@ -29,6 +29,7 @@ from gossamer.cli.common.output import (
 )
 from gossamer.cli.common.readiness import require_all_keys
 from gossamer.cli.common.regions import find_regions, region_option
+from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import ENCRYPTED, Json, routes
 
 from .kv_files import decode_value, export_command, import_command, is_listed, prefix_argument
@@ -290,7 +291,8 @@ def history(name: str, restore: str | None, peer: PeerAt, as_json: bool) -> None
     if restore is not None:
         before = next((each for each in writes if each.get("stamp") == restore), None)
         if before is None or before.get("value") is None:
-            raise NegativeAnswer(f"{name} has no value with this stamp; see 'gossamer kv history'.")
+            command = suggest("kv history", name)
+            raise NegativeAnswer(f"{name} has no value with this stamp; see '{command}'.")
         content_type = str(before.get("content_type"))
         written = PeerClient(peer).ask(
             routes.kv_put(name), decode_value(before), content_type=content_type
@@ -302,7 +304,7 @@ def history(name: str, restore: str | None, peer: PeerAt, as_json: bool) -> None
     elif as_json:
         print_json(found)
     elif not writes:
-        raise NegativeAnswer(f"{name} has no history here; see 'gossamer kv ls'.")
+        raise NegativeAnswer(f"{name} has no history here; see '{suggest('kv ls')}'.")
     else:
         show(_HISTORY, writes)
 

@@ -30,6 +30,7 @@ from gossamer.cli.common.options import (
 )
 from gossamer.cli.common.output import Column, Row, moment, natural, note, print_json, say, show
 from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_option
+from gossamer.cli.common.suggestions import retarget, suggest
 from gossamer.peers.inputs import Json, describe_end, routes
 from gossamer.peers.inputs.ranking import JsonInstance, keep_serving, tier_of
 
@@ -206,9 +207,9 @@ def _elsewhere(client: PeerClient, service: str, line: routes.RequestLine) -> st
     with suppress(click.ClickException):
         found = client.ask(line.with_query(region=ALL))["instances"]
         if names := [*dict.fromkeys(each["region"] for each in found if "region" in each)]:
-            region = names[0] if len(names) == 1 else "'*'"
-            command = f"gossamer lookup {client.full_name(service)} --region {region}"
-            return f"It runs in {', '.join(names)}: {command}"
+            region = names[0] if len(names) == 1 else ALL
+            command = suggest("lookup", service, region=region)
+            return f"It runs in {', '.join(names)}: see '{command}'."
     return None
 
 
@@ -218,7 +219,7 @@ def portless_hint(client: PeerClient, service: str, line: routes.RequestLine) ->
         if client.ask(line).get("instances"):
             return (
                 f"The instances of {service} have no port or no host, so you cannot call them;"
-                " 'gossamer lookup --portless' shows them."
+                f" '{suggest('lookup', service, portless=True)}' shows them."
             )
     return None
 
@@ -285,7 +286,7 @@ def _nothing(
     if given:
         hint = f"try without {' or '.join(flag for flag, values in filters.items() if values)}"
     elif all:
-        hint = "register one with 'gossamer register'"
+        hint = f"register one with '{suggest('register', service)}'"
     else:
         hint = "try --all, which includes those that are not UP"
     return f"There is no instance of {service}{asked} now; {hint}."
@@ -309,7 +310,7 @@ def note_doubt(found: Row) -> None:
 
         # Two codes may have the same text.
         for text in dict.fromkeys(reason["text"] for reason in reasons):
-            note(f"This response is degraded: {name_flags(text)}.")
+            note(f"This response is degraded: {retarget(name_flags(text))}.")
 
 
 def remark(row: Row) -> str:
@@ -478,7 +479,7 @@ def services(failing_first: bool, region: str | None, peer: PeerAt, as_json: boo
     elif region not in {None, ALL}:
         note(f"This peer lists no service of region {region}.")
     elif not found.get("reasons") and not unavailable:
-        note("No service is registered yet; 'gossamer register' adds one.")
+        note(f"No service is registered yet; '{suggest('register')}' adds one.")
     else:
         note("This peer lists no service.")
     if not as_json:
@@ -493,7 +494,7 @@ def _note_unavailable(unavailable: Json) -> None:
         cause = describe_end(lost["why"], lost["member"]) or lost["why"]
         note(f"{lost['service']} was lost at {moment(lost['since'])}: {cause}.")
     if "lost_services" in unavailable:
-        note("If a service will not return, run 'gossamer accept-loss SERVICE'.")
+        note(f"If a service will not return, run '{suggest('accept-loss', 'SERVICE')}'.")
 
 
 @click.command(cls=Command, short_help="Show the latest health check results.")
@@ -513,7 +514,8 @@ def checks(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
         print_json(found)
         return
     if not found["checks"]:
-        note(f"{service} {id} has no checks; add one with 'gossamer register --check'.")
+        command = suggest("register", service, id=id, check="CHECK")
+        note(f"{service} {id} has no checks; add one with '{command}'.")
     for check in found["checks"]:
         if "since" in check:
             say(f"{check['name']}: {check['result']} since {moment(check['since'])}")

@@ -27,10 +27,11 @@ from gossamer.cli.common.output import (
     show,
     terminal,
 )
+from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import Json, routes
 
 from .lookup import INSTANCE, note_doubt, text
-from .selectors import as_option, explain_no_match, find_instances, refuse_member_as_host, search
+from .selectors import explain_no_match, find_instances, refuse_member_as_host, search
 
 # The peer reads every instance for these requests.
 _TIMEOUT = 60.0
@@ -206,13 +207,14 @@ def note_remaining_drains(client: PeerClient, instance: Json) -> None:
     with suppress(click.ClickException):  # the token may not read; the status has the reason too
         for drain in client.ask(routes.INFO).get("drains", ()):
             if (drain["kind"], drain["name"]) in selectors:
-                command = f"gossamer maintenance off {as_option(drain['kind'], drain['name'])}"
+                command = suggest("maintenance off", **{drain["kind"]: drain["name"]})
                 note(f"The drain of {drain_label(drain)} still holds; to end it, run: {command}")
         for member in client.ask(routes.MEMBERS)["members"]:
             if member["name"] == instance["owner"] and member.get("maintenance"):
+                command = suggest("maintenance off", http="HOST:PORT")
                 note(
                     f"The maintenance of {member['name']} still holds; to end it, run"
-                    " 'gossamer maintenance off' on its host."
+                    f" '{command}' with that peer's address."
                 )
 
 

@@ -28,6 +28,7 @@ from gossamer.cli.common.output import (
     terminal,
 )
 from gossamer.cli.common.readiness import read_readiness
+from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import Json, routes
 
 from .lookup import PLACE, clock, note_doubt, text, why
@@ -177,7 +178,7 @@ def ready(sources: bool, peer: PeerAt, as_json: bool) -> None:
     if not as_json:
         say(f"{name or 'The peer'} is ready.")
     if readiness.failing:
-        note(f"It reports a problem with: {', '.join(readiness.failing)}; see 'gossamer info'.")
+        note(f"It reports a problem with: {', '.join(readiness.failing)}; see '{suggest('info')}'.")
 
 
 @click.command(cls=Command, short_help="Join a mesh through more seeds.")
@@ -203,7 +204,8 @@ def join(addresses: tuple[str, ...], wait: float | None, peer: PeerAt, as_json: 
     elif seed is not None:
         say(f"The peer is in one mesh with {seed}.")
     else:
-        say(f"The peer now tries to join through {', '.join(addresses)}; see 'gossamer members'.")
+        seeds = ", ".join(addresses)
+        say(f"The peer now tries to join through {seeds}; see '{suggest('members')}'.")
         note("No seed is confirmed yet; --wait 10 would check that.")
 
 
@@ -256,7 +258,9 @@ def forget(
     if bool(members) == (dead or never_heard):
         raise click.UsageError("Give either names of members, or --dead or --never-heard.")
     if not all(members):
-        raise click.UsageError("The name of a member is empty; 'gossamer members' lists the names.")
+        raise click.UsageError(
+            f"The name of a member is empty; '{suggest('members')}' lists the names."
+        )
     client = PeerClient(peer)
     forgotten = 0
     refused: list[click.ClickException] = []

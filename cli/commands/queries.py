@@ -14,6 +14,7 @@ from gossamer.cli.common.completion import suggest_members, suggest_services
 from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.cli.common.options import Seconds, namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import Column, natural, note, number, print_json, say, show
+from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import Json, routes
 
 from .lookup import PLACE, text
@@ -93,7 +94,8 @@ def query(
         _note("No reply", found["no_reply"])
         _note("Not asked", found["not_asked"])
     if not answers:
-        hint = f"; 'gossamer run --on query:{name}=COMMAND' sets a handler"
+        command = suggest("run", on=f"query:{name}=COMMAND")
+        hint = f"; '{command}' sets a handler"
         is_unknown = found["no_handler"] and not found["failed"]
         raise NegativeAnswer(f"No member has responded{hint if is_unknown else ''}.")
     if not as_json and (found["silent"] or found["not_asked"]):
@@ -133,10 +135,6 @@ _PROBLEM = (
     Column("REPLY", text("reply"), coloured=True),
     Column("WHY", text("why")),
 )
-_UNASKED = {
-    "dead": "it was declared dead; if it is gone for good, see 'gossamer forget'",
-    "earlier release": "its version is too old for queries",
-}
 _MISSING = {
     "": "no fault is known yet; it may have just stopped, or --timeout is too short",
     "suspect": "it does not respond to probes either; it may be stopped, or its host cut off",
@@ -156,7 +154,7 @@ def reachability(timeout: float, peer: PeerAt, as_json: bool) -> None:
     found = _ask(client, routes.query(_REACHABILITY, timeout))
     reached = found["no_handler"]
     missing = {name: _MISSING.get(why, why) for name, why in found["no_reply"].items()}
-    not_asked = {name: _UNASKED.get(why, why) for name, why in found["not_asked"].items()}
+    not_asked = {name: _why_not_asked(name, why) for name, why in found["not_asked"].items()}
     faults: dict[str, str] = {}
     rows, has_replied = [], set(reached)
     # The peer may have forgotten a missing member while the query waited for it.
@@ -189,6 +187,12 @@ def reachability(timeout: float, peer: PeerAt, as_json: bool) -> None:
         raise NegativeAnswer(f"Only {counts}{hint if len(missing) > len(reached) == 1 else ''}.")
     if not as_json:
         say(f"{counts}.")
+
+
+def _why_not_asked(member: str, code: str) -> str:
+    if code == "dead":
+        return f"it was declared dead; if it is gone for good, run '{suggest('forget', member)}'"
+    return "its version is too old for queries" if code == "earlier release" else code
 
 
 def _count_replies(reached: int, missing: int, not_asked: int) -> str:

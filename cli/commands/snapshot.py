@@ -13,6 +13,7 @@ from gossamer.cli.common.click_classes import CommandGroup
 from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.options import json_option, not_empty, peer_options
 from gossamer.cli.common.output import note, number, print_json, say, show_pairs
+from gossamer.cli.common.suggestions import suggest
 
 from .snapshot_merge import describe_origin, merge_snapshot, read_backup, user_errors, with_age
 
@@ -154,5 +155,5 @@ def _report(content: Snapshot, headline: str, as_json: bool) -> None:
     if not content.up_to_date:
         note(
             "The peer did not confirm that its disk was up to date, so the snapshot may lack recent"
-            " changes; see 'gossamer info'."
+            f" changes; see '{suggest('info')}' at that peer."
         )

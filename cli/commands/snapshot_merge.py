@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
 from base64 import b64encode
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -16,6 +15,7 @@ from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.cli.common.output import age, note, number, print_json, say
 from gossamer.cli.common.readiness import require_all_keys
+from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import Json, routes
 
 if TYPE_CHECKING:
@@ -97,7 +97,7 @@ def merge_snapshot(
         print_json({"snapshot": origin, **_document(result, is_applied)})
     else:
         _show(result, is_applied)
-        _note_skipped(result.entries("superseded"), source)
+        _note_skipped(result.entries("superseded"), backup, source)
     _note_omissions(backup, drains)
     if objections:
         if not dry_run:
@@ -252,21 +252,28 @@ def _show(result: _Result, is_applied: bool) -> None:
     )
 
 
-def _note_skipped(entries: list[BackupEntry], source: Path) -> None:
+def _note_skipped(entries: list[BackupEntry], backup: Backup, source: Path) -> None:
     """Name the commands that undo a mistaken change or deletion, which a merge cannot."""
-    names = {entry.kind: entry.name for entry in reversed(entries)}
-    snapshot = shlex.join(["--snapshot", str(source)])
-    if "instance" in names:
-        *namespace, service, instance_id = names["instance"].split("/")
-        within = ["--namespace", *namespace] if namespace else []
-        command = shlex.join(["gossamer", "register", service, *within, "--id", instance_id])
-        note(f"To get a skipped instance back, even a deregistered one: {command} {snapshot}")
-    if "key" in names:
-        command = shlex.join(["gossamer", "kv", "export", names["key"]])
-        note(
-            f"To get the keys with a skipped prefix back: {command} {snapshot}"
-            " | gossamer kv import -"
-        )
+    from gossamer.peers.model import split_name
+
+    if not entries:
+        return
+    # Neither command restores a deletion, a drain, or a key that ends with an instance.
+    skipped = {(entry.kind, entry.name) for entry in entries}
+    for entry in backup.instances.permanent:
+        if ("instance", entry.name) in skipped:
+            full_name, _, instance_id = entry.name.rpartition("/")
+            namespace, service = split_name(full_name)
+            command = suggest(
+                "register", service, namespace=namespace, id=instance_id, snapshot=source
+            )
+            note(f"To get a skipped instance back, even a deregistered one: {command}")
+            break
+    for value in backup.values():
+        if ("key", value.key) in skipped and not value.instance:
+            export = suggest("kv export", value.key, exact=True, snapshot=source)
+            note(f"To get a skipped key back: {export} | {suggest('kv import', '-')}")
+            break
 
 
 def _note_omissions(backup: Backup, drains: bool) -> None:

@@ -37,6 +37,7 @@ from gossamer.peers.inputs.routes import RequestLine, lookup
 from .failures import NegativeAnswer, NoPeer, UserError
 from .local_mesh import JOIN_LOCAL_MESH
 from .output import note
+from .suggestions import retarget, suggest
 
 if TYPE_CHECKING:
     from gossamer.peers.api_client.blocking import Connection
@@ -194,7 +195,7 @@ class PeerClient:
         if self._notes_doubt:
             note(
                 f"This response is degraded ({codes}): the peer may lack the latest values;"
-                " 'gossamer info' says why."
+                f" '{suggest('info')}' says why."
             )
 
     def _await(self, connection: Connection, timeout: float) -> None:
@@ -241,6 +242,7 @@ class PeerClient:
         said = document.pop("error", None)
         if not isinstance(said, str):
             self._stranger()
+        said = retarget(said)
         if status == 401 and self._access.token is None:
             said = f"{said.partition(';')[0]}; set GOSSAMER_TOKEN, or give --token-file FILE."
         if error_kind(status, document) in _NEGATIVE:

@@ -52,8 +52,8 @@ INTERRUPTED = 130
 
 def sentence(failure: click.ClickException) -> str:
     """Return the sentence for a failure; mistakes in options point to `--help`."""
-    # click's messages may have several lines.
-    said = tidy(" ".join(failure.format_message().split()))
+    # click's messages may have several lines. Other spaces may be part of a name.
+    said = tidy(re.sub(r"\s*\n\s*", " ", failure.format_message().strip()))
     if isinstance(failure, click.UsageError) and failure.ctx is not None:
         usage = f"see '{failure.ctx.command_path} --help'."
         # A message with a suggestion ends with a question mark.

@@ -10,6 +10,7 @@ from gossamer.peers.inputs import Json, routes
 from .client import PeerClient
 from .failures import UserError
 from .output import natural, number
+from .suggestions import suggest
 
 # The names in one line; other commands list all of them.
 _NAMED = 5
@@ -32,13 +33,14 @@ def find_problems(client: PeerClient, info: Json) -> Iterator[Problem]:
     for status in ("dead", "suspect"):
         if names := [each["name"] for each in members if each["status"] == status]:
             clause = _count(names, "member", f"is {status}", f"are {status}")
-            yield Problem(clause, status, _some(names, f"members --status {status}"))
+            yield Problem(clause, status, _some(names, "members", status=status))
 
     services = _all_services(client)
     if names := [each["name"] for each in services if not each["up"]]:
         clause = _count(names, "service", "has nothing UP", "have nothing UP")
-        scope = " --namespace '*'" if any("/" in name for name in names) else ""
-        yield Problem(clause, "nothing UP", _some(names, f"services --failing-first{scope}"))
+        scope = "*" if any("/" in name for name in names) else ""
+        listed = _some(names, "services", failing_first=True, namespace=scope)
+        yield Problem(clause, "nothing UP", listed)
 
     if "lost_services" not in info:  # a peer before 0.13.0
         dead = {member["name"] for member in members if member["status"] == "dead"}
@@ -53,7 +55,7 @@ def unavailable_services(info: Json) -> Iterator[Problem]:
     for state, names in (("lost", lost), ("unreachable", info.get("unreachable_services"))):
         if names:
             clause = _count(names, "service", f"is {state}", f"are {state}")
-            yield Problem(clause, state, _some(names, "services --namespace '*'"))
+            yield Problem(clause, state, _some(names, "services", namespace="*"))
 
 
 def unavailable_in_namespace(client: PeerClient) -> Json:
@@ -92,7 +94,7 @@ def _count(names: Collection[str], noun: str, of_one: str, of_several: str) -> s
     return f"{number(len(names), noun)} {of_one if len(names) == 1 else of_several}"
 
 
-def _some(names: Collection[str], command: str) -> str:
+def _some(names: Collection[str], command: str, **options: object) -> str:
     shown = ", ".join(sorted(names, key=natural)[:_NAMED])
     more = len(names) - _NAMED
-    return f"{shown} and {more} more; see: gossamer {command}" if more > 0 else shown
+    return f"{shown} and {more} more; see: {suggest(command, **options)}" if more > 0 else shown

@@ -9,6 +9,7 @@ from gossamer.peers.inputs import Json, routes
 
 from .client import PeerClient
 from .failures import NegativeAnswer, NoPeer
+from .suggestions import retarget
 
 
 class Readiness(NamedTuple):
@@ -56,4 +57,4 @@ def require_all_keys(client: PeerClient, remedy: str) -> None:
 
 
 def _describe(reasons: list[Json]) -> str:
-    return "; ".join(reason["text"] for reason in reasons)
+    return "; ".join(retarget(reason["text"]) for reason in reasons)

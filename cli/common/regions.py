@@ -14,6 +14,7 @@ from .client import PeerClient
 from .completion import suggest_regions
 from .failures import NegativeAnswer, UserError
 from .options import not_empty
+from .suggestions import suggest
 
 Function = TypeVar("Function", bound=Callable[..., object])
 
@@ -54,9 +55,9 @@ def find_regions(client: PeerClient, region: str | None) -> list[Json]:
     names = [each["name"] for each in known]
     if region in {ALL, FAILOVER, *names}:
         return known
-    remedy = "it knows none; see 'gossamer regions'."
+    remedy = f"it knows none; see '{suggest('regions')}'."
     if names and (given_up := _given_up(client, region)):
-        remedy = f"{given_up}; see 'gossamer regions'."
+        remedy = f"{given_up}; see '{suggest('regions')}'."
     elif names:
         meant = nearest(region, names)
         remedy = f"it knows {', '.join(names)}" + (

@@ -8,6 +8,7 @@ token's file, never the token.
 from __future__ import annotations
 
 import os
+import re
 import shlex
 from collections.abc import Iterator
 
@@ -16,6 +17,12 @@ from click.core import ParameterSource
 
 from .click_classes import CONNECTION
 from .failures import harmless
+
+# What a peer suggests for itself; it suggests `keys list` and `regions` for other peers too.
+_FROM_PEERS = re.compile(
+    r"(?<=[' ])gossamer (accept-loss|forget|info|join|keys add|keys remove|members|ready"
+    r"|snapshot restore)(?=[' ])"
+)
 
 
 def suggest(command: str, /, *arguments: object, **options: object) -> str:
@@ -34,6 +41,14 @@ def suggest(command: str, /, *arguments: object, **options: object) -> str:
     looks_like_option = any(name.startswith("-") and name != "-" for name in names)
     words = [*flags, "--", *names] if looks_like_option else [*names, *flags]
     return " ".join(["gossamer", command, *map(_quote, words)])
+
+
+def retarget(text: str, **options: object) -> str:
+    """Add the connection's options to the commands in a peer's text.
+
+    A peer cannot know how its caller reaches it, and released peers have no field for a command.
+    """
+    return _FROM_PEERS.sub(lambda match: suggest(match[1], namespace=None, **options), text)
 
 
 def _inherited_options(command: str) -> dict[str, object]:

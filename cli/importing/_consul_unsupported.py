@@ -9,6 +9,8 @@ from typing import Any, NamedTuple
 
 import trio
 
+from gossamer.cli.common.suggestions import suggest
+
 from ._consul import ConsulAgents
 from ._eureka import RegistryUnavailable
 from ._polling import ask_all
@@ -27,27 +29,28 @@ class _Feature(NamedTuple):
     name: str
     paths: Sequence[str]
     describe: Callable[[Any], str]
-    advice: str
+    advice: Callable[[], str]
 
 
+_REPLACE = "They are not copied: replace them with"
 _FEATURES = (
     _Feature(
         "live sessions",
         ["session/list"],
         lambda session: f"{session.get('Name') or session.get('ID')} on {session.get('Node')}",
-        "Peers have no sessions or locks: keep the programs that hold them on Consul.",
+        lambda: "Peers have no sessions or locks: keep the programs that hold them on Consul.",
     ),
     _Feature(
         "prepared queries",
         ["query"],
         lambda query: str(query.get("Name") or query.get("ID")),
-        "They are not copied: replace them with 'gossamer traffic SERVICE --failover'.",
+        lambda: f"{_REPLACE} '{suggest('traffic', 'SERVICE', failover='REGIONS')}'.",
     ),
     _Feature(
         "config entries",
         [f"config/{kind}" for kind in _CONFIG_KINDS],
         lambda entry: f"{entry.get('Kind')} {entry.get('Name')}",
-        "They are not copied: replace them with 'gossamer traffic' and 'gossamer sidecar'.",
+        lambda: f"{_REPLACE} '{suggest('traffic')}' and '{suggest('sidecar')}'.",
     ),
 )
 
@@ -88,4 +91,4 @@ class UnsupportedFeatures:
             self._in_use.add(feature.name)
             more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
             listed = ", ".join(names[:_MAX_NAMES])
-            self._warn(f"Consul has {feature.name}: {listed}{more}. {feature.advice}")
+            self._warn(f"Consul has {feature.name}: {listed}{more}. {feature.advice()}")

@@ -18,6 +18,7 @@ import trio
 
 from gossamer.cli.common.client import PeerClient, says_starting
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
+from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import DRAIN_KEYS, KeyValue
 
@@ -25,9 +26,7 @@ from ._copy_loop import ImportEvent, What
 from ._eureka import RegistryUnavailable
 
 _MARK = "; source=import"
-_LOST = (
-    "the other registry no longer shows it, but may have lost it; 'gossamer kv delete' removes it"
-)
+_LOST = "the other registry no longer shows it, but may have lost it"
 
 
 class ForeignValue(NamedTuple):
@@ -107,7 +106,8 @@ class KeyCopies:
                 if await is_deleted(key):
                     await self._delete(present[key])
                 else:
-                    self._report(ImportEvent("kept", key=key, said=_LOST))
+                    advice = f"{_LOST}; '{suggest('kv delete', key)}' removes it"
+                    self._report(ImportEvent("kept", key=key, said=advice))
             del self._copied[key]
             self._left_out.pop(key, None)
         return len(versions) - sum(each.what == "refused" for each in self._left_out.values())
@@ -128,7 +128,8 @@ class KeyCopies:
     async def _write(self, key: str, read: ReadKey, present: KeyValue | None) -> bool:
         """Copy a key; return False if another attempt may succeed, as when the store is full."""
         if key.startswith(DRAIN_KEYS):
-            self._leave_out(key, "refused", "it would drain; use 'gossamer maintenance on'")
+            command = suggest("maintenance on", host="ADDRESS")
+            self._leave_out(key, "refused", f"it would drain; use '{command}'")
             return True
         if present is not None and _MARK not in present.content_type:
             self._leave_out(key, "moved")

@@ -15,6 +15,7 @@ from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.options import failing_first_option, namespace_option, peer_option
 from gossamer.cli.common.output import console, terminal
+from gossamer.cli.common.suggestions import suggest
 
 # Seconds between two frames if no key is pressed.
 _FRAME = 0.5
@@ -40,7 +41,8 @@ def top(failing_first: bool, peer: PeerAt) -> None:
     """
     if not (terminal() and sys.stdin.isatty()):
         raise UserError(
-            "top needs a terminal; in scripts, use 'gossamer events --follow' or 'gossamer watch'."
+            f"top needs a terminal; in scripts, use '{suggest('events', follow=True)}' or"
+            f" '{suggest('watch', 'SERVICE')}'."
         )
     from rich.live import Live
 

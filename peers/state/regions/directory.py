@@ -535,7 +535,7 @@ class Directory:
         state, before = known.state, known.shown
         reasons = (*self._doubts, *dict.fromkeys(state.reasons))
         if state.left_out_count:
-            text = f"some services or keys of the region {name} did not fit: see gossamer regions"
+            text = f"some services or keys of the region {name} did not fit"
             reasons += (Reason("region-partial", text),)
         if known.lost:
             text = (

@@ -273,6 +273,8 @@ def _line(what: str, service: str, instance: Json, why: str) -> None:
 # end everything that the command has started.
 
 _ENDING = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
+# macOS raises the second for a process group that has only zombies.
+_GROUP_HAS_ENDED = (ProcessLookupError, PermissionError)
 # Seconds until a command that ignores such a signal is killed.
 _PATIENCE = 5.0
 _LOOK = 0.02
@@ -324,7 +326,7 @@ class CommandForChanges:
             self._changed.notify()
         group = self._group
         if isinstance(error, KeyboardInterrupt) and group is not None:
-            with suppress(ProcessLookupError):
+            with suppress(*_GROUP_HAS_ENDED):
                 os.killpg(group, signal.SIGINT)
         if isinstance(error, _StopSignal):
             signal.signal(error.number, signal.SIG_DFL)
@@ -366,7 +368,7 @@ class CommandForChanges:
 def _end_all(group: int, number: int) -> None:
     """Send a signal to a process group, and kill the processes that ignore it."""
     ends_at = time.monotonic() + _PATIENCE
-    with suppress(ProcessLookupError):
+    with suppress(*_GROUP_HAS_ENDED):
         os.killpg(group, number)
         while time.monotonic() < ends_at:
             os.killpg(group, 0)

@@ -231,7 +231,8 @@ def supervise(spec: CommandSpec) -> int:
 
     Raises an error of `_failures` if the command cannot start or cannot be registered.
     """
-    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    # Without a handler, macOS drops this signal even while it is blocked.
+    signal.signal(signal.SIGCHLD, lambda *_: None)
     signal.pthread_sigmask(signal.SIG_BLOCK, BLOCKED)
     passed = PassedSockets()
     ours, theirs = socket.socketpair()
@@ -248,6 +249,7 @@ def supervise(spec: CommandSpec) -> int:
 def _be_companion(spec: CommandSpec, end: socket.socket) -> NoReturn:
     code = 1
     try:
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, BLOCKED)
         code = accompany(spec, end)
     except BaseException as error:  # noqa: BLE001 - users get a sentence, never a traceback

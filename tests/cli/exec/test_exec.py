@@ -16,7 +16,7 @@ import pytest
 from real.command_line import gossamer
 from real.needed import outside_ci
 from real.ports import free_port
-from real.processes import GOSSAMER, RunningPeer, eventually, peers_in
+from real.processes import GOSSAMER, GOSSAMER_ON_MACOS, RunningPeer, eventually, peers_in
 
 pytestmark = pytest.mark.processes
 
@@ -47,9 +47,6 @@ note(pid=os.getpid(), environment={k: v for k, v in os.environ.items() if k.star
 while True:
     time.sleep(1)
 """
-
-# Simulates systems that do not report the sender of a signal.
-WITHOUT_ORIGIN = [GOSSAMER[0], "-c", f"import signal; del signal.sigtimedwait; {GOSSAMER[2]}"]
 
 OWN, RUNNING = "a peer of its own", "a running peer"
 
@@ -246,7 +243,7 @@ def test_an_instance_goes_with_the_process_that_the_user_started(
 
 
 @pytest.mark.parametrize(
-    "before", [GOSSAMER, pytest.param(WITHOUT_ORIGIN, marks=outside_ci)], ids=["Linux", "macOS"]
+    "before", [GOSSAMER, pytest.param(GOSSAMER_ON_MACOS, marks=outside_ci)], ids=["Linux", "macOS"]
 )
 def test_a_key_of_the_terminal_reaches_the_command_once(
     before: list[str],

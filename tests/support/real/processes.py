@@ -24,6 +24,8 @@ START_LIMIT = 60.0
 _ASK_LIMIT = 20.0
 
 GOSSAMER = [sys.executable, "-c", "from gossamer.cli import main; main()"]
+_LOAD_MACOS = f"exec(open({str(Path(__file__).with_name('macos.py'))!r}).read(), {{}})"
+GOSSAMER_ON_MACOS = [sys.executable, "-c", f"{_LOAD_MACOS}; {GOSSAMER[2]}"]
 
 
 def eventually(

@@ -15,6 +15,7 @@ import os
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from types import ModuleType
 from typing import Any
 
 import click
@@ -277,10 +278,9 @@ def end(error: BaseException) -> int:
         case MemoryError():
             _say("This command ran out of memory; free some, or give the command less to do.")
             return 1
-    if sys.platform == "win32":
+    if sys.platform == "win32" and _is_missing_name(error):
         from gossamer.peers.system.process import SYSTEMS
 
-        # Only commands that call a peer over HTTP work there, so this is the likely cause.
         _say(tidy(SYSTEMS))
         return 2
     what = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
@@ -290,6 +290,14 @@ def end(error: BaseException) -> int:
         " set GOSSAMER_DEBUG=1 to see the traceback, and please report it."
     )
     return 1
+
+
+def _is_missing_name(error: BaseException) -> bool:
+    """Return whether Python lacks a module, or a name in one, as it lacks POSIX on Windows."""
+    error = _first(error)
+    if isinstance(error, AttributeError):
+        return isinstance(error.obj, ModuleType)
+    return isinstance(error, ImportError)
 
 
 # click has a class for this since 8.2.

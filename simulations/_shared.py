@@ -1,5 +1,6 @@
-"""Shared by all packages: progress reports, optional extras, and files that users write."""
+"""Shared by all packages: progress reports, memory use, optional extras, and users' files."""
 
+import sys
 from collections.abc import Callable
 from dataclasses import MISSING, dataclass, fields
 from functools import wraps
@@ -97,3 +98,14 @@ def read_file(path: str | PathLike[str], most: int, error: type[ValueError]) -> 
     if len(data) > most:
         raise error(f"{path}: is larger than {most // 1024} KiB, the limit for such a file")
     return data
+
+
+def peak_rss_mib() -> float | None:
+    """Return the peak memory of this process, or None if the system does not report it."""
+    try:
+        from resource import RUSAGE_SELF, getrusage
+    except ImportError:  # Windows
+        return None
+    peak = getrusage(RUSAGE_SELF).ru_maxrss
+    # Linux counts in KiB, macOS in bytes.
+    return peak / 2**20 if sys.platform == "darwin" else peak / 2**10

@@ -36,6 +36,8 @@ def warn_of_long_sweep(runs: Sequence[Run]) -> None:
 
 def _needs(cost: RunCost, where: str = "") -> str:
     needs = f"roughly {_time(cost.cpu_seconds)} of CPU time, and {_memory(cost.bytes)}{where}"
+    if not hasattr(os, "sysconf"):  # Windows
+        return needs
     installed = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     return f"{needs}; this machine has {_memory(installed)}" if cost.bytes > installed else needs
 

@@ -311,7 +311,8 @@ def _processor(found: ProcessorTime) -> list[tuple[str, str]]:
 
 
 def _work(found: Work) -> str:
+    memory = "" if found.peak_rss_mib is None else f", {found.peak_rss_mib:,.0f} MiB at most"
     return (
         f"{found.events:,} events in {duration(found.wall_seconds)}"
-        f" ({found.events_per_second:,.0f} a second), {found.peak_rss_mib:,.0f} MiB at most"
+        f" ({found.events_per_second:,.0f} a second){memory}"
     )

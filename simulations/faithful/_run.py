@@ -8,15 +8,13 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from hashlib import blake2b
 from itertools import count
-from resource import RUSAGE_SELF, getrusage
-from sys import platform
 from time import perf_counter, process_time
 
 from gossamer import __version__
 from gossamer.gossip import GossipConfig
 from gossamer.simulations import Mesh
 from gossamer.simulations._event_log import EventLog
-from gossamer.simulations._shared import Interrupted, Progress, Watcher
+from gossamer.simulations._shared import Interrupted, Progress, Watcher, peak_rss_mib
 from gossamer.simulations.report import (
     Recovery,
     SimulationReport,
@@ -272,7 +270,7 @@ def _report(
                 events=world.mesh.clock.scheduled - world.mesh.clock.pending,
                 events_per_second=(world.mesh.clock.scheduled - world.mesh.clock.pending)
                 / max(wall, 1e-9),
-                peak_rss_mib=_peak_rss(),
+                peak_rss_mib=peak_rss_mib(),
             ),
             version=__version__,
             starts=Starts(
@@ -293,9 +291,3 @@ def _report(
         return replace(report, expectations=check_expectations(scenario.expectations, report))
 
     return finish
-
-
-def _peak_rss() -> float:
-    peak = getrusage(RUSAGE_SELF).ru_maxrss
-    # Linux counts in KiB, macOS in bytes.
-    return peak / 2**20 if platform == "darwin" else peak / 2**10

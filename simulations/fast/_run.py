@@ -4,15 +4,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from hashlib import blake2b
 from math import ceil, inf, isfinite
-from resource import RUSAGE_SELF, getrusage
-from sys import platform
 from time import perf_counter, process_time
 
 import numpy as np
 
 from gossamer import __version__
 from gossamer.gossip import GossipConfig
-from gossamer.simulations._shared import Interrupted, Progress, Watcher
+from gossamer.simulations._shared import Interrupted, Progress, Watcher, peak_rss_mib
 from gossamer.simulations.faithful import fast_model_warning, theory as theory_of, theory_warning
 from gossamer.simulations.report import (
     ChangeOutcomes,
@@ -246,7 +244,7 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
             cpu_seconds=process_time() - cpu,
             events=events,
             events_per_second=events / max(wall, 1e-9),
-            peak_rss_mib=_peak_rss(),
+            peak_rss_mib=peak_rss_mib(),
         ),
         version=__version__,
         left_out=scenario.left_out,
@@ -346,12 +344,6 @@ def _detection(
         to_reachable=_durations([(seen.everybody, end - at) for at, seen in found]),
         to_all=_durations(to_all),
     )
-
-
-def _peak_rss() -> float:
-    """Return the peak memory of this process, in MiB."""
-    used = getrusage(RUSAGE_SELF).ru_maxrss
-    return used / (1 << 20) if platform == "darwin" else used / 1024
 
 
 # The accuracy by `python -m gossamer.simulations.fast.compare`; its table is in comparison.md.

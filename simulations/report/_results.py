@@ -559,7 +559,8 @@ class Work:
     events: int
     """Entries that the virtual clock ran; for the fast model, peers times rounds."""
     events_per_second: float
-    peak_rss_mib: float
+    peak_rss_mib: float | None
+    """None on Windows."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

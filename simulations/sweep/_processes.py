@@ -59,8 +59,8 @@ def in_processes(runs: Sequence[Run], workers: int) -> Generator[Outcome, None, 
                 run = waiting.popleft()
                 busy[worker.pipe] = worker, run
                 worker.give(run)
-            for pipe in wait(list(busy)):
-                assert isinstance(pipe, Connection)
+            ready = wait(list(busy))
+            for pipe in [pipe for pipe in busy if pipe in ready]:
                 worker, run = busy[pipe]
                 try:
                     message = pipe.recv()
@@ -133,8 +133,9 @@ def spawn(target: Callable[[Connection], None]) -> tuple[SpawnProcess, Connectio
 def explain_exit(code: int | None) -> str:
     """Return why a run has no result, given the exit code of its process."""
     if code is not None and code < 0:
-        hint = " (is there enough memory?)" if -code == signal.SIGKILL else ""
-        return f"its process was killed by {signal.Signals(-code).name}{hint}"
+        name = signal.Signals(-code).name
+        hint = " (is there enough memory?)" if name == "SIGKILL" else ""
+        return f"its process was killed by {name}{hint}"
     return f"its process exited with code {code}"
 
 
@@ -143,6 +144,9 @@ def explain_exit(code: int | None) -> str:
 # process; in the parent, it is only some milliseconds late.
 @contextmanager
 def _interrupts_blocked() -> Iterator[None]:
+    if not hasattr(signal, "pthread_sigmask"):  # Windows
+        yield
+        return
     # Otherwise it starts on demand, and then it unblocks the signal.
     resource_tracker.ensure_running()
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})

@@ -7,7 +7,6 @@ sweep repeats those runs.
 
 from __future__ import annotations
 
-import fcntl
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -136,11 +135,13 @@ class RunStore:
 
 def _lock(file: BinaryIO) -> None:
     try:
+        import fcntl
+
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         raise
-    except OSError:
-        pass  # some network file systems have no locks, and a sweep works there without one
+    except (ImportError, OSError):
+        pass  # Windows and some network file systems lack these locks; a sweep works without one
 
 
 def _head(plan: SweepPlan) -> dict[str, Any]:

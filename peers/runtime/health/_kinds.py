@@ -2,6 +2,7 @@
 
 import os
 import ssl
+import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -198,7 +199,7 @@ class TtlCheck:
 _PID_MOST = 1 << 22
 _FILE_MOST = 64
 # Without /proc, a zombie cannot be distinguished from a living process.
-_HAS_PROC = os.uname().sysname == "Linux"
+_HAS_PROC = sys.platform == "linux"
 
 
 @dataclass(frozen=True, slots=True)

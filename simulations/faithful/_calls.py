@@ -13,7 +13,7 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import cache, partial
 from heapq import merge
 from math import inf
@@ -22,13 +22,15 @@ from random import Random
 from typing import Final
 
 from gossamer.peers.balancing.policies import (
+    DEFAULT_SILENCE,
     FailureKind,
+    Itinerary,
     Pool,
     PoolRules,
+    SilenceLimits,
     Target,
     kind_of_break,
     read_policy,
-    should_retry,
 )
 from gossamer.peers.model import Filter, Lookup, NoInstanceError
 from gossamer.simulations.report import SHORTEST_OUTAGE, CallSeries, RareCallers, Reach, Span
@@ -64,6 +66,7 @@ _FAILURES: Final = {
     Result.CONNECT_TIMEOUT: FailureKind.UNSENT,
     Result.RESET: kind_of_break("GET", has_stream=False),
     Result.READ_TIMEOUT: FailureKind.FINAL,
+    Result.SILENT: FailureKind.SILENT,
     Result.RESPONSE: FailureKind.FINAL,
 }
 
@@ -99,7 +102,8 @@ class _Call:
     client: _Client
     log: CallLog
     began: float
-    tried: list[str] = field(default_factory=list)
+    itinerary: Itinerary[str]
+    attempts: int = 0
     provider: Provider | None = None
     """The instance of the latest attempt."""
     cause: Cause | None = None
@@ -179,10 +183,12 @@ class Calls:
             world.called(caller.peer, caller.service, caller.peer)
             return
         self._replay(caller, client)
-        call = _Call(caller, client, log, now)
-        self._attempt(call, lookup)
-        if call in self._waiting:
+        call = _Call(caller, client, log, now, Itinerary(caller.plan.retries))
+        if self._attempt(call, lookup):
             world.mesh.clock.call_at(now + STALLED, self._explain_stall, call)
+        else:
+            self._explain(call)
+            call.record(UNREACHED, now)
 
     def finish(self, zero: float, seconds: Sequence[float]) -> tuple[list[Reach], list[CallSeries]]:
         """Return the outcome of each service and zone, and its counts between the samples.
@@ -242,16 +248,16 @@ class Calls:
                 client.keep_connection(target, began, Connection(rtt, rtt))
                 client.pool.give(target, began, rtt, True)
 
-    def _attempt(self, call: _Call, lookup: Lookup) -> None:
+    def _attempt(self, call: _Call, lookup: Lookup) -> bool:
+        """Begin an attempt; return False if there is no instance for it."""
         world, caller, now = self._world, call.caller, self._world.now
         if caller.is_warned_by(lookup):
             call.log.history.doubted.append(now)
         target = self._choose(call, lookup)
         if target is None:
-            self._explain(call)
-            call.record(UNREACHED, now)
-            return
-        call.tried.append(target.name)
+            return False
+        call.itinerary.tried.append(target.name)
+        call.attempts += 1
         call.provider = provider = world.truth.latest(caller.service, target.instance.id)
         self._waiting[call] = None
         server = partial(self._applications.state_of, provider)
@@ -266,17 +272,28 @@ class Calls:
         done = partial(self._on_result, call, target, provider)
         attempt = TcpCall(world, self._fabric, (caller.place, provider.place), server, done)
         self._applications.watch(provider, caller.place)
-        attempt.start(caller.plan.timeout, call.deadline, connection)
+        attempt.start(caller.plan.timeout, call.deadline, connection, self._silence_limits(call))
+        return True
+
+    def _silence_limits(self, call: _Call) -> SilenceLimits:
+        """Return the limits that apply to the latest attempt."""
+        now = self._world.now
+        seconds = min(call.caller.plan.timeout, call.deadline - now)
+        timeout = None if seconds == inf else seconds
+        can_move = call.itinerary.has_retries and call.client.pool.has_untried(
+            call.itinerary.tried, now, call.caller.elsewhere
+        )
+        short = DEFAULT_SILENCE.to_move(timeout) if can_move else None
+        return SilenceLimits(short, DEFAULT_SILENCE.to_end(timeout))
 
     def _choose(self, call: _Call, lookup: Lookup) -> Target | None:
         pool, caller, now = call.client.pool, call.caller, self._world.now
+        tried = call.itinerary.tried
         try:
-            return pool.begin_call(
-                lookup, now, None, call.tried, caller.plan.canary, caller.elsewhere
-            )
+            return pool.begin_call(lookup, now, None, tried, caller.plan.canary, caller.elsewhere)
         except NoInstanceError:
-            others = caller.elsewhere() if call.tried else ()
-            return pool.begin_elsewhere(others, now, None, call.tried)
+            others = caller.elsewhere() if tried else ()
+            return pool.begin_elsewhere(others, now, None, tried)
 
     def _on_result(
         self, call: _Call, target: Target, provider: Provider, attempt: TcpCall, result: Result
@@ -287,25 +304,21 @@ class Calls:
         if not call.is_running:
             pool.give(target, now, 0.0, None)
             return
-        timed_out = result in (Result.CONNECT_TIMEOUT, Result.READ_TIMEOUT)
+        timed_out = result in (Result.CONNECT_TIMEOUT, Result.READ_TIMEOUT, Result.SILENT)
         pool.give(target, now, now - attempt.began, succeeded, timed_out=timed_out)
         if result is Result.RESPONSE:
             call.client.keep_connection(target, now, attempt.connection())
         if succeeded:
-            self._succeed(
-                call, provider, is_first=len(call.tried) == 1 and not attempt.retransmitted
-            )
+            self._succeed(call, provider, is_first=call.attempts == 1 and not attempt.retransmitted)
             return
         self._explain(call)
-        if should_retry(
+        if not call.itinerary.retry(
             _FAILURES[result],
-            attempts=len(call.tried),
-            retries=call.caller.plan.retries,
+            timed_out=timed_out,
             seconds_left=call.deadline - now,
             take_from_budget=partial(pool.budget.retry, now),
+            begin_attempt=lambda: self._attempt(call, call.caller.lookup()),
         ):
-            self._attempt(call, call.caller.lookup())
-        else:
             call.record(UNREACHED, now)
 
     def _succeed(self, call: _Call, provider: Provider, *, is_first: bool) -> None:

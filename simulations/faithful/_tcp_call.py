@@ -1,7 +1,8 @@
 """One request over TCP, packet by packet, with the timers of Linux.
 
 On a new connection four packets must arrive: SYN, SYN-ACK, request and response. Each passes the
-rules of the network, and is retransmitted until it has arrived.
+rules of the network, and is retransmitted until it has arrived. A silent host ends the request as
+in the HTTP clients (`policies/_silence.py`).
 `benchmarks/simulator/reality_loss.py` compares this with real TCP.
 """
 
@@ -13,7 +14,9 @@ from functools import partial
 from math import inf
 from typing import Final, NamedTuple
 
+from gossamer.peers.balancing.policies import SILENT_PROBES, ProbeSchedule, SilenceLimits
 from gossamer.simulations import Address, Carrier, Fabric, Packet, PacketKind
+from gossamer.simulations.network import Keepalive
 
 from ._world import World
 
@@ -23,6 +26,9 @@ _HANDSHAKE_TIMEOUT: Final = 1.0
 _MIN_RTO: Final = 0.2
 # SYN timeouts before the backoff begins (net.ipv4.tcp_syn_linear_timeouts).
 _LINEAR_TIMEOUTS: Final = 4
+# Seconds until Linux gives up a connect (net.ipv4.tcp_syn_retries).
+_MAX_CONNECT: Final = 131.0
+_NO_LIMITS: Final = SilenceLimits(None, None)
 # The weight of a new sample in the smoothed round trip (RFC 6298).
 _RTT_GAIN: Final = 1 / 8
 # Seconds between two checks whether a stuck server runs again.
@@ -46,6 +52,9 @@ class Result(Enum):
     CONNECT_TIMEOUT = auto()
     RESET = auto()
     READ_TIMEOUT = auto()
+    """The caller's timeout, or the long limit of silence."""
+    SILENT = auto()
+    """The short limit of silence."""
 
 
 class Connection(NamedTuple):
@@ -113,16 +122,30 @@ class TcpCall:
         self._awaited = _Step.SYN
         self._reused: Connection | None = None
         self._timeout = self._deadline = self._expires_at = inf
+        self._silence = _NO_LIMITS
+        self._keepalive: Keepalive | None = None
         # When the first copy of each step that arrived was sent, and when it arrived.
         self._sent: dict[_Step, float] = {}
         self._arrived: dict[_Step, float] = {}
 
-    def start(self, timeout: float, deadline: float, reused: Connection | None = None) -> None:
-        """Send the request; `timeout` limits the time to connect, and then that to the response."""
+    def start(
+        self,
+        timeout: float,
+        deadline: float,
+        reused: Connection | None = None,
+        silence: SilenceLimits = _NO_LIMITS,
+    ) -> None:
+        """Send the request; `timeout` limits the time to connect, and then that to the response.
+
+        `silence` has the limits that apply to this attempt.
+        """
+        self._silence = silence
         self._timeout, self._deadline, self._reused = timeout, deadline, reused
         self._awaited = _Step.SYN if reused is None else _Step.REQUEST
-        self._restart_timeout()
-        self._fabric.clock.call_at(self._expires_at, self._check_timeout, None)
+        if reused is None:
+            self._set_timeout(min(timeout, silence.short or _MAX_CONNECT))
+        else:
+            self._await_response()
         self._transmit((self._awaited, 0))
 
     def connection(self) -> Connection:
@@ -135,22 +158,47 @@ class TcpCall:
         """Take a packet that has reached its host."""
         self._sent.setdefault(step, sent_at)
         self._arrived.setdefault(step, self._world.now)
+        if step is _Step.REQUEST and self._keepalive is not None:
+            self._keepalive.has_data_in_flight = False
         receiver = self._host if step in _FROM_CLIENT else self._client
         if delay := self._world.slowness(receiver):
             self._fabric.clock.call_at(self._world.now + delay, self._receive, step)
         else:
             self._receive(step)
 
-    def _restart_timeout(self) -> None:
-        self._expires_at = min(self._world.now + self._timeout, self._deadline)
+    def _await_response(self) -> None:
+        self._set_timeout(self._timeout)
+        if limit := self._silence.short or self._silence.long:
+            result = Result.SILENT if self._silence.short else Result.READ_TIMEOUT
+            self._keepalive = Keepalive(
+                self._fabric,
+                self._world.address(self._client),
+                self._world.address(self._host),
+                ProbeSchedule.for_limit(limit),
+                partial(self._finish, result),
+            )
+            self._keepalive.has_data_in_flight = True
+
+    def _set_timeout(self, seconds: float) -> None:
+        self._expires_at = min(self._world.now + seconds, self._deadline)
+        if self._expires_at < inf:
+            self._fabric.clock.call_at(self._expires_at, self._check_timeout, None)
 
     def _check_timeout(self, _: None) -> None:
-        if self._is_over:
+        if self._is_over or self._world.now < self._expires_at:
             return
-        if self._world.now < self._expires_at:
-            self._fabric.clock.call_at(self._expires_at, self._check_timeout, None)
+        if self._is_silent():
+            self._finish(Result.SILENT)
         else:
             self._finish(Result.READ_TIMEOUT if self._is_connected else Result.CONNECT_TIMEOUT)
+
+    def _is_silent(self) -> bool:
+        """Return whether the timeout that has expired counts as the short limit."""
+        if self._silence.short is None:
+            return False
+        if self._keepalive is None:
+            return self._silence.short < self._timeout
+        return self._keepalive.unanswered >= SILENT_PROBES
 
     @property
     def _is_connected(self) -> bool:
@@ -208,7 +256,7 @@ class TcpCall:
         elif step is self._awaited:
             if step is _Step.SYN_ACK:
                 self._send(_Step.ACK)
-                self._restart_timeout()
+                self._await_response()
             self._awaited = _Step(step + 1)
             self._transmit((self._awaited, 0))
         elif step is _Step.SYN:
@@ -216,4 +264,6 @@ class TcpCall:
 
     def _finish(self, result: Result) -> None:
         self._is_over = True
+        if self._keepalive is not None:
+            self._keepalive.stop()
         self._done(self, result)

@@ -10,6 +10,7 @@ from ._delays import (
     ZoneTraffic as ZoneTraffic,
 )
 from ._fabric import Fabric as Fabric, Guard as Guard
+from ._keepalive import Keepalive as Keepalive
 from ._memory import (
     MemoryEndpoint as MemoryEndpoint,
     MemoryHost as MemoryHost,

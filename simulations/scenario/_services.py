@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 from itertools import chain
+from math import inf
 from typing import Final
 
 from gossamer.peers.balancing.policies import DEFAULT_RETRIES, PICKERS
@@ -173,7 +174,7 @@ def read_callers(
                 lookups=table.number("lookups", 1.0, most=1e6),
                 policy=table.choice("policy", "p2c", PICKERS),
                 retries=table.whole("retries", DEFAULT_RETRIES, least=0, most=RETRY_LIMIT),
-                timeout=table.seconds("timeout", 5.0, most=DAY, open=True),
+                timeout=_timeout(table),
                 deadline=table.seconds("deadline", 0.0, most=DAY, open=True) or None,
                 canary=_canary(table) if "canary" in table else None,
                 prefer_zone=table.flag("prefer_zone"),
@@ -184,6 +185,12 @@ def read_callers(
             )
         )
     return tuple(found)
+
+
+def _timeout(table: Table) -> float:
+    if table.values.get("timeout") == inf:
+        return inf
+    return table.seconds("timeout", 5.0, most=DAY, open=True)
 
 
 def _canary(table: Table) -> Canary:

@@ -25,8 +25,17 @@ from ._retries import (
     DEFAULT_RETRIES as DEFAULT_RETRIES,
     FAILURE_STATUSES as FAILURE_STATUSES,
     FailureKind as FailureKind,
+    Itinerary as Itinerary,
     kind_of_break as kind_of_break,
-    should_retry as should_retry,
+)
+from ._silence import (
+    DEFAULT_SILENCE as DEFAULT_SILENCE,
+    MAX_SILENCE as MAX_SILENCE,
+    MIN_SILENCE as MIN_SILENCE,
+    SILENT_PROBES as SILENT_PROBES,
+    ProbeSchedule as ProbeSchedule,
+    SilenceLimits as SilenceLimits,
+    shortest as shortest,
 )
 
 set_module("gossamer", RoundRobin, WeightedRandom)

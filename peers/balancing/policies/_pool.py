@@ -161,6 +161,7 @@ class Pool:
         self._targets: dict[str, Target] = {}
         # Those of other regions, since a retry or a failover last needed them.
         self._remote: dict[str, Target] = {}
+        self._remote_met_at = -inf
         self._prepared: dict[Judges, _Prepared] = {}
         self._usual_latency: float | None = None
         self.health = health or ServiceHealth(rules.failures, rng)
@@ -223,6 +224,24 @@ class Pool:
         available = (self._available(targets, now, judges) for targets in regions)
         target = self._pick_once(next(filter(None, available), regions[0]), now, key)
         return self._begin(target, now, judges)
+
+    @property
+    def size(self) -> int:
+        """The number of candidates, without those of failover regions."""
+        return len(self._targets)
+
+    def has_untried(
+        self, tried: Collection[str], now: float, failover: Callable[[], Iterable[Lookup]] | None
+    ) -> bool:
+        """Return whether a retry would find a target, here or in a region of `failover`."""
+        if any(name not in tried for name in self._targets):
+            return True
+        if failover is None:
+            return False
+        if now >= self._remote_met_at + _REGIONS_LAST:
+            self._meet_regions(failover())
+            self._remote_met_at = now
+        return any(name not in tried for name in self._remote)
 
     def give(
         self,

@@ -3,13 +3,19 @@
 1. If there was no connection, nothing was sent: any request may go to another instance.
 2. If the connection broke later, the instance may have processed the request. Only a request that
    changes nothing is sent again, and only while the service's retry budget lasts.
-3. A timeout and a failure status are never retried.
-4. Each instance is tried once, and at most `retries` instances after the first.
+3. A request that leaves a silent host (`_silence.py`) needs no budget: that host does no work.
+4. A read timeout and a failure status are never retried.
+5. Each instance is tried once, and at most `retries` instances after the first.
+6. Leaving a silent host must not fail a call that waiting would have saved. So if the others
+   refuse, the call gets that attempt back, once, and then waits.
 """
 
 from collections.abc import Callable
 from enum import Enum, auto
 from math import exp
+from typing import Generic, TypeVar
+
+T = TypeVar("T")
 
 DEFAULT_RETRIES = 3
 FAILURE_STATUSES = frozenset({429, *range(500, 600)})
@@ -26,6 +32,8 @@ class FailureKind(Enum):
     """There was no connection, so another instance may get the request."""
     BROKEN = auto()
     """The connection broke, and the request may be repeated."""
+    SILENT = auto()
+    """The host was silent for the short limit, so that another instance should take over."""
     FINAL = auto()
     """The instance failed, and the request must not be repeated."""
     CALLER = auto()
@@ -37,20 +45,55 @@ def kind_of_break(method: str | None, *, has_stream: bool) -> FailureKind:
     return FailureKind.BROKEN if method in _SAFE and not has_stream else FailureKind.FINAL
 
 
-def should_retry(
-    failure: FailureKind,
-    *,
-    attempts: int,
-    retries: int,
-    seconds_left: float | None,
-    take_from_budget: Callable[[], bool],
-) -> bool:
-    """Return whether a request goes to another instance, after this many failed `attempts`."""
-    if attempts > retries or (seconds_left is not None and seconds_left <= 0):
-        return False
-    if failure is FailureKind.BROKEN:
-        return take_from_budget()
-    return failure is FailureKind.UNSENT
+class Itinerary(Generic[T]):
+    """The instances that one call has tried; decides whether it tries another one."""
+
+    __slots__ = ("_has_returned", "_left_early", "retries", "tried")
+
+    def __init__(self, retries: int) -> None:
+        self.retries = retries
+        self.tried: list[T] = []
+        self._left_early: T | None = None
+        self._has_returned = False
+
+    @property
+    def has_retries(self) -> bool:
+        """Whether another instance may follow the latest one."""
+        return len(self.tried) <= self.retries and not self._has_returned
+
+    def retry(
+        self,
+        failure: FailureKind,
+        *,
+        timed_out: bool,
+        seconds_left: float | None,
+        take_from_budget: Callable[[], bool],
+        begin_attempt: Callable[[], bool],
+    ) -> bool:
+        """Begin another attempt if the rules allow it; return whether one has begun.
+
+        `begin_attempt` adds a new instance to `tried`, or returns False if there is none.
+        """
+        is_late = seconds_left is not None and seconds_left <= 0
+        if is_late or failure in (FailureKind.FINAL, FailureKind.CALLER):
+            return False
+        if failure is FailureKind.SILENT:
+            self._left_early = self.tried[-1]
+        if self.has_retries:
+            if failure is FailureKind.BROKEN and not take_from_budget():
+                return False
+            if begin_attempt():
+                return True
+        has_waited_in_full = timed_out and failure is not FailureKind.SILENT
+        return not has_waited_in_full and self._return() and begin_attempt()
+
+    def _return(self) -> bool:
+        instance = self._left_early
+        if self._has_returned or instance is None or instance not in self.tried:
+            return False
+        self.tried.remove(instance)
+        self._has_returned = True
+        return True
 
 
 # Limits retries, so that they do not multiply the load of a busy service.

@@ -1,9 +1,11 @@
 """The calls that follow lookups: reached at once, on a retry, or not at all."""
 
+from math import inf
 from typing import Any
 
 import pytest
 
+from gossamer.simulations import load_scenario, simulate
 from gossamer.simulations.faithful import run_faithful
 from gossamer.simulations.report import Reach, SimulationReport
 from gossamer.simulations.scenario import (
@@ -87,6 +89,41 @@ def test_the_system_asks_for_a_connection_until_the_time_out() -> None:
     assert calls.unreached == 0
     assert calls.retried == pytest.approx(15 / 25, abs=0.05)
     assert calls.outage == pytest.approx(15, abs=0.3)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("times", "timeout"), [(1, inf), pytest.param(4, 5, marks=pytest.mark.outside_ci)]
+)
+def test_calls_on_idle_connections_leave_a_zone_that_is_cut_off(tmp_path, times, timeout) -> None:
+    repeats = f"every = 30, times = {times}, " if times > 1 else ""
+    path = tmp_path / "cuts.toml"
+    path.write_text(f"""
+        peers = 9
+        duration = {10 + 30 * times}
+        zone = [{{ name = "a" }}, {{ name = "b" }}, {{ name = "c" }}]
+        workload = {{ instances = 0, lookups = 0 }}
+        service = [{{ name = "api", instances = {{ a = 2, b = 2, c = 2 }} }}]
+        caller = [{{ service = "api", lookups = 2, timeout = {timeout} }}]
+        event = [{{ at = 10, for = 20, {repeats}cut = ["c", "rest"] }}]
+    """)
+
+    zones = simulate(load_scenario(str(path), {})).reach
+
+    assert [zone.unreached for zone in zones] == [0, 0, 0]
+    assert all(zone.retried for zone in zones)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("timeout", "outage", "fails"), [(inf, 10, False), (inf, 35, True), (100.0, 35, False)]
+)
+def test_the_long_limit_ends_only_calls_without_a_timeout(timeout, outage, fails) -> None:
+    firewall = Event(at=2, lasts=outage, action=BlockAction(who=("p0",), transport="stream"))
+
+    calls = reach(firewall, ("p0",), peers=("p3",), lookups=2.0, timeout=timeout, duration=75.0)
+
+    assert bool(calls.unreached) == fails
 
 
 @pytest.mark.long

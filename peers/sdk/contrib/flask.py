@@ -55,7 +55,7 @@ def register(
     app.wsgi_app = served.wrap(app.wsgi_app)  # type: ignore[method-assign]
     if _is_served():
         served.start_when_serving()
-        if not isinstance(peer, Attached):
+        if not isinstance(peer, Attached) and not served.peers.is_offline:
             from gossamer.peers.sdk.embedding import close_when_reloading
 
             close_when_reloading(served)

@@ -3,9 +3,11 @@
 import hashlib
 import os
 import socket
+import threading
 import time
 import weakref
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, runtime_checkable
 
@@ -27,6 +29,10 @@ _FIRST_RESPONSE = 1.0
 # At a reload, the old worker has its port and its name until it exits.
 _PORT_HANDOVER = 12.0
 _NAME_HANDOVER = 1.0
+
+# By process id, since a fork copies them.
+_offline_peers: dict[int, "ThreadedPeer"] = {}
+_offline_locks: dict[int, threading.Lock] = {}
 
 
 @runtime_checkable
@@ -126,6 +132,19 @@ def start_own_peer(config: PeerConfig, role: Role) -> "ThreadedPeer":
             if lock is not None:
                 weakref.finalize(peer, lock.close).atexit = False  # the peer leaves at exit
             return peer
+
+
+def offline_peer(config: PeerConfig) -> "ThreadedPeer":
+    """Return a handle of this process's one offline peer; its `close` does nothing."""
+    from gossamer.peers.sdk.embedding import blocking_view, start_peer
+
+    pid = os.getpid()
+    with _offline_locks.setdefault(pid, threading.Lock()):
+        if pid not in _offline_peers or not _offline_peers[pid].is_running:
+            # In another thread, because `start_peer` refuses a caller that runs trio.
+            with ThreadPoolExecutor(1) as pool:
+                _offline_peers[pid] = pool.submit(start_peer, config).result()
+        return blocking_view(_offline_peers[pid])
 
 
 def _lock_name(name: str, master: Master) -> socket.socket | None:

@@ -1,0 +1,57 @@
+"""`GOSSAMER_OFFLINE` keeps unit tests out of the mesh; it stays on, so each case is a process."""
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from real.processes import eventually
+from real.web_servers import servers_in
+
+from gossamer import ConfigError, PeerConfig, start_peer
+
+pytestmark = [pytest.mark.processes, pytest.mark.long]
+
+
+@pytest.mark.extras
+def test_the_suite_of_a_service_passes_and_stays_out_of_the_mesh(peer, tmp_path, monkeypatch):
+    pytest.importorskip("respx")
+    shutil.copy(Path(__file__).with_name("offline_suite.py"), tmp_path / "test_suite.py")
+    (tmp_path / "conftest.py").write_text("import os\nassert os.environ['GOSSAMER_OFFLINE']")
+    (tmp_path / "pytest.ini").write_text("[pytest]\ngossamer_offline = true\n")
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.setenv("SEED", "{}:{}".format(*peer.address))
+    members = len(peer.members())
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "gossamer", "--basetemp=temp"]
+    result = subprocess.run(
+        command, cwd=tmp_path, capture_output=True, text=True, timeout=200, check=False
+    )
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert result.stderr.count("GOSSAMER_OFFLINE is set") == 1
+    assert len(peer.members()) == members
+    assert not (tmp_path / "state").exists()
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "run --name by-run --http 127.0.0.1:0 OPTIONS",
+        "exec orders --port 1 OPTIONS -- sleep 100",
+    ],
+)
+def test_commands_ignore_it(peer, tmp_path, monkeypatch, command):
+    options = "--bind 127.0.0.1:0 --join {}:{}".format(*peer.address)
+    (tmp_path / "command.py").write_text("from gossamer.cli import main; main()")
+    earlier = {member.name for member in peer.members()}
+    with servers_in(tmp_path) as start:
+        with monkeypatch.context() as patch:
+            patch.setenv("GOSSAMER_OFFLINE", "1")
+            start("command", *command.replace("OPTIONS", options).split())
+        eventually(lambda: {member.name for member in peer.members()} - earlier, 60)
+
+
+def test_a_value_that_is_no_boolean_is_refused(monkeypatch):
+    monkeypatch.setenv("GOSSAMER_OFFLINE", "ture")
+    with pytest.raises(ConfigError, match="GOSSAMER_OFFLINE must be true or false"):
+        start_peer(PeerConfig(bind="127.0.0.1:0"))

@@ -170,7 +170,8 @@ class PeerState:
             disk,
             registry.noops,
             now,
-            preserved=lambda: [*registry.preserved_owners(), *registry.sources.awaited_replicas()],
+            preserved=registry.preserved_owners,
+            lingering=registry.lingering_instances,
             awaited=lambda: restored.awaited,
             last_mark=self.broadcasts.last_mark,
         )

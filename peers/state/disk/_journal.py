@@ -1,8 +1,8 @@
 """Decides what a peer writes to its disk, and when; the disk itself does the writing.
 
 The peer's own part is written soon after each change, and the view (the parts of the other
-members) once a minute. Lost members stay on disk while lookups show their instances, so a restart
-keeps these. Their parts are written soon after the loss.
+members) once a minute. Departed owners stay on disk while lookups show their instances, so a
+restart keeps these. Their parts are written soon after the departure.
 No-ops count as changes of the local part, but frequent ones may wait for a minute.
 Broadcasts are never written; the number of the last own one is, within a minute.
 
@@ -25,14 +25,16 @@ from gossamer.gossip import (
     PartingOrdered,
     Reason,
 )
-from gossamer.peers.state.records import BROADCASTS, NoopDecisions
+from gossamer.peers.state.records import BROADCASTS, InstanceKey, NoopDecisions
 
 from ._content import PartChange, WriteBatch
 from ._identity import StoredIdentity
 from ._layered_mapping import LayeredMapping
+from ._lingering_owners import LingeringOwners
 from ._local_metadata import (
     CHECKS,
     DEPARTED,
+    LINGERING,
     MESH,
     NOOPS,
     UNPLACED,
@@ -162,15 +164,18 @@ class Journal:
         preserved: Callable[[], Sequence[str]],
         awaited: Callable[[], Mapping[str, Address]],
         last_mark: Callable[[], Mapping[str, bytes]],
+        lingering: Callable[[], Mapping[str, Sequence[InstanceKey]]] = dict,
     ) -> None:
         """Create it after the local records have been restored.
 
-        `preserved` returns the dead members whose instances lookups show, and `awaited` those
-        that only the disk has. `last_mark` returns the record that stands for own broadcasts.
+        `preserved` returns the dead members that self-preservation keeps, `lingering` the listed
+        instances of other departed owners, and `awaited` the owners that only the disk has.
+        `last_mark` returns the record that stands for own broadcasts.
         """
         kept = disk.saved.kept
         self._gossip, self._disk = gossip, disk
         self._preserved, self._awaited, self._last_mark = preserved, awaited, last_mark
+        self._lingering = LingeringOwners(kept, lingering)
         # Epoch and version that the mesh has of the local part; None when this run has joined.
         self._head: tuple[int, int] | None = kept.head(gossip.name)
         self.definitions = Definitions(gossip, kept, self._note_own)
@@ -186,7 +191,7 @@ class Journal:
         if self._unplaced.part.records:
             self._unwritten.note_all([UNPLACED])
         self._own = gossip.name, CHECKS, MESH, UNPLACED, NOOPS
-        self._written_members: tuple[dict[str, Address], dict[str, bytes], int] | None = None
+        self._written_members: tuple[object, ...] | None = None
         self._view_at, self._placed_at = now + _VIEW_INTERVAL, now + _PLACED_WITHIN
         self.periodic_at = now + self._members_interval()
         """When to call `periodic_batches` next."""
@@ -298,6 +303,9 @@ class Journal:
             yield from self.view_batches(now)
         else:
             yield from self.member_batches(now)
+            departed_here = self._lingering.owners.keys() - self._awaited().keys()
+            if any(owner in self._unwritten for owner in departed_here):
+                yield from self.view_batches(now)
 
     def view_batches(self, now: float) -> Iterator[WriteBatch]:
         """Yield the changed parts of others, a few at a time so that own changes need not wait."""
@@ -318,23 +326,29 @@ class Journal:
         if not self._gossip.joined:
             return
         preserved = set(self._preserved())
-        living = dict(self._awaited()) | {
+        living = {
             member.name: member.address
             for member in self._gossip.members.values()
             if member.status.living or member.name in preserved
         }
         living[self._gossip.name] = self._gossip.address
+        awaited = self._awaited()
+        self._lingering.update(self._gossip.members, stored=living, awaited=awaited)
+        lingering = self._lingering.owners
+        living = {name: at for name, at in awaited.items() if name not in lingering} | living
         gone = departed(self._gossip.members.values())
         # A negative epoch would make the whole file read as damaged.
         uptime = max(0, int(self._gossip.clock.uptime(now)))
-        current = living, gone, uptime // _UPTIME_INTERVAL
+        current = living, gone, lingering, uptime // _UPTIME_INTERVAL
         if current != self._written_members:
             self._written_members = current
             parts = [PartChange(UPTIME, uptime, 1, ())]
             if gone:
                 parts.append(PartChange(DEPARTED, 1, 1, sorted(gone.items())))
+            if lingering:
+                parts.append(self._lingering.part())
             members = [(name, *address) for name, address in living.items()]
-            yield WriteBatch(parts, dropped=(DEPARTED,), members=members)
+            yield WriteBatch(parts, dropped=(DEPARTED, LINGERING), members=members)
 
     def requeue(self, batch: WriteBatch) -> None:
         """Note that a batch was not written."""
@@ -368,7 +382,7 @@ class Journal:
         """Return the changes of the next of these members; None if there are no more."""
         changes, dropped, size = [], [], 0
         for owner in owners:
-            if owner in (*self._own, DEPARTED, UPTIME) or owner not in self._unwritten:
+            if owner in (*self._own, DEPARTED, LINGERING, UPTIME) or owner not in self._unwritten:
                 continue
             if owner in self._awaited():
                 continue

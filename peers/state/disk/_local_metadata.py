@@ -1,4 +1,4 @@
-"""Six parts of the registry's file that belong to no member of the mesh.
+"""The parts of the registry's file that belong to no member of the mesh.
 
     checks    the definitions of health checks for this peer's own instances; each is a document
               that only the code for checks reads, and ends with its instance
@@ -6,13 +6,14 @@
               even without the right `peer.json` beside it, as after a restore
     departed  the addresses of members that have died or left; a seed there belongs to that mesh.
               Each value is the name, or empty if `gossamer part` moved the member
+    lingering the instances of departed owners that lookups still show; see _lingering_owners.py
     unplaced  records of keys that the file had at the start, and that no peer has published since;
               they must survive another restart. Its epoch is their age, see `unplaced_age`
     no-ops    this peer's decisions that changed nothing, which are in no part; see `NoopDecisions`
     uptime    no records; its epoch is the mesh's uptime in seconds
 
-They are written like the parts of members: `departed` and `uptime` with the living members, and
-the others in the same batches as the peer's own records.
+They are written like the parts of members: `departed`, `lingering` and `uptime` with the living
+members, and the others in the same batches as the peer's own records.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -38,6 +39,7 @@ from ._identity import read_mesh_ids
 CHECKS = "\nchecks"
 MESH = "\nmesh"
 DEPARTED = "\ndeparted"
+LINGERING = "\nlingering"
 UNPLACED = "\nunplaced"
 NOOPS = "\nrepeats"
 UPTIME = "\nuptime"

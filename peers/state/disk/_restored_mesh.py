@@ -50,6 +50,7 @@ from gossamer.peers.state.records import (
 from ._content import KeptPart
 from ._journal import Disk
 from ._layered_mapping import LayeredMapping
+from ._lingering_owners import read_lingering
 
 # In seconds after this peer has joined: how long it waits for owners that start later.
 _FOR_LATE_ONES = 30.0
@@ -69,6 +70,10 @@ class RestoredMesh:
         self._config = config
         # All members of the disk that the core does not know, also those without records.
         self._unmet = {name: at for name, at in kept.members.items() if name != gossip.name}
+        lingering = read_lingering(kept)
+        lingering.pop(gossip.name, None)
+        self._unmet |= {name: owner.address for name, owner in lingering.items()}
+        self._lingering = set(lingering)
         self._disk = disk
         self._parts: dict[str, OwnerState] = {}
         self._members: dict[str, Member] = {}
@@ -80,9 +85,11 @@ class RestoredMesh:
         self._registry: Follower | None = None
         self._has_compared = False
         if now < self._ends_at:
-            for owner, address in kept.members.items():
+            for owner, address in self._unmet.items():
                 part = kept.parts.get(owner)
-                if owner != gossip.name and part is not None and part.records:
+                if part is not None and owner in lingering:
+                    part = lingering[owner].listed_part(part)
+                if part is not None and part.records:
                     self._parts[owner] = _restore(owner, part)
                     self._members[owner] = _as_member(owner, part.epoch, address, now)
         self._delays_join = len(self._members) > _SLICE
@@ -146,8 +153,7 @@ class RestoredMesh:
         is_usual = self._has_compared and all(type(each) is PartChanged for each in events)
         if self._members and self._gossip.joined and (self._arriving or not is_usual):
             self._has_compared = True
-            known = self._gossip.members
-            self._unmet = {name: at for name, at in self._unmet.items() if name not in known}
+            self._unmet = {name: at for name, at in self._unmet.items() if not self._is_met(name)}
             wait = self._config.preserve_for if self._may_be_cut_off() else 0.0
             self._ends_at = min(self._ends_at, now + max(wait, _FOR_LATE_ONES))
             if self._late:
@@ -167,7 +173,9 @@ class RestoredMesh:
     def _forget_known(self, now: float) -> None:
         known = self._gossip.members
         self._arriving = {name: until for name, until in self._arriving.items() if name in known}
-        arrived = (name for name in self._members if name in known and self._has_arrived(name, now))
+        arrived = (
+            name for name in filter(self._is_met, self._members) if self._has_arrived(name, now)
+        )
         owners = list(islice(arrived, _SLICE + 1))
         self._next_slice = now if len(owners) > _SLICE else inf
         if self._delays_join and len(owners) <= _SLICE:
@@ -175,10 +183,17 @@ class RestoredMesh:
             self._gossip.add_event(ConditionChanged())
         self._forget(owners[:_SLICE], now)
 
+    def _is_met(self, owner: str) -> bool:
+        """Whether the mesh knows an owner; of one that left long ago, it has only the part."""
+        if owner in self._gossip.members:
+            return True
+        return owner in self._lingering and owner in self._gossip.parts
+
     def _has_arrived(self, owner: str, now: float) -> bool:
-        """Whether the mesh has the records of a known member, or they are not expected."""
-        is_live = self._gossip.members[owner].status.living
-        if owner in self._gossip.parts or owner not in self._late or not is_live:
+        """Whether the mesh has the records of a known owner, or they are not expected."""
+        if owner in self._gossip.parts or owner not in self._late:
+            return True
+        if not self._gossip.members[owner].status.living:
             return True
         return now >= self._arriving.setdefault(owner, now + _FOR_RECORDS)
 

@@ -519,6 +519,10 @@ class Registry:
         """Return the dead members whose instances self-preservation keeps."""
         return self._inside.preservation.kept
 
+    def lingering_instances(self) -> dict[str, list[InstanceKey]]:
+        """Return, by departed owner, the instances that a lease or a restart grace keeps listed."""
+        return self._view.lingering()
+
     def accept_loss(self, service: str | None, now: float) -> int:
         """Drop the instances that self-preservation keeps, of one service or of all, at all peers.
 

@@ -19,7 +19,7 @@ from campaigns.events import KINDS, SHARED
 from campaigns.small_world import SERVICE, SmallWorld
 from campaigns.two_regions import REGION_KINDS, TwoRegions
 from gossamer.gossip import decode
-from gossamer.peers.state.disk._local_metadata import DEPARTED
+from gossamer.peers.state.disk._local_metadata import DEPARTED, LINGERING
 from gossamer.peers.state.disk.memory import MemoryDirectory
 from gossamer.peers.state.kv._chunks import CHUNKS
 from gossamer.peers.state.records import family_of
@@ -184,8 +184,9 @@ def _describe(world: SmallWorld, peer: SimulatedPeer) -> object:
 
 def _show_disk(disk: MemoryDirectory) -> object:
     parts = disk.content.parts.items()
+    as_text = DEPARTED, LINGERING
     return disk.identity.epoch, [
-        (owner, sorted(part.records.items()) if owner == DEPARTED else _show_records(part.records))
+        (owner, sorted(part.records.items()) if owner in as_text else _show_records(part.records))
         for owner, part in sorted(parts)
     ]
 

@@ -110,21 +110,6 @@ class Sources:
         ]
         return self._describe(source, names, now)
 
-    def awaited_replicas(self) -> list[str]:
-        """Return the departed replicas whose instances are listed until a successor is current."""
-        view = self._view
-        succeeded = {
-            state.origin
-            for (peer, _), state in self._states.items()
-            if state.is_current and view.is_here(peer)
-        }
-        return [
-            peer
-            for (peer, _), state in self._states.items()
-            if state.origin and state.origin not in succeeded
-            if any(view.find(subject) for subject in view.instances_of(peer))
-        ]
-
     def _others(self, source: str) -> Iterator[tuple[str, SourceState]]:
         for (peer, its_source), state in self._states.items():
             if its_source == source and peer != self._mesh.name:

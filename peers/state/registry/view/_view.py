@@ -334,6 +334,20 @@ class RegistryView:
                     count -= record is not None and now >= shown_until(owner, record)
         return count
 
+    def lingering(self) -> dict[str, list[InstanceKey]]:
+        """Return, by departed owner, the instances that lookups show until `shown_until`."""
+        by_owner: dict[str, list[InstanceKey]] = {}
+        for subject in self._due:
+            instance = self.find(subject)
+            entry = self._entries.get(subject)
+            record = entry.records.get(instance.owner) if instance and entry else None
+            if instance is None or record is None or record.permanent or subject in self.draining:
+                continue
+            owner = record.lives_with or instance.owner
+            if not self.is_here(owner):
+                by_owner.setdefault(owner, []).append(subject)
+        return by_owner
+
     def expect_own(self, value: bytes, record: Record) -> None:
         """Note the bytes of a validated record, so that they need no decoding."""
         self._instances.published = value, record

@@ -146,20 +146,21 @@ def test_a_replica_that_leaves_for_good_ends_the_graces_of_those_before(
 
 
 @pytest.mark.parametrize(
-    ("states", "awaited"),
+    "states",
     [
-        ({"a": CURRENT}, ["a"]),
-        ({"a": CURRENT, "b": STALE}, ["a"]),
-        ({"a": CURRENT, "b": CURRENT._replace(group="other")}, []),
-        ({"a": SourceState("", 5, True)}, []),
+        {"a": CURRENT},
+        {"a": CURRENT, "b": STALE},
+        {"a": CURRENT, "b": CURRENT._replace(group="other")},
+        {"a": SourceState("", 5, True)},
     ],
 )
-def test_a_stopped_replica_is_awaited_until_a_successor_is_current(states, awaited):
+def test_a_stopped_replica_stays_on_disk_while_its_instances_are_listed(states):
     bench = _bench(**states)
     _stop(bench, "a")
-    assert bench.registry.sources.awaited_replicas() == awaited
+    assert bench.shown().owner == "a"
+    assert list(bench.registry.lingering_instances()) == ["a"]
     bench.run(31)
-    assert bench.registry.sources.awaited_replicas() == []
+    assert list(bench.registry.lingering_instances()) == []
 
 
 def _copy(bench, replica="a"):

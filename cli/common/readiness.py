@@ -20,6 +20,8 @@ class Readiness(NamedTuple):
     reasons: list[Json]
     failing: Sequence[str] = ()
     """The components that report a problem."""
+    awaits_instances: bool = False
+    """Whether the records that it cannot fetch are only instances."""
 
 
 def read_readiness(client: PeerClient, *, sources: bool = False) -> Readiness:
@@ -39,15 +41,19 @@ def read_readiness(client: PeerClient, *, sources: bool = False) -> Readiness:
 
     # The status is also 200 for a peer that cannot join, and serves data from its disk.
     has_joined = Effect.NOT_JOINED not in effects_of(reason["code"] for reason in reasons)
-    return Readiness("" if has_joined else _describe(reasons), reasons, failing)
+    obstacle = "" if has_joined else _describe(reasons)
+    return Readiness(obstacle, reasons, failing, response.get("awaits_instances", False))
 
 
 def require_all_keys(client: PeerClient, remedy: str) -> None:
     """Raise `NegativeAnswer` if the peer has not received all keys of its mesh."""
     from gossamer.peers.model import Effect, effects_of
 
-    reasons = read_readiness(client).reasons
-    incomplete = Effect.NOT_JOINED | Effect.KEYS_INCOMPLETE | Effect.UNFETCHED
+    readiness = read_readiness(client)
+    reasons = readiness.reasons
+    incomplete = Effect.NOT_JOINED | Effect.KEYS_INCOMPLETE
+    if not readiness.awaits_instances:
+        incomplete |= Effect.UNFETCHED
     codes = [reason["code"] for reason in reasons]
     if effects_of(codes) & incomplete:
         state = f"degraded ({', '.join(codes)})"

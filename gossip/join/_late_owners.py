@@ -7,15 +7,11 @@ newcomer marks its responses until no living member has that flag.
 
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.membership import LocalMember
-from gossamer.gossip.state import ConditionChanged, MemberFlags, Reason, read_tail
+from gossamer.gossip.state import LATE_OWNERS, ConditionChanged, MemberFlags, Reason, read_tail
 
 # In seconds.
 _CHECK_INTERVAL = 0.5
 _SPREAD_TIME = 1.0
-_REASON = Reason(
-    "missing-part",
-    "another peer has restarted, and its disk has instances whose owners have not returned yet",
-)
 
 
 class LateOwners(Component):
@@ -41,7 +37,7 @@ class LateOwners(Component):
         )
         if is_awaited:
             self._timers.at(now + _CHECK_INTERVAL, self._check_members)
-            self._set_reason(_REASON)
+            self._set_reason(LATE_OWNERS)
         elif self.reason is not None:
             # The end of the flag may overtake the records of the last owner.
             self._timers.at(now + _SPREAD_TIME, lambda _: self._set_reason(None))

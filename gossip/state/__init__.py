@@ -12,6 +12,7 @@ from ._address import (
     site_of as site_of,
 )
 from ._events import (
+    LATE_OWNERS as LATE_OWNERS,
     NEVER_PARTED as NEVER_PARTED,
     AddressShared as AddressShared,
     Answered as Answered,

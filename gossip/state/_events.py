@@ -45,6 +45,13 @@ class Reason(NamedTuple):
     """A human-readable description, without a full stop."""
 
 
+LATE_OWNERS = Reason(
+    "missing-part",
+    "another peer has restarted, and its disk has instances whose owners have not returned yet",
+)
+"""Unlike the other reason with this code, it says nothing about keys."""
+
+
 @slotted
 class MemberJoined:
     """This peer received an update about a new member."""

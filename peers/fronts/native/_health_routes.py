@@ -2,8 +2,9 @@
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Literal, NotRequired, TypedDict
+from typing import Annotated, Literal, NotRequired, TypedDict
 
+from gossamer.gossip import LATE_OWNERS
 from gossamer.peers.model import ReasonJson, show_reasons
 from gossamer.peers.model.api import Catalog, Condition
 from gossamer.peers.system.http import (
@@ -33,6 +34,9 @@ class ReadyJson(TypedDict):
     status: Literal["ready"]
     degraded: NotRequired[bool]
     reasons: NotRequired[list[ReasonJson]]
+    awaits_instances: NotRequired[
+        Annotated[bool, "True if `missing-part` concerns only instances, and no keys."]
+    ]
     failing: NotRequired[list[str]]
 
 
@@ -86,6 +90,8 @@ class HealthRoutes:
         found: ReadyJson = {"status": "ready"}
         if condition.degraded:
             found = {**found, **show_reasons(condition.reasons)}
+        if LATE_OWNERS in condition.reasons:
+            found["awaits_instances"] = True
         if condition.failing:
             found["failing"] = [each.name for each in condition.failing]
         if condition.silent:

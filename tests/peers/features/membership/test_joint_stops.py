@@ -128,7 +128,7 @@ async def test_commands_for_keys_wait_for_keys_but_not_for_instances(
         assert "missing-part" in codes(newcomer)
         assert bool(newcomer.kv.get("mode")) == (writer == "p1")
         async with open_peer_lab(newcomer) as lab:
-            ready = (await lab.connect().get("/health/ready")).json()
+            ready = (await lab.connect().get("/health/ready")).json
     canned_peer(monkeypatch, {"/health/ready": ready})
     client = object.__new__(PeerClient)
     if writer == "p1":

@@ -82,12 +82,30 @@ class AsyncStream(Protocol[Item_co]):
 class KeyValueHandle(Protocol):
     """The key-value store of a `Handle`."""
 
-    def get(self, key: str, *, region: str | None = None) -> KeyValue | None: ...
-    def stamp(self, key: str) -> str: ...
-    def keys(self, prefix: str = "", *, region: str | None = None) -> Listing[str]: ...
-    def items(self, prefix: str = "", *, region: str | None = None) -> Listing[KeyValue]: ...
-    def history(self, key: str) -> Listing[KeyValue]: ...
-    def conflicts(self, prefix: str = "") -> Listing[KeyValue]: ...
+    def get(self, key: str, *, region: str | None = None) -> KeyValue | None:
+        """Return the value of a key, with its stamp and writer; None if it has none."""
+        ...
+
+    def stamp(self, key: str) -> str:
+        """Return the stamp of a key's value; empty if it has none."""
+        ...
+
+    def keys(self, prefix: str = "", *, region: str | None = None) -> Listing[str]:
+        """Return the keys that begin with a prefix, in order."""
+        ...
+
+    def items(self, prefix: str = "", *, region: str | None = None) -> Listing[KeyValue]:
+        """Return the values of all keys that begin with a prefix, in the order of the keys."""
+        ...
+
+    def history(self, key: str) -> Listing[KeyValue]:
+        """Return the last ten writes of a key, the latest first, deletions included."""
+        ...
+
+    def conflicts(self, prefix: str = "") -> Listing[KeyValue]:
+        """Return the values of the last day that lost to a concurrent write."""
+        ...
+
     def put(
         self,
         key: str,
@@ -100,7 +118,10 @@ class KeyValueHandle(Protocol):
         cas: str | int | None = None,
         durable: bool | None = None,
         replicas: int | None = None,
-    ) -> KeyValue: ...
+    ) -> KeyValue:
+        """Write a value, and return it with its stamp."""
+        ...
+
     def put_all(
         self,
         values: Mapping[str, str | None],
@@ -109,7 +130,10 @@ class KeyValueHandle(Protocol):
         instance: Instance | str | None = None,
         durable: bool | None = None,
         replicas: int | None = None,
-    ) -> Sequence[KeyValue]: ...
+    ) -> Sequence[KeyValue]:
+        """Write up to 64 keys atomically; None deletes a key."""
+        ...
+
     def delete(
         self,
         key: str,
@@ -118,19 +142,42 @@ class KeyValueHandle(Protocol):
         cas: str | int | None = None,
         durable: bool | None = None,
         replicas: int | None = None,
-    ) -> bool: ...
-    def watch(self, prefix: str = "") -> Stream[KeyValue]: ...
+    ) -> bool:
+        """Delete a key; return whether it had a value."""
+        ...
+
+    def watch(self, prefix: str = "") -> Stream[KeyValue]:
+        """Return an iterator of the values under a prefix: the current ones, then each change."""
+        ...
 
 
 class AsyncKeyValueHandle(Protocol):
     """The key-value store of an `AsyncHandle`."""
 
-    async def get(self, key: str, *, region: str | None = None) -> KeyValue | None: ...
-    async def stamp(self, key: str) -> str: ...
-    async def keys(self, prefix: str = "", *, region: str | None = None) -> Listing[str]: ...
-    async def items(self, prefix: str = "", *, region: str | None = None) -> Listing[KeyValue]: ...
-    async def history(self, key: str) -> Listing[KeyValue]: ...
-    async def conflicts(self, prefix: str = "") -> Listing[KeyValue]: ...
+    async def get(self, key: str, *, region: str | None = None) -> KeyValue | None:
+        """Return the value of a key, with its stamp and writer; None if it has none."""
+        ...
+
+    async def stamp(self, key: str) -> str:
+        """Return the stamp of a key's value; empty if it has none."""
+        ...
+
+    async def keys(self, prefix: str = "", *, region: str | None = None) -> Listing[str]:
+        """Return the keys that begin with a prefix, in order."""
+        ...
+
+    async def items(self, prefix: str = "", *, region: str | None = None) -> Listing[KeyValue]:
+        """Return the values of all keys that begin with a prefix, in the order of the keys."""
+        ...
+
+    async def history(self, key: str) -> Listing[KeyValue]:
+        """Return the last ten writes of a key, the latest first, deletions included."""
+        ...
+
+    async def conflicts(self, prefix: str = "") -> Listing[KeyValue]:
+        """Return the values of the last day that lost to a concurrent write."""
+        ...
+
     async def put(
         self,
         key: str,
@@ -143,7 +190,10 @@ class AsyncKeyValueHandle(Protocol):
         cas: str | int | None = None,
         durable: bool | None = None,
         replicas: int | None = None,
-    ) -> KeyValue: ...
+    ) -> KeyValue:
+        """Write a value, and return it with its stamp."""
+        ...
+
     async def put_all(
         self,
         values: Mapping[str, str | None],
@@ -152,7 +202,10 @@ class AsyncKeyValueHandle(Protocol):
         instance: Instance | str | None = None,
         durable: bool | None = None,
         replicas: int | None = None,
-    ) -> Sequence[KeyValue]: ...
+    ) -> Sequence[KeyValue]:
+        """Write up to 64 keys atomically; None deletes a key."""
+        ...
+
     async def delete(
         self,
         key: str,
@@ -161,30 +214,48 @@ class AsyncKeyValueHandle(Protocol):
         cas: str | int | None = None,
         durable: bool | None = None,
         replicas: int | None = None,
-    ) -> bool: ...
-    def watch(self, prefix: str = "") -> AsyncStream[KeyValue]: ...
+    ) -> bool:
+        """Delete a key; return whether it had a value."""
+        ...
+
+    def watch(self, prefix: str = "") -> AsyncStream[KeyValue]:
+        """Return an iterator of the values under a prefix: the current ones, then each change."""
+        ...
 
 
 class Handle(Protocol):
     """A handle whose calls block: `ThreadedPeer`, `AttachedPeer` or `Client`."""
 
     @property
-    def kv(self) -> KeyValueHandle: ...
-    def lookup(
-        self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]
-    ) -> Lookup: ...
+    def kv(self) -> KeyValueHandle:
+        """The key-value store, which all peers of the mesh share."""
+        ...
+
+    def lookup(self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]) -> Lookup:
+        """Return the instances of a service that are `UP`; empty for an unknown service."""
+        ...
+
     def choose(
         self,
         service: str,
         policy: PolicyName | Policy = "weighted",
         **filters: Unpack[FilterFields],
-    ) -> Instance: ...
+    ) -> Instance:
+        """Return one instance that is `UP`; raises `NoInstanceError` when there is none."""
+        ...
+
     def knows(
         self, service: str, *, namespace: str | None = None, region: str | None = None
-    ) -> bool: ...
+    ) -> bool:
+        """Return whether a service has an instance, of any status."""
+        ...
+
     def find(
         self, service: str, id: str, *, owner: str | None = None, namespace: str | None = None
-    ) -> Instance: ...
+    ) -> Instance:
+        """Return one instance of any status; raises `NotFound`."""
+        ...
+
     def wait_for(
         self,
         service: str,
@@ -193,17 +264,38 @@ class Handle(Protocol):
         *,
         namespace: str | None = None,
         region: str | None = None,
-    ) -> Lookup: ...
+    ) -> Lookup:
+        """Return the lookup of a service as soon as it has that many instances `UP`."""
+        ...
+
     def services(
         self, namespace: str | None = None, *, region: str | None = None
-    ) -> Listing[ServiceSummary]: ...
-    def members(self) -> Listing[MemberInfo]: ...
-    def regions(self) -> Sequence[RegionInfo]: ...
-    def info(self) -> PeerInfo: ...
-    def rtt(self, a: str, b: str | None = None) -> float | None: ...
+    ) -> Listing[ServiceSummary]:
+        """Return every service of a namespace that has an instance, by its full name."""
+        ...
+
+    def members(self) -> Listing[MemberInfo]:
+        """Return all members by name, this peer included."""
+        ...
+
+    def regions(self) -> Sequence[RegionInfo]:
+        """Return the local region, then the others, the nearest first; empty without a name."""
+        ...
+
+    def info(self) -> PeerInfo:
+        """Return the state of the peer and its view of the mesh."""
+        ...
+
+    def rtt(self, a: str, b: str | None = None) -> float | None:
+        """Return the estimated round trip between two members, in seconds; `b` is this peer."""
+        ...
+
     def events(
         self, *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
-    ) -> Sequence[HistoryEvent]: ...
+    ) -> Sequence[HistoryEvent]:
+        """Return this peer's event history, oldest first."""
+        ...
+
     def register(
         self,
         service: str,
@@ -211,9 +303,18 @@ class Handle(Protocol):
         durable: bool | None = None,
         replicas: int | None = None,
         **fields: Unpack[RegistrationFields],
-    ) -> Instance: ...
-    def deregister(self, service: str, id: str, **fields: Unpack[DeregisterFields]) -> Instance: ...
-    def heartbeat(self, service: str, id: str, *, namespace: str | None = None) -> None: ...
+    ) -> Instance:
+        """Register an instance, or replace it."""
+        ...
+
+    def deregister(self, service: str, id: str, **fields: Unpack[DeregisterFields]) -> Instance:
+        """Deregister an instance of any owner, and return it."""
+        ...
+
+    def heartbeat(self, service: str, id: str, *, namespace: str | None = None) -> None:
+        """Renew an instance's lease, at any peer."""
+        ...
+
     def report(
         self,
         service: str,
@@ -222,11 +323,20 @@ class Handle(Protocol):
         *,
         output: str | None = None,
         namespace: str | None = None,
-    ) -> Instance: ...
+    ) -> Instance:
+        """Set the service's own status, with a line or two of output, at any peer."""
+        ...
+
     def report_check(
         self, service: str, id: str, check: str, status: CheckStatus, *, output: str | None = None
-    ) -> None: ...
-    def check_runs(self, service: str, id: str) -> Sequence[CheckRun]: ...
+    ) -> None:
+        """Report the result of a check with a `ttl`: `passing`, `warning` or `critical`."""
+        ...
+
+    def check_runs(self, service: str, id: str) -> Sequence[CheckRun]:
+        """Return the latest result of each check of an instance, with its full output."""
+        ...
+
     def set_status(
         self,
         service: str,
@@ -236,8 +346,14 @@ class Handle(Protocol):
         reason: str | None = None,
         expires: float | None = None,
         namespace: str | None = None,
-    ) -> Instance: ...
-    def clear_status(self, service: str, id: str, *, namespace: str | None = None) -> Instance: ...
+    ) -> Instance:
+        """Override the status of an instance of any owner, until it is cleared or expires."""
+        ...
+
+    def clear_status(self, service: str, id: str, *, namespace: str | None = None) -> Instance:
+        """Clear an instance's status override; raises `NotFound`."""
+        ...
+
     def mark_failing(
         self,
         service: str,
@@ -248,17 +364,44 @@ class Handle(Protocol):
         tentative: bool = False,
         requests: FailingRequests | None = None,
         namespace: str | None = None,
-    ) -> Instance: ...
-    def clear_failing(self, service: str, id: str, *, namespace: str | None = None) -> Instance: ...
-    def begin_maintenance(self, reason: str | None = None) -> None: ...
-    def end_maintenance(self) -> None: ...
-    def join(self, seeds: list[str] | tuple[str, ...]) -> Sequence[Address]: ...
-    def part(self, members: list[str] | tuple[str, ...]) -> Sequence[PartedMember]: ...
-    def accept_loss(self, service: str | None = None, *, region: str | None = None) -> int: ...
+    ) -> Instance:
+        """Mark an instance of this peer as `failing`, so that callers prefer the others."""
+        ...
+
+    def clear_failing(self, service: str, id: str, *, namespace: str | None = None) -> Instance:
+        """Clear the mark of `mark_failing` before it expires; raises as that does."""
+        ...
+
+    def begin_maintenance(self, reason: str | None = None) -> None:
+        """Take the peer out of service, with all its current and future instances."""
+        ...
+
+    def end_maintenance(self) -> None:
+        """Put the peer back into service; does nothing if it is in service."""
+        ...
+
+    def join(self, seeds: list[str] | tuple[str, ...]) -> Sequence[Address]:
+        """Join through more seeds, which the peer keeps from then on; return their addresses."""
+        ...
+
+    def part(self, members: list[str] | tuple[str, ...]) -> Sequence[PartedMember]:
+        """Split members off into a separate mesh, persistently; return the result for each."""
+        ...
+
+    def accept_loss(self, service: str | None = None, *, region: str | None = None) -> int:
+        """Drop the instances that self-preservation keeps, at all peers; return how many."""
+        ...
+
     def forget(
         self, name: str | None = None, *, dead: bool = False, never_heard: bool = False
-    ) -> int: ...
-    def broadcast(self, name: str, payload: bytes | str = b"") -> Broadcast: ...
+    ) -> int:
+        """Remove a member that is gone, or all `dead` ones, at all peers; return how many."""
+        ...
+
+    def broadcast(self, name: str, payload: bytes | str = b"") -> Broadcast:
+        """Send a message to all peers of this region, this one included; text is sent as UTF-8."""
+        ...
+
     def query(
         self,
         name: str,
@@ -268,38 +411,62 @@ class Handle(Protocol):
         members: str | Sequence[str] | None = None,
         zone: str | None = None,
         service: str | None = None,
-    ) -> QueryResult: ...
+    ) -> QueryResult:
+        """Query members, this peer too; return when all have replied, or after `timeout`."""
+        ...
+
     def watch(
         self, service: str | None = None, *, namespace: str | None = None, region: str | None = None
-    ) -> Stream[Lookup]: ...
+    ) -> Stream[Lookup]:
+        """Return an iterator of lookups of a service, or of each service that changes."""
+        ...
+
     def watch_events(
         self, *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
-    ) -> Stream[HistoryEvent]: ...
-    def broadcasts(
-        self, name: str | None = None, *, since: str | None = None
-    ) -> Stream[Broadcast]: ...
+    ) -> Stream[HistoryEvent]:
+        """Return an iterator of the events that `events` returns, and then of each new event."""
+        ...
+
+    def broadcasts(self, name: str | None = None, *, since: str | None = None) -> Stream[Broadcast]:
+        """Return an iterator of the broadcasts of a name, or of all, with notices of gaps."""
+        ...
 
 
 class AsyncHandle(Protocol):
     """A handle whose calls are awaited: `AsyncClient`, or the result of `as_async`."""
 
     @property
-    def kv(self) -> AsyncKeyValueHandle: ...
+    def kv(self) -> AsyncKeyValueHandle:
+        """The key-value store, which all peers of the mesh share."""
+        ...
+
     async def lookup(
         self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]
-    ) -> Lookup: ...
+    ) -> Lookup:
+        """Return the instances of a service that are `UP`; empty for an unknown service."""
+        ...
+
     async def choose(
         self,
         service: str,
         policy: PolicyName | Policy = "weighted",
         **filters: Unpack[FilterFields],
-    ) -> Instance: ...
+    ) -> Instance:
+        """Return one instance that is `UP`; raises `NoInstanceError` when there is none."""
+        ...
+
     async def knows(
         self, service: str, *, namespace: str | None = None, region: str | None = None
-    ) -> bool: ...
+    ) -> bool:
+        """Return whether a service has an instance, of any status."""
+        ...
+
     async def find(
         self, service: str, id: str, *, owner: str | None = None, namespace: str | None = None
-    ) -> Instance: ...
+    ) -> Instance:
+        """Return one instance of any status; raises `NotFound`."""
+        ...
+
     async def wait_for(
         self,
         service: str,
@@ -308,17 +475,38 @@ class AsyncHandle(Protocol):
         *,
         namespace: str | None = None,
         region: str | None = None,
-    ) -> Lookup: ...
+    ) -> Lookup:
+        """Return the lookup of a service as soon as it has that many instances `UP`."""
+        ...
+
     async def services(
         self, namespace: str | None = None, *, region: str | None = None
-    ) -> Listing[ServiceSummary]: ...
-    async def members(self) -> Listing[MemberInfo]: ...
-    async def regions(self) -> Sequence[RegionInfo]: ...
-    async def info(self) -> PeerInfo: ...
-    async def rtt(self, a: str, b: str | None = None) -> float | None: ...
+    ) -> Listing[ServiceSummary]:
+        """Return every service of a namespace that has an instance, by its full name."""
+        ...
+
+    async def members(self) -> Listing[MemberInfo]:
+        """Return all members by name, this peer included."""
+        ...
+
+    async def regions(self) -> Sequence[RegionInfo]:
+        """Return the local region, then the others, the nearest first; empty without a name."""
+        ...
+
+    async def info(self) -> PeerInfo:
+        """Return the state of the peer and its view of the mesh."""
+        ...
+
+    async def rtt(self, a: str, b: str | None = None) -> float | None:
+        """Return the estimated round trip between two members, in seconds; `b` is this peer."""
+        ...
+
     async def events(
         self, *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
-    ) -> Sequence[HistoryEvent]: ...
+    ) -> Sequence[HistoryEvent]:
+        """Return this peer's event history, oldest first."""
+        ...
+
     async def register(
         self,
         service: str,
@@ -326,11 +514,20 @@ class AsyncHandle(Protocol):
         durable: bool | None = None,
         replicas: int | None = None,
         **fields: Unpack[RegistrationFields],
-    ) -> Instance: ...
+    ) -> Instance:
+        """Register an instance, or replace it."""
+        ...
+
     async def deregister(
         self, service: str, id: str, **fields: Unpack[DeregisterFields]
-    ) -> Instance: ...
-    async def heartbeat(self, service: str, id: str, *, namespace: str | None = None) -> None: ...
+    ) -> Instance:
+        """Deregister an instance of any owner, and return it."""
+        ...
+
+    async def heartbeat(self, service: str, id: str, *, namespace: str | None = None) -> None:
+        """Renew an instance's lease, at any peer."""
+        ...
+
     async def report(
         self,
         service: str,
@@ -339,11 +536,20 @@ class AsyncHandle(Protocol):
         *,
         output: str | None = None,
         namespace: str | None = None,
-    ) -> Instance: ...
+    ) -> Instance:
+        """Set the service's own status, with a line or two of output, at any peer."""
+        ...
+
     async def report_check(
         self, service: str, id: str, check: str, status: CheckStatus, *, output: str | None = None
-    ) -> None: ...
-    async def check_runs(self, service: str, id: str) -> Sequence[CheckRun]: ...
+    ) -> None:
+        """Report the result of a check with a `ttl`: `passing`, `warning` or `critical`."""
+        ...
+
+    async def check_runs(self, service: str, id: str) -> Sequence[CheckRun]:
+        """Return the latest result of each check of an instance, with its full output."""
+        ...
+
     async def set_status(
         self,
         service: str,
@@ -353,10 +559,16 @@ class AsyncHandle(Protocol):
         reason: str | None = None,
         expires: float | None = None,
         namespace: str | None = None,
-    ) -> Instance: ...
+    ) -> Instance:
+        """Override the status of an instance of any owner, until it is cleared or expires."""
+        ...
+
     async def clear_status(
         self, service: str, id: str, *, namespace: str | None = None
-    ) -> Instance: ...
+    ) -> Instance:
+        """Clear an instance's status override; raises `NotFound`."""
+        ...
+
     async def mark_failing(
         self,
         service: str,
@@ -367,21 +579,46 @@ class AsyncHandle(Protocol):
         tentative: bool = False,
         requests: FailingRequests | None = None,
         namespace: str | None = None,
-    ) -> Instance: ...
+    ) -> Instance:
+        """Mark an instance of this peer as `failing`, so that callers prefer the others."""
+        ...
+
     async def clear_failing(
         self, service: str, id: str, *, namespace: str | None = None
-    ) -> Instance: ...
-    async def begin_maintenance(self, reason: str | None = None) -> None: ...
-    async def end_maintenance(self) -> None: ...
-    async def join(self, seeds: list[str] | tuple[str, ...]) -> Sequence[Address]: ...
-    async def part(self, members: list[str] | tuple[str, ...]) -> Sequence[PartedMember]: ...
-    async def accept_loss(
-        self, service: str | None = None, *, region: str | None = None
-    ) -> int: ...
+    ) -> Instance:
+        """Clear the mark of `mark_failing` before it expires; raises as that does."""
+        ...
+
+    async def begin_maintenance(self, reason: str | None = None) -> None:
+        """Take the peer out of service, with all its current and future instances."""
+        ...
+
+    async def end_maintenance(self) -> None:
+        """Put the peer back into service; does nothing if it is in service."""
+        ...
+
+    async def join(self, seeds: list[str] | tuple[str, ...]) -> Sequence[Address]:
+        """Join through more seeds, which the peer keeps from then on; return their addresses."""
+        ...
+
+    async def part(self, members: list[str] | tuple[str, ...]) -> Sequence[PartedMember]:
+        """Split members off into a separate mesh, persistently; return the result for each."""
+        ...
+
+    async def accept_loss(self, service: str | None = None, *, region: str | None = None) -> int:
+        """Drop the instances that self-preservation keeps, at all peers; return how many."""
+        ...
+
     async def forget(
         self, name: str | None = None, *, dead: bool = False, never_heard: bool = False
-    ) -> int: ...
-    async def broadcast(self, name: str, payload: bytes | str = b"") -> Broadcast: ...
+    ) -> int:
+        """Remove a member that is gone, or all `dead` ones, at all peers; return how many."""
+        ...
+
+    async def broadcast(self, name: str, payload: bytes | str = b"") -> Broadcast:
+        """Send a message to all peers of this region, this one included; text is sent as UTF-8."""
+        ...
+
     async def query(
         self,
         name: str,
@@ -391,16 +628,27 @@ class AsyncHandle(Protocol):
         members: str | Sequence[str] | None = None,
         zone: str | None = None,
         service: str | None = None,
-    ) -> QueryResult: ...
+    ) -> QueryResult:
+        """Query members, this peer too; return when all have replied, or after `timeout`."""
+        ...
+
     def watch(
         self, service: str | None = None, *, namespace: str | None = None, region: str | None = None
-    ) -> AsyncStream[Lookup]: ...
+    ) -> AsyncStream[Lookup]:
+        """Return an iterator of lookups of a service, or of each service that changes."""
+        ...
+
     def watch_events(
         self, *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
-    ) -> AsyncStream[HistoryEvent]: ...
+    ) -> AsyncStream[HistoryEvent]:
+        """Return an iterator of the events that `events` returns, and then of each new event."""
+        ...
+
     def broadcasts(
         self, name: str | None = None, *, since: str | None = None
-    ) -> AsyncStream[Broadcast]: ...
+    ) -> AsyncStream[Broadcast]:
+        """Return an iterator of the broadcasts of a name, or of all, with notices of gaps."""
+        ...
 
 
 class AsyncView(AsyncHandle, Protocol):
@@ -413,10 +661,22 @@ class AsyncView(AsyncHandle, Protocol):
         durable: bool | None = None,
         replicas: int | None = None,
         **fields: Unpack[ServiceFields],
-    ) -> Instance: ...
-    async def register_or_replace(self, wanted: Registration) -> tuple[Instance, bool]: ...
-    async def traffic(self, service: str) -> Traffic | None: ...
-    async def index(self, service: str | None, *, region: str | None = None) -> int: ...
+    ) -> Instance:
+        """Register an instance, or replace it."""
+        ...
+
+    async def register_or_replace(self, wanted: Registration) -> tuple[Instance, bool]:
+        """As `register`; also return whether the instance is new."""
+        ...
+
+    async def traffic(self, service: str) -> Traffic | None:
+        """Return the traffic rules of a service; None if it never had any."""
+        ...
+
+    async def index(self, service: str | None, *, region: str | None = None) -> int:
+        """Return the index of a service, or of the registry, which grows with every change."""
+        ...
+
     async def changed(
         self,
         service: str | None,
@@ -424,21 +684,41 @@ class AsyncView(AsyncHandle, Protocol):
         timeout: float | None = None,
         *,
         region: str | None = None,
-    ) -> int: ...
-    async def condition(self) -> Condition: ...
-    async def joined(self, timeout: float | None = None) -> None: ...
+    ) -> int:
+        """Return the index of a service, or of the registry, as soon as it is not `index`."""
+        ...
+
+    async def condition(self) -> Condition:
+        """Return the state of the peer in its mesh; takes microseconds."""
+        ...
+
+    async def joined(self, timeout: float | None = None) -> None:
+        """Wait until this peer has met another one, or has started a new mesh."""
+        ...
+
     async def secure(
         self,
         *,
         durable: bool | None = None,
         replicas: int | None = None,
         timeout: float | None = None,
-    ) -> None: ...
+    ) -> None:
+        """Wait until all changes that you have made at this peer survive its failure."""
+        ...
+
     async def replicated(
         self, instance: Instance, peers: int = 2, timeout: float | None = None
-    ) -> tuple[str, ...]: ...
-    async def drain(self, *, grace: float = 10.0, timeout: float | None = None) -> None: ...
-    async def leave(self, timeout: float | None = None) -> None: ...
+    ) -> tuple[str, ...]:
+        """Wait until that many other peers have replicated an instance; return their names."""
+        ...
+
+    async def drain(self, *, grace: float = 10.0, timeout: float | None = None) -> None:
+        """Gracefully deregister all instances that this program has registered."""
+        ...
+
+    async def leave(self, timeout: float | None = None) -> None:
+        """Leave gracefully: inform the other peers, wait for their acknowledgements, and stop."""
+        ...
 
 
 set_module("gossamer", AsyncHandle, AsyncView, Handle)

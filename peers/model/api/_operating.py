@@ -96,7 +96,7 @@ class Operator(Protocol):
         zone: str | None = None,
         service: str | None = None,
     ) -> "QueryResult":
-        """Query members, this peer too; return when all have replied, or after `timeout` seconds.
+        """Query members, this peer too; return when all have replied, or after `timeout`.
 
         `members` are names or patterns, and `service` chooses the owners of its instances.
         A member must match all filters. Its handler runs at most once.

@@ -65,7 +65,7 @@ class Broadcasting:
             return self._broadcasts.start().send(name, payload, now, filters)
 
     def broadcasts(self, name: str | None = None, *, since: str | None = None) -> BroadcastWatch:
-        """Return an iterator of the broadcasts of a name, or of all, and of notices of missed ones.
+        """Return an iterator of the broadcasts of a name, or of all, with notices of gaps.
 
         Your first watch of a name begins at the peer's start, and a later one where that was
         closed; while it is open, another one begins with the next broadcast.

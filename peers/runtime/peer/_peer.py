@@ -422,7 +422,7 @@ class Peer(Lookups, Actions, Broadcasting):
         return addresses
 
     async def joined(self) -> None:
-        """Wait until this peer has met another one, or has started a mesh as its first member.
+        """Wait until this peer has met another one, or has started a new mesh.
 
         Lookups and keys then show all that it has received.
         A bridge waits up to 5 seconds more, until it has exchanged the regions with the others.

@@ -117,15 +117,20 @@ class _KeyValueMethods:
         return iter(self.conflicts(prefix))
 
     history = request_method(kv_requests.history)
+    """Return the last ten writes of a key, the latest first, deletions included."""
     conflicts = request_method(kv_requests.conflicts)
+    """Return the values of the last day that lost to a concurrent write."""
     put_all = request_method(kv_requests.put_all)
+    """Write up to 64 keys atomically; None deletes a key."""
     delete = request_method(kv_requests.delete)
+    """Delete a key; return whether it had a value."""
 
 
 class AttachedKeyValues(_KeyValueMethods):
     """The key-value store: reads follow their key or prefix, and then come from memory."""
 
     put = request_method(kv_requests.put)
+    """Write a value, and return it with its stamp."""
 
     def changed(
         self, prefix: str, index: int, *, exact: bool = False, timeout: float | None = None
@@ -139,6 +144,7 @@ class AttachedKeyValues(_KeyValueMethods):
 
 class AwaitedKeyValues(_KeyValueMethods):
     put = request_method(converted(kv_requests.put, awaitable_value))
+    """Write a value, and return it with its stamp."""
 
     def _may_block(self, name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bool:
         """For `as_async`: whether a call may wait for the peer."""

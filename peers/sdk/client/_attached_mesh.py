@@ -144,13 +144,21 @@ class AttachedMesh(AttachedServices):
         return found  # type: ignore[no-any-return]
 
     rtt = request_method(requests.rtt)
+    """Return the estimated round trip between two members, in seconds; `b` is this peer."""
     regions = request_method(requests.regions)
+    """Return the local region, then the others, the nearest first; empty without a name."""
     info = request_method(requests.info)
+    """Return the state of the peer and its view of the mesh."""
     events = request_method(requests.events)
+    """Return this peer's event history, oldest first."""
     accept_loss = request_method(requests.accept_loss)
+    """Drop the instances that self-preservation keeps, at all peers; return how many."""
     forget = request_method(requests.forget)
+    """Remove a member that is gone, or all `dead` ones, at all peers; return how many."""
     begin_maintenance = request_method(requests.begin_maintenance)
+    """Take the peer out of service, with all its current and future instances."""
     end_maintenance = request_method(requests.end_maintenance)
+    """Put the peer back into service; does nothing if it is in service."""
     answer = _for_members("answer", "embed a peer, or start its peer with --on query:NAME=COMMAND")
 
     def reasons_of(self, region: str | None) -> tuple[Reason, ...]:

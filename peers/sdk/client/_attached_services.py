@@ -286,13 +286,21 @@ class AttachedServices:
     # Requests
 
     find = request_method(requests.find)
+    """Return one instance of any status; raises `NotFound`."""
     heartbeat = request_method(requests.heartbeat)
+    """Renew an instance's lease, at any peer."""
     clear_status = request_method(requests.clear_status)
+    """Clear an instance's status override; raises `NotFound`."""
     mark_failing = request_method(requests.mark_failing)
+    """Mark an instance of this peer as `failing`, so that callers prefer the others."""
     clear_failing = request_method(requests.clear_failing)
+    """Clear the mark of `mark_failing` before it expires; raises as that does."""
     set_status = request_method(requests.set_status)
+    """Override the status of an instance of any owner, until it is cleared or expires."""
     report_check = request_method(requests.report_check)
+    """Report the result of a check with a `ttl`: `passing`, `warning` or `critical`."""
     check_runs = request_method(requests.check_runs)
+    """Return the latest result of each check of an instance, with its full output."""
 
     # Registrations
 

@@ -129,14 +129,23 @@ class _KeyMethods:
     _operations: tuple[type, ...] = (KeyValueAccess,)
 
     get = RequestMethod(kv_requests.get)
+    """Return the value of a key, with its stamp and writer; None if it has none."""
     stamp = RequestMethod(kv_requests.stamp)
+    """Return the stamp of a key's value; empty if it has none."""
     keys = RequestMethod(kv_requests.keys)
+    """Return the keys that begin with a prefix, in order."""
     items = RequestMethod(kv_requests.items)
+    """Return the values of all keys that begin with a prefix, in the order of the keys."""
     history = RequestMethod(kv_requests.history)
+    """Return the last ten writes of a key, the latest first, deletions included."""
     conflicts = RequestMethod(kv_requests.conflicts)
+    """Return the values of the last day that lost to a concurrent write."""
     put = RequestMethod(kv_requests.put)
+    """Write a value, and return it with its stamp."""
     put_all = RequestMethod(kv_requests.put_all)
+    """Write up to 64 keys atomically; None deletes a key."""
     delete = RequestMethod(kv_requests.delete)
+    """Delete a key; return whether it had a value."""
 
 
 class ClientKeyValues(_KeyMethods):
@@ -169,34 +178,63 @@ class _Methods:
     _operations: tuple[type, ...] = (Reading, Changing, Operator)
 
     lookup = RequestMethod(requests.lookup)
+    """Return the instances of a service that are `UP`; empty for an unknown service."""
     knows = RequestMethod(requests.knows)
+    """Return whether a service has an instance, of any status."""
     check_runs = RequestMethod(requests.check_runs)
+    """Return the latest result of each check of an instance, with its full output."""
     find = RequestMethod(requests.find)
+    """Return one instance of any status; raises `NotFound`."""
     services = RequestMethod(requests.services)
+    """Return every service of a namespace that has an instance, by its full name."""
     regions = RequestMethod(requests.regions)
+    """Return the local region, then the others, the nearest first; empty without a name."""
     members = RequestMethod(requests.members)
+    """Return all members by name, this peer included."""
     rtt = RequestMethod(requests.rtt)
+    """Return the estimated round trip between two members, in seconds; `b` is this peer."""
     distances = RequestMethod(requests.distances)
+    """Return an estimator of round-trip times to instances: `distances().to(instances)`."""
     events = RequestMethod(requests.events)
+    """Return this peer's event history, oldest first."""
     info = RequestMethod(requests.info)
+    """Return the state of the peer and its view of the mesh."""
     register = RequestMethod(requests.register)
+    """Register an instance, or replace it."""
     deregister = RequestMethod(requests.deregister)
+    """Deregister an instance of any owner, and return it."""
     heartbeat = RequestMethod(requests.heartbeat)
+    """Renew an instance's lease, at any peer."""
     report = RequestMethod(requests.report)
+    """Set the service's own status, with a line or two of output, at any peer."""
     report_check = RequestMethod(requests.report_check)
+    """Report the result of a check with a `ttl`: `passing`, `warning` or `critical`."""
     set_status = RequestMethod(requests.set_status)
+    """Override the status of an instance of any owner, until it is cleared or expires."""
     clear_status = RequestMethod(requests.clear_status)
+    """Clear an instance's status override; raises `NotFound`."""
     mark_failing = RequestMethod(requests.mark_failing)
+    """Mark an instance of this peer as `failing`, so that callers prefer the others."""
     clear_failing = RequestMethod(requests.clear_failing)
+    """Clear the mark of `mark_failing` before it expires; raises as that does."""
     accept_loss = RequestMethod(requests.accept_loss)
+    """Drop the instances that self-preservation keeps, at all peers; return how many."""
     forget = RequestMethod(requests.forget)
+    """Remove a member that is gone, or all `dead` ones, at all peers; return how many."""
     begin_maintenance = RequestMethod(requests.begin_maintenance)
+    """Take the peer out of service, with all its current and future instances."""
     end_maintenance = RequestMethod(requests.end_maintenance)
+    """Put the peer back into service; does nothing if it is in service."""
     join = RequestMethod(requests.join)
+    """Join through more seeds, which the peer keeps from then on; return their addresses."""
     part = RequestMethod(requests.part)
+    """Split members off into a separate mesh, persistently; return the result for each."""
     query = RequestMethod(requests.query)
+    """Query members, this peer too; return when all have replied, or after `timeout`."""
     leave = RequestMethod(requests.leave)
+    """Make the peer leave the mesh and stop; `close` ends only this client."""
     broadcast = RequestMethod(_broadcasts.broadcast)
+    """Send a message to all peers of this region, this one included; text is sent as UTF-8."""
 
     _http: Any
     _open: Callable[..., Any]

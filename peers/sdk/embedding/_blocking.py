@@ -97,7 +97,10 @@ class ThreadedKeyValues(RemoteKeyValues, BlockingProxy):
             durable: bool | None = None,
             replicas: int | None = None,
             **fields: Unpack[PutFields],
-        ) -> KeyValue: ...
+        ) -> KeyValue:
+            """Write a value, and return it with its stamp."""
+            ...
+
         def put_all(
             self,
             values: Mapping[str, bytes | str | None],
@@ -105,7 +108,10 @@ class ThreadedKeyValues(RemoteKeyValues, BlockingProxy):
             durable: bool | None = None,
             replicas: int | None = None,
             **fields: Unpack[PutAllFields],
-        ) -> Sequence[KeyValue]: ...
+        ) -> Sequence[KeyValue]:
+            """Write up to 64 keys atomically; None deletes a key."""
+            ...
+
         def delete(
             self,
             key: str,
@@ -115,7 +121,9 @@ class ThreadedKeyValues(RemoteKeyValues, BlockingProxy):
             cas: str | int | None = None,
             durable: bool | None = None,
             replicas: int | None = None,
-        ) -> bool: ...
+        ) -> bool:
+            """Delete a key; return whether it had a value."""
+            ...
 
     def watch(self, prefix: str = "") -> ThreadedKeyWatch:
         """Return an iterator of the values under a prefix: the current ones, then each change.
@@ -147,9 +155,15 @@ class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
             durable: bool | None = None,
             replicas: int | None = None,
             **fields: Unpack[ServiceFields],
-        ) -> Instance: ...
+        ) -> Instance:
+            """Register an instance, or replace it."""
+            ...
+
         # `ProxiedAsyncMethod` also takes the timeout by position, which its type cannot say.
-        def joined(self, timeout: float | None = None) -> None: ...  # type: ignore[override]
+        def joined(self, timeout: float | None = None) -> None:  # type: ignore[override]
+            """Wait until this peer has met another one, or has started a new mesh."""
+            ...
+
         def wait_for(  # type: ignore[override]
             self,
             service: str,
@@ -158,10 +172,15 @@ class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
             *,
             namespace: str | None = None,
             region: str | None = None,
-        ) -> Lookup: ...
+        ) -> Lookup:
+            """Return the lookup of a service as soon as it has that many instances `UP`."""
+            ...
+
         def replicated(  # type: ignore[override]
             self, instance: Instance, peers: int = 2, timeout: float | None = None
-        ) -> tuple[str, ...]: ...
+        ) -> tuple[str, ...]:
+            """Wait until that many other peers have replicated an instance; return their names."""
+            ...
 
     def watch(
         self, service: str | None = None, *, namespace: str | None = None, region: str | None = None

@@ -90,10 +90,16 @@ class AsyncioKeyValues(RemoteKeyValues, AsyncioProxy):
         def put(
             self, key: str, value: bytes | str, *, cas: str | int, **fields: Unpack[PutFields]
         ) -> Coroutine[Any, Any, KeyValue]: ...
-        def put(self, *args: Any, **fields: Any) -> Any: ...
+        def put(self, *args: Any, **fields: Any) -> Any:
+            """Write a value, and return it with its stamp."""
+            ...
+
         def put_all(
             self, values: Mapping[str, bytes | str | None], **fields: Unpack[PutAllFields]
-        ) -> Sequence[KeyValue]: ...
+        ) -> Sequence[KeyValue]:
+            """Write up to 64 keys atomically; None deletes a key."""
+            ...
+
         @overload
         def delete(
             self, key: str, *, stamp: str | None = None, by: str | None = None, cas: None = None
@@ -102,7 +108,9 @@ class AsyncioKeyValues(RemoteKeyValues, AsyncioProxy):
         def delete(
             self, key: str, *, by: str | None = None, cas: str | int
         ) -> Coroutine[Any, Any, bool]: ...
-        def delete(self, *args: Any, **fields: Any) -> Any: ...
+        def delete(self, *args: Any, **fields: Any) -> Any:
+            """Delete a key; return whether it had a value."""
+            ...
 
     def watch(self, prefix: str = "") -> AsyncioKeyWatch:
         """Return an iterator of the values under a prefix: the current ones, then each change.

@@ -22,7 +22,7 @@ make test-all  mypy and the longer tests: real processes, extras, large meshes
 make lint      only ruff, import-linter and mypy
 make format    fix and format the code with ruff
 make docs      build the documentation site in build/docs
-make references  regenerate the reference pages for commands, settings and routes
+make references  regenerate the reference pages for commands, settings, routes and Python
 make public    record the public names, commands and settings in tests/promises/public.txt
 make manifests regenerate deploy/kubernetes from the Helm chart
 make samples   regenerate the simulator's output in the README and the Start pages
@@ -89,7 +89,7 @@ docs: $(VENV)/.installed-docs
 	@$(BIN)/mkdocs build --strict --quiet --site-dir build/docs
 	@echo "To read and search it: $(BIN)/python -m http.server -b 127.0.0.1 -d build/docs"
 
-references: $(VENV)/.installed
+references: $(VENV)/.installed-test-all
 	@$(BIN)/python tests/support/references.py
 
 public: $(VENV)/.installed-test-all

@@ -1,4 +1,4 @@
-# The documentation as a website, with a reference made of the docstrings: `make docs`.
+# The documentation as a website: `make docs`.
 site_name: Gossamer
 site_description: A service registry with no server to run
 theme:
@@ -85,41 +85,33 @@ nav:
       - HTTP API: reference/http.md
       - HTTP routes: reference/routes.md
       - Consul API: reference/consul-api.md
-      - Python: reference/reference.md
+      - Python:
+          - Overview: reference/reference.md
+          - The peer: reference/python-peer.md
+          - Results and errors: reference/python-results.md
+          - Helpers, clients and balancers: reference/python-helpers.md
+          - Testing: reference/python-testing.md
+          - Simulation: reference/python-simulation.md
       - Scenarios: reference/scenarios.md
       - Limits: reference/limits.md
       - Older releases: reference/rollback.md
       - Tested clients: reference/compatibility.md
   - Explanation:
       - How it works: explanation/how-it-works.md
-      - Core and integrations: explanation/core.md
       - Failure model: explanation/failure-model.md
       - Threat model: explanation/threat-model.md
       - Measurements: explanation/measurements.md
       - Comparison: explanation/comparison.md
       - Papers: explanation/literature.md
-      - A tour of the code: explanation/tour.md
-      - The life of an instance: explanation/instance-life.md
       - Design decisions: explanation/decisions.md
-# Adds the README as home page, the table of all metrics, and the docstrings of public names.
+      - For contributors:
+          - A tour of the code: explanation/tour.md
+          - The life of an instance: explanation/instance-life.md
+          - Core and integrations: explanation/core.md
+# Adds the README as home page, and the table of all metrics.
 hooks: [tests/support/website.py]
 plugins:
   - search
-  - mkdocstrings:
-      handlers:
-        python:
-          paths: [src]
-          options:
-            extensions: [griffe_inherited_docstrings, tests/support/late_dataclasses.py]
-            heading_level: 3
-            inherited_members: true
-            members_order: source
-            separate_signature: true
-            show_labels: false
-            show_root_heading: true
-            show_signature_annotations: true
-            show_source: false
-            signature_crossrefs: true
 validation:
   nav:
     omitted_files: warn

@@ -191,10 +191,11 @@ def test_files_of_the_repository_that_the_pages_name_exist() -> None:
 
 
 def test_the_reference_has_every_public_name() -> None:
-    """When you add a name to a public module, add it to docs/reference/reference.md."""
-    page = manual_page("reference.md").read_text()
-    cells = re.findall(r"^\| (`.+?`) \|", page, re.MULTILINE)
-    listed = [name for cell in cells for name in re.findall(r"`(gossamer\.\S+)`", cell)]
+    """When you add a name to a public module, add it in tests/support/python_reference."""
+    pages = "".join(page.read_text() for page in _PAGES if page.name.startswith("python-"))
+    headings = re.findall(r"^### `(gossamer\.\S+)`", pages, re.MULTILINE)
+    others = ("gossamer.simulations.", "gossamer.PeerConfig.")
+    listed = [name for name in headings if not name.startswith(others)]
     # The package itself lists each name twice, once for type checkers.
     public = {f"{module}.{name}" for module, tree in _public_modules() for name in _exported(tree)}
     assert len(public) >= 20
@@ -240,7 +241,7 @@ def test_the_website_is_built_without_a_warning(tmp_path: Path) -> None:
         for page in tmp_path.rglob("*.html")
         for found in re.findall(foreign, page.read_text())
     ]
-    assert "gossamer.Peer.lookup" in (tmp_path / "reference/reference/index.html").read_text()
+    assert 'id="lookup"' in (tmp_path / "reference/python-peer/index.html").read_text()
     assert "gossamer_uptime_seconds" in (tmp_path / "guides/run/metrics/index.html").read_text()
     assert 'href="guides/run/peers/"' in (tmp_path / "index.html").read_text()
 

@@ -19,10 +19,11 @@ _ROOT = Path(__file__).resolve().parents[1]
 
 
 @pytest.mark.long
+@pytest.mark.extras
 def test_the_generated_pages_are_up_to_date() -> None:
     """When you change a command, a setting or their texts, run `make references`."""
     pages = reference_pages()
-    assert len(pages) == 3
+    assert len(pages) == 8
     stale = [path.name for path, text in pages.items() if path.read_text("utf-8") != text]
     assert not stale, "run `make references`"
 

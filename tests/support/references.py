@@ -1,24 +1,25 @@
-"""Writes the references of commands, settings and routes from the code: `make references`.
+"""Writes the references of commands, settings, routes and Python from the code: `make references`.
 
 The texts are those of `--help` and the docstrings of the settings' fields; change them there.
 The pages are committed, so that you can read them in the repository. They must not depend on the
 machine that writes them.
 """
 
-import ast
 import inspect
 import json
 import os
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import MISSING, Field, fields
-from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final
 
 import click
 import trio
 import trio.testing
+from python_reference import python_pages
+from python_reference.markdown import table
+from python_reference.names import declared_fields
 from scopes import COMMAND_SCOPES, route_scope
 from virtual.http_wire import serve_lab
 from virtual.whole_peers import open_town
@@ -28,13 +29,13 @@ from gossamer.cli.entry_point import COMMANDS, SECTIONS, main
 from gossamer.gossip import GossipConfig
 from gossamer.peers.model import DnsConfig, RegistryConfig
 from gossamer.peers.runtime.peer import http_front
-from gossamer.peers.runtime.settings._checks import _NOT_DNS_ANSWERS
+from gossamer.peers.runtime.settings._checks import _NOT_DNS_ANSWERS, _NOT_PROTOCOL
 
 _DOCS: Final = Path(__file__).resolve().parents[2] / "docs"
 _NOTICE: Final = "<!-- `make references` writes this page from the code. Do not edit it. -->"
 _SETTINGS: Final = "settings.md#the-peer"
 _CONNECTION: Final = "Which peer to call"
-# The settings of the protocol that operators change; the page links to the code for the others.
+# The settings of the protocol that operators change; the page lists them first.
 _TUNED: Final = {
     "probe_interval", "probe_timeout", "evidence", "suspicion_multiplier", "gossip_interval",
     "dead_for", "packet_limit", "member_limit", "store_bytes",
@@ -125,16 +126,11 @@ Their command inherits all but `GOSSAMER_NAME`, `GOSSAMER_BIND`, `GOSSAMER_ADVER
 def reference_pages() -> dict[Path, str]:
     """Return the text that each generated page must have."""
     pages = {"commands": _commands(), "settings": _settings(), "routes": _routes()}
+    pages |= python_pages()
     return {
         _DOCS / "reference" / f"{name}.md": "\n\n".join([next(blocks), _NOTICE, *blocks]) + "\n"
         for name, blocks in pages.items()
     }
-
-
-def _table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    cells = ([" ".join(cell.split()).replace("|", r"\|") for cell in row] for row in [heads, *rows])
-    head, *body = (f"| {' | '.join(row)} |" for row in cells)
-    return "\n".join([head, "|---" * len(heads) + "|", *body])
 
 
 def _markdown(text: str) -> str:
@@ -306,22 +302,6 @@ def _is_in_settings_page(context: click.Context, heading: str, flag: str) -> boo
     return flag[2:].replace("-", "_") in {field.name for field in fields(PeerConfig)}
 
 
-def _docstrings(config: type) -> dict[str, str]:
-    """Return the text below each field of a class."""
-    # Public classes name a public module as theirs, so `inspect` does not find their source.
-    source = Path(vars(config)["__post_init__"].__code__.co_filename).read_text("utf-8")
-    (body,) = (
-        node.body
-        for node in ast.parse(source).body
-        if isinstance(node, ast.ClassDef) and node.name == config.__name__
-    )
-    return {
-        ast.unparse(field.target): ast.literal_eval(below.value)
-        for field, below in pairwise(body)
-        if isinstance(field, ast.AnnAssign) and isinstance(below, ast.Expr)
-    }
-
-
 def _default(setting: Field[Any]) -> str:
     value = setting.default
     if value in (MISSING, None, ()) or setting.name in ("name", "bind"):
@@ -335,13 +315,13 @@ def _default(setting: Field[Any]) -> str:
 
 
 def _fields(config: type, without: Collection[str] = ()) -> str:
-    texts = _docstrings(config)
+    declared = declared_fields(config)
     rows = (
-        (f"`{field.name}`", _default(field), texts[field.name])
+        (f"`{field.name}`", _default(field), declared[field.name][1])
         for field in fields(config)
         if field.name not in without
     )
-    return _table(("setting", "default", "meaning"), rows)
+    return table(("setting", "default", "meaning"), rows)
 
 
 def _settings() -> Iterator[str]:
@@ -354,10 +334,8 @@ def _settings() -> Iterator[str]:
     yield "## The table `protocol`"
     yield "Choose a `profile` first: `lan`, `local` or `wan`."
     yield _fields(GossipConfig, {field.name for field in fields(GossipConfig)} - _TUNED)
-    yield (
-        "[`GossipConfig`](../../gossip/util/_config.py) describes the others: fanout, timeouts of"
-        " syncs, rate limits, and switches for experiments."
-    )
+    yield "The others are for experiments and unusual networks:"
+    yield _fields(GossipConfig, {*_TUNED, *_NOT_PROTOCOL})
     yield from _variables()
 
 
@@ -370,7 +348,7 @@ def _variables() -> Iterator[str]:
         ("`" + "`, `".join(names.split()) + "`", _OTHER_VARIABLES[names])
         for names in _OTHER_VARIABLES
     )
-    yield _table(("variable", "meaning"), others)
+    yield table(("variable", "meaning"), others)
 
 
 def _option_variables() -> dict[str, str]:
@@ -407,7 +385,7 @@ def _routes() -> Iterator[str]:
     for scope, by_purpose in sorted(by_scope.items()):
         yield f"## Scope `{scope}`" if scope else "## Without a token"
         rows = ((", ".join(routes), purpose) for purpose, routes in by_purpose.items())
-        yield _table(("route", "purpose"), rows)
+        yield table(("route", "purpose"), rows)
 
 
 if __name__ == "__main__":

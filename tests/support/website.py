@@ -26,11 +26,8 @@ def on_files(files: Files, *, config: MkDocsConfig) -> None:
 def on_page_markdown(markdown: str, *, page: Page, **_: object) -> str:
     """Return the Markdown of a page, with its generated parts."""
     markdown = _unlink_repository_files(markdown, (_DOCS / page.file.src_uri).parent)
-    match Path(page.file.src_uri).name:
-        case "metrics.md":
-            return "\n".join([markdown, "", *_metrics(), ""])
-        case "reference.md":
-            return _reference(markdown)
+    if Path(page.file.src_uri).name == "metrics.md":
+        return "\n".join([markdown, "", *_metrics(), ""])
     return markdown
 
 
@@ -57,12 +54,3 @@ def _metrics() -> list[str]:
         for each in metrics
     }
     return ["| metric | kind, labels | meaning |", "|---|---|---|", *sorted(rows)]
-
-
-def _reference(markdown: str) -> str:
-    """Link each name in the tables to its docstring, and add the docstrings below."""
-    name = re.compile(r"`(gossamer\.[\w.]+)`")
-    lines = markdown.splitlines()
-    names = [found for line in lines if line.startswith("| `") for found in name.findall(line)]
-    linked = [name.sub(r"[`\1`][\1]", line) if line.startswith("| `") else line for line in lines]
-    return "\n".join([*linked, "", "## In full", "", *(f"::: {each}" for each in names), ""])

@@ -334,7 +334,7 @@ def _keys(prefix: str) -> WatchSource[KeyValue]:
 
 
 class Client(_Methods, Handle):
-    """Sends requests to peers over HTTP, with the methods of a `Peer`; threads may share it.
+    """Sends requests to peers over HTTP, with the methods of a `Handle`; threads may share it.
 
         with Client(["10.0.0.5:8761", "10.0.0.6:8761"]) as client:
             client.register("orders", address="10.0.0.9", port=8080, id="orders-1", ttl=30)

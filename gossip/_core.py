@@ -537,7 +537,11 @@ class Gossip:
         Peers that join through it get with `Joined` how many are still lost after they have come.
         """
         self._components.admission.lost, self._components.admission.lost_names = lost, names
-        self.quorum.is_partition_suspected = lost > 0
+        self.quorum.suspect_partition(lost > 0)
+
+    def preserve_lost_members(self, seconds: float) -> None:
+        """Set how long self-preservation lasts; then the main side gives its lost members up."""
+        self._components.healing.lost_members.preserve_for = seconds
 
     def withdraw(self, key: str, now: float) -> bool:
         """Remove a record; return whether it existed."""

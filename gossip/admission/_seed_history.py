@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.messages import Founder, Greeting
-from gossamer.gossip.state import Address, Member, Status
+from gossamer.gossip.state import Address, Member, Status, is_loopback
 from gossamer.gossip.util import BoundedMap
 
 from ._earlier_mesh import EarlierMesh
@@ -227,6 +227,18 @@ class SeedHistory(Component):
             if all(self._is_live(seed, address) for address in seed.addresses):
                 return text
         return None
+
+    def has_member(self, text: str, address: Address) -> bool:
+        """Whether a live member is at one address of a seed."""
+        return self._is_live(self._seeds[text], address)
+
+    def is_on_this_host(self, text: str, address: Address) -> bool:
+        """Whether one address of a seed, or the member that was met there, is on this host."""
+        hosts = {address[0]}
+        if (sighting := self._seeds[text].sightings.get(address)) is not None:
+            hosts.add(sighting.advertised[0])
+        own_hosts = {own[0] for own in (self._me.address, self._me.second) if own is not None}
+        return any(host in own_hosts or is_loopback(host) for host in hosts)
 
     def _is_live(self, seed: _Seed, address: Address) -> bool:
         if address in (self._me.address, self._me.second) or self._table.lives_at(address):

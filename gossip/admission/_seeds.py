@@ -190,6 +190,26 @@ class Seeds(Component):
         """Whether a seed has no address, because its name is wrong or does not resolve yet."""
         return any(not found.addresses for found in self._given.values())
 
+    @property
+    def are_all_reached(self) -> bool:
+        """Whether all seeds are live members, and one of them is on another host.
+
+        A seed on this host is on this peer's side of every partition, so it is no evidence.
+        """
+        has_remote_seed = False
+        for text, resolved in self._given.items():
+            if resolved.is_optional:
+                continue
+            if not resolved.addresses or not all(addresses for _, addresses in resolved.lines):
+                return False
+            for address in resolved.addresses:
+                if self._seeds[address].is_self:
+                    continue
+                if not self.history.has_member(text, address):
+                    return False
+                has_remote_seed |= not self.history.is_on_this_host(text, address)
+        return has_remote_seed
+
     def silent_names(self) -> list[str]:
         """Return the seed names that have led to no peer so far, not even to this one."""
         return [

@@ -12,11 +12,10 @@ Peers ping dead members until they forget them, and seeds forever.
 from collections.abc import Collection
 
 from gossamer.gossip.admission import MeshAdmission, Seeds
-from gossamer.gossip.context import Component, Context, is_mass_loss
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.membership import Membership
 from gossamer.gossip.state import (
     Address,
-    LostMembersReplaced,
     Member,
     MemberUpdate,
     SeedReturned,
@@ -25,6 +24,7 @@ from gossamer.gossip.state import (
 from gossamer.gossip.sync import AntiEntropy, ContactPings, Exchanges, SyncExchange
 
 from ._joining import Joining
+from ._lost_members import LostMembers
 
 # In seconds. When a partition heals, each peer receives answers from many returned members at once.
 # It waits for a short random time, which grows with the number of dead members, and then exchanges
@@ -34,9 +34,6 @@ _RETURN_WAIT = 0.02
 _LONGEST_RETURN_WAIT = 3.0
 # In probe intervals: members that died within this time were probably lost together.
 _TOGETHER = 60.0
-# In seconds.
-_REPLACED_AFTER = 900.0
-_REPLACEMENT_CHECK_INTERVAL = 5.0
 # In seconds: a peer that was away notices the exits that it missed within this time of its return.
 _NOTICED_WITHIN = 5.0
 
@@ -66,7 +63,7 @@ class PartitionHealing(Component):
         self._contacts = contacts
         self._anti_entropy = anti_entropy
         self._awaiting_return = False
-        self._next_replacement_check = now
+        self.lost_members = LostMembers(context, membership, seeds, admission)
         self._store = context.store
         self._reviews_exits = False
         self._reviewer: Address | None = None
@@ -88,8 +85,7 @@ class PartitionHealing(Component):
             strangers = self._seeds.without_member()
         if self._me.left:
             return
-        if self._admission.lost and now >= self._next_replacement_check:
-            self._check_replacement(now)
+        self.lost_members.review(now)
         self._inform_suspect()
         if self._health.score and not self._anti_entropy.comparing:
             # Poor local health slows accusations down, but must not slow down the
@@ -99,17 +95,6 @@ class PartitionHealing(Component):
             latest = self._lost_last(names)
             self._ping_one([*latest], strangers)
             self._ping_one([name for name in names if name not in latest], [])
-
-    def _check_replacement(self, now: float) -> None:
-        """Report if a seed name shows that the members of a suspected partition were replaced."""
-        self._next_replacement_check = now + _REPLACEMENT_CHECK_INTERVAL
-        lost = set(self._admission.lost_names)
-        rows = filter(None, map(self._table.get, lost))
-        recent = {row.name for row in rows if now < row.since + _REPLACED_AFTER}
-        if is_mass_loss(len(recent), self._table.living - 1 + len(recent)):
-            return  # that may be another partition
-        if (seed := self._seeds.history.name_that_replaced(lost - recent)) is not None:
-            self._events.append(LostMembersReplaced(seed))
 
     def _lost_last(self, names: Collection[str]) -> dict[str, None]:
         """Return the dead members that are most likely to be behind a partition."""

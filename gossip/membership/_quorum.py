@@ -60,6 +60,8 @@ class Quorum(Component):
         """Whether responses are marked with a lasting `loss`; the registry decides that."""
         self.changed = Signal[[float]]()
         """Called when a voter dies, or a member joins or returns while others stay dead."""
+        # The dead voters at the time when `loss` ended with a quorum. They may be the other half.
+        self._given_up: dict[str, float] = {}
         self._suspects: dict[str, float] = {}
         # This peer may be one.
         self._learners: dict[str, None] = {}
@@ -85,10 +87,17 @@ class Quorum(Component):
         dead = sum(rows[name].since < when for name in self.dead_voters)
         return 2 * (dead + self._dropped_voters()) > self.votes().voters
 
+    def suspect_partition(self, is_suspected: bool) -> None:
+        """Set whether responses are marked with a lasting `loss`."""
+        if self.is_partition_suspected and not is_suspected:
+            self._given_up = dict(self.dead_voters) if self.votes().has_quorum else {}
+        self.is_partition_suspected = is_suspected
+
     @property
     def keeps_dead_voters(self) -> bool:
         """Whether they must stay listed, since their expiry would give a minority the quorum."""
-        may_be_cut_off = self.is_partition_suspected or not self.has_joined
+        has_given_up = not self._given_up.items().isdisjoint(self.dead_voters.items())
+        may_be_cut_off = self.is_partition_suspected or has_given_up or not self.has_joined
         return may_be_cut_off and not self.votes().has_quorum
 
     def _dropped_voters(self) -> int:

@@ -385,9 +385,10 @@ class SeedIsSelf:
 
 @slotted
 class LostMembersReplaced:
-    """A seed name that led to members which are long lost now leads only to live ones."""
+    """The seeds show that the mesh continues without members which are long lost."""
 
-    seed: str
+    seed: str | None
+    """A name that led to them, and now only to live ones; None with a quorum and all seeds."""
 
 
 @slotted

@@ -115,6 +115,7 @@ class PeerState:
             quarantine=hooks.quarantine,
         )
         self.broadcasts = LazyBroadcasts(self._make_broadcasts, hooks.new_lock())
+        gossip.preserve_lost_members(config.preserve_for)
         self.registry = Registry(
             self.mesh,
             wall=wall,

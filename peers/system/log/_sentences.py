@@ -281,6 +281,8 @@ def _mesh_sentence(event: Event) -> tuple[int, str] | None:
             if seeds:
                 sentence += f"; remove these seeds, which lead to the old mesh: {', '.join(seeds)}"
             return logging.WARNING, sentence
+        case LostMembersReplaced(None):
+            return logging.INFO, "the lost members count as gone: a quorum and all seeds are alive"
         case LostMembersReplaced(seed):
             return logging.INFO, f"the lost members were replaced: {seed} leads only to live ones"
         case StrangeMeshMet(address):

@@ -42,7 +42,7 @@ from ._self_preservation import SelfPreservation, accepted_name
 # - one of the lost members is alive,
 # - a seed answers at an address where no living member was known,
 # - as many new members have joined as were lost, as when hosts are replaced under new names,
-# - after 15 minutes, a seed name that led to lost members leads only to live ones,
+# - after some time, the seeds show that they are gone (gossip/join/_lost_members.py),
 # - an operator has accepted the loss, or removed the lost members.
 #
 # Members that were declared dead on evidence do not count: their hosts reported that they are gone.

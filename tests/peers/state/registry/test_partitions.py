@@ -29,7 +29,7 @@ def cut_off(names: str, side: str) -> InstantMesh:
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("names", "side"), [("ab", "a"), ("abc", "a"), ("abcd", "ab"), ("abcdefg", "abc")]
+    ("names", "side"), [("ab", "a"), ("abc", "a"), ("abcd", "cd"), ("abcdefg", "abc")]
 )
 def test_the_smaller_side_of_a_partition_doubts_its_answers_as_long_as_it_lasts(
     names: str, side: str

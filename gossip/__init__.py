@@ -17,6 +17,7 @@ from .state import (
     VALUE_LIMIT as VALUE_LIMIT,
     VERSION_LIMIT as VERSION_LIMIT,
     Address as Address,
+    AddressFailed as AddressFailed,
     AddressShared as AddressShared,
     Answered as Answered,
     Capability as Capability,

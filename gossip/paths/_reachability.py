@@ -17,6 +17,7 @@ it again and again.
 Behind NAT, members on the same network may reach the peer while all others do not.
 Members that see its datagrams come from another address are outside.
 If there are any, only their pings count.
+A member on this peer's own host is never outside: it reaches every address of the host.
 """
 
 from collections import Counter
@@ -25,6 +26,7 @@ from collections.abc import Callable
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.state import (
     Address,
+    AddressFailed,
     ConditionChanged,
     Member,
     MemberFlags,
@@ -138,6 +140,8 @@ _ANSWERS_LATER = 25
 # In periods. The others forgive failed probes for ten periods after each new incarnation.
 _REPEAT = 3
 _LATELY = 10
+# In seconds. A peer that corrects its own address within this time reports nothing.
+_TIME_TO_MOVE = 0.5
 # Members whose view of this peer's address is kept.
 _OBSERVERS_LIMIT = 256
 
@@ -157,6 +161,8 @@ class SelfReachability(Component):
         self._accusations = 0
         # The source address that members outside of this peer's network see.
         self._sources = BoundedMap[str, Address](_OBSERVERS_LIMIT)
+        # The IP address in the latest of those reports.
+        self._source_host = ""
         # Members that see this peer at the address that it announces.
         self._within = BoundedMap[str, None](_OBSERVERS_LIMIT)
         self._lost = False
@@ -203,7 +209,17 @@ class SelfReachability(Component):
 
     def _counts(self, name: str) -> bool:
         """Whether pings and answers of a member say anything about this peer's address."""
-        return not self._sources or name not in self._within
+        if not self._sources or name in self._sources:
+            return True
+        is_same_host = self._is_at(name, self._source_host, self._me.address[0])
+        return not is_same_host and name not in self._within
+
+    def _is_at(self, name: str, *hosts: str) -> bool:
+        """Whether a member announces one of these IP addresses."""
+        row = self._table.get(name)
+        if row is None:
+            return False
+        return any(address and address[0] in hosts for address in (row.address, row.about.second))
 
     def _pinged(self, name: str, now: float) -> None:
         if not self._counts(name):
@@ -249,7 +265,10 @@ class SelfReachability(Component):
         """Note the source address that a member sees on this peer's datagrams."""
         host, own = source[0], (self._me.address, self._me.second)
         found = ip_of(host)
-        if source in own or found is None or found.is_loopback or found.is_link_local:
+        is_local = found is None or found.is_loopback or found.is_link_local
+        # A datagram to another address of this host has that address as its source.
+        is_same_host = host != self._me.address[0] and self._is_at(observer, host)
+        if source in own or is_local or is_same_host:
             self._sources.pop(observer, None)
             return
         if not self._sources:
@@ -258,6 +277,7 @@ class SelfReachability(Component):
         self._within.pop(observer, None)
         known = any(host == known for known, _ in self._sources.values())
         self._sources.keep(observer, source)
+        self._source_host = host
         if host != self._me.address[0] and not known:
             self._events.append(SeenElsewhere(source))
 
@@ -283,11 +303,16 @@ class SelfReachability(Component):
         if not self._me.left:
             self._arm(now)
             self._renew(now)
-            if now - self._pinged_at >= _REPEAT * self._interval:
+            if self._reported or now - self._pinged_at < _REPEAT * self._interval:
+                return
+            if self._sources:
+                self._events.append(AddressFailed())
+                self._timers.at(now + _TIME_TO_MOVE, lambda _: self._report())
+            else:
                 self._report()
 
     def _report(self) -> None:
-        if not self._reported:
+        if self.unreached and not self._reported:
             self._reported = True
             self._events.append(ReachChanged(self.reason))
 

@@ -14,6 +14,7 @@ from ._address import (
 from ._events import (
     LATE_OWNERS as LATE_OWNERS,
     NEVER_PARTED as NEVER_PARTED,
+    AddressFailed as AddressFailed,
     AddressShared as AddressShared,
     Answered as Answered,
     ClockDiffers as ClockDiffers,

@@ -213,6 +213,14 @@ class MemberOutOfReach:
 
 
 @slotted
+class AddressFailed:
+    """Members see this peer at another address, and none of them reaches the announced one.
+
+    `ReachChanged` follows in a moment, unless the driver moves the peer.
+    """
+
+
+@slotted
 class SeenElsewhere:
     """A member receives this peer's datagrams from another host than this peer advertises."""
 
@@ -506,6 +514,7 @@ Event = (
     | PathChanged
     | MissingChanged
     | MemberOutOfReach
+    | AddressFailed
     | SeenElsewhere
     | ReachChanged
     | LoopbackMet

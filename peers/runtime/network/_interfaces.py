@@ -2,7 +2,7 @@
 
 On Linux the kernel reports each change (rtnetlink(7)). The peer does not parse the report, but
 reads all interfaces again, which takes a fraction of a millisecond.
-On other systems there are no reports; the peer reads the interfaces when others no longer reach it.
+On other systems there are no reports; the peer reads the interfaces every few seconds.
 """
 
 import socket

@@ -128,6 +128,12 @@ class OwnAddress:
         hosts = [*await self._sources(others), *self._usable(self.hosts())]
         return self._pair(address[0], hosts, port=address[1])
 
+    async def reroute(self, address: Address, seeds: Sequence[Address]) -> Address:
+        """Return the address at which the route to the seeds begins now, in the same IP version."""
+        family = family_of(address[0])
+        hosts = (host for host in await self._sources(seeds) if family_of(host) == family)
+        return next(hosts, address[0]), address[1]
+
     def find_loopback(self, like: str) -> OwnAddresses:
         """Return the loopback address of the family that another one has."""
         return self._pair(_LOOPBACK[":" in like], [])

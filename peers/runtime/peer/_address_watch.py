@@ -1,7 +1,8 @@
 """Keeps the address that a peer advertises correct while the peer runs.
 
-The peer reads the addresses of its host when the system reports a change, and when other peers
-cannot reach it.
+The peer reads the addresses of its host when the system reports a change, or every few seconds on a
+system without such reports, and when other peers cannot reach it.
+Until it has met a peer of another host, it follows the route to its seeds, which may appear late.
 If its address is gone, or no other peer reaches it there, it chooses and advertises another one.
 An IP address that the operator configured stays, and the log names the problem.
 
@@ -18,11 +19,13 @@ import trio
 
 from gossamer.gossip import (
     Address,
+    AddressFailed,
     BoundedMap,
     Event,
     Gossip,
     IsolationChanged,
     LoopbackMet,
+    MemberFailed,
     ReachChanged,
     Refuted,
     SeenElsewhere,
@@ -41,7 +44,7 @@ from gossamer.peers.system.log import Log, logger
 
 # In seconds. Routes and the like change shortly after an address.
 _SETTLE = 0.1
-# In seconds, while no other peer can reach this one, on a system that does not report changes.
+# In seconds, on a system that does not report changes.
 _LOOK_AGAIN = 5.0
 # The members whose routes decide which address to advertise.
 _MEMBERS = 3
@@ -76,13 +79,13 @@ class AddressWatch:
         # An address that the operator gave may belong to a router in front of this host.
         self._was_here = found.address[0] in self._hosts
         self._unreached = False
+        self._has_failed = False
         # Addresses at which no other peer reached this one, since its host's addresses changed.
         self._tried: set[str] = set()
         # Whether this peer advertises loopback because another one of its host does.
         self._adapted = False
         self._met: LoopbackMet | None = None
         self._met_at = BoundedMap[str, float](_MET_LIMIT)
-        self._has_reports = False
         self._woken = trio.Event()
 
     # As a follower of the core
@@ -96,9 +99,13 @@ class AddressWatch:
             match event:
                 case LoopbackMet():
                     self._met = event
+                case AddressFailed():
+                    self._has_failed = self._own.is_free
                 case ReachChanged(reason):
                     self._unreached = reason is not None
                 case IsolationChanged() | Refuted() | SeenElsewhere():
+                    pass
+                case MemberFailed() if self._is_provisional:
                     pass
                 case _:
                     continue
@@ -120,18 +127,21 @@ class AddressWatch:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._listen)
             while True:
-                waits = inf if self._has_reports or self._is_good else _LOOK_AGAIN
-                with trio.move_on_after(waits):
-                    await self._woken.wait()
-                    await trio.sleep(_SETTLE)
+                await self._woken.wait()
+                await trio.sleep(_SETTLE)
                 self._woken = trio.Event()
                 if await self._look():
                     moved()
 
     async def _listen(self) -> None:
-        self._has_reports = True
+        if self._may_move:
+            self._wake()  # the system does not report a change from before this moment
         await self._network.watch(self._wake)
-        self._has_reports = False
+        # This system has no reports.
+        while True:
+            await trio.sleep(_LOOK_AGAIN)
+            if self._may_move:
+                self._wake()
 
     # A method, because `serve` replaces the event.
     def _wake(self) -> None:
@@ -150,20 +160,31 @@ class AddressWatch:
                 return moved
         if self._adapted:
             return False
+        return await self._check_address(changed=changed)
+
+    async def _check_address(self, *, changed: bool) -> bool:
+        """Correct the address if necessary; `changed` says that the host's addresses have."""
         address, fixed = self._gossip.address, self._own.setting
+        if self._has_failed:
+            self._has_failed = False
+            return await self._replace_address(address[0], has_failed=True)
         if fixed and not self._is_here:
             present = await self._own.choose(self._others)
             self._gossip.lose_address(present.address, trio.current_time())
             return True
+        if self._is_good and self._is_provisional:
+            routed = await self._own.reroute(address, self._seeds.addresses)
+            if routed != address and routed[0] not in self._tried:
+                return self._move(await self._own.pair(routed, self._others))
         if fixed == "bind" or ((fixed or self._own.is_free) and self._is_good and not changed):
             return False
         if fixed or (self._own.is_free and self._is_good):
             return self._move(await self._own.pair(address, self._others))
-        return await self._replace_address(address[0])
+        return await self._replace_address(address[0], has_failed=self._unreached)
 
-    async def _replace_address(self, present: str) -> bool:
+    async def _replace_address(self, present: str, *, has_failed: bool) -> bool:
         """Move to another address of this host, unless there is no better one."""
-        if self._unreached:
+        if has_failed:
             self._tried.add(present)
         found = await self._find()
         # A peer whose host has lost its network keeps its address, which often returns.
@@ -184,7 +205,7 @@ class AddressWatch:
 
         Return whether this peer moved.
         """
-        near = is_loopback(met.address[0]) or met.address[0] in self._hosts
+        near = self._is_local(met.address)
         if self._own.is_free and not self._has_company and (near or self._is_loopback):
             found = await self._find()
             if is_loopback(met.told[0]):
@@ -251,6 +272,23 @@ class AddressWatch:
     @property
     def _is_good(self) -> bool:
         return self._is_here and self._found.sure and not self._unreached
+
+    @property
+    def _is_provisional(self) -> bool:
+        """Whether this peer has seeds on other hosts, but has not reached any such host yet."""
+        if not self._own.is_free or all(map(self._is_local, self._seeds.addresses)):
+            return False
+        met = (
+            row for row in self._gossip.members.values() if row.status.living or row.heard > -inf
+        )
+        return all(self._is_local(row.address) for row in met)
+
+    @property
+    def _may_move(self) -> bool:
+        return not self._is_good or self._is_provisional or self._hosts != self._own.hosts()
+
+    def _is_local(self, address: Address) -> bool:
+        return is_loopback(address[0]) or address[0] in self._hosts
 
     @property
     def _is_loopback(self) -> bool:

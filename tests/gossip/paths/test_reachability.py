@@ -223,3 +223,20 @@ def test_the_others_spare_who_says_so_as_long_as_they_hear_of_it() -> None:
     assert [event.member.name for event in bench.events(MemberSuspected)] == ["a"]
     assert not bench.core.isolated
     assert bench.core.health == 0
+
+
+@pytest.mark.parametrize("neighbour_has_moved", [False, True])
+def test_a_member_on_the_same_host_does_not_vouch_for_the_address(neighbour_has_moved):
+    bench = _bench("remote")
+    host, port = bench.core.address
+    source = ("192.168.56.7", port)
+    neighbour = (source[0] if neighbour_has_moved else host, port + 1)
+    bench.hear("beside", updates=[about("beside", address=neighbour).encode()], sender=neighbour)
+    for _ in range(160):
+        bench.run(0.1)
+        for item in bench.sent(Ping):
+            name = "beside" if item.address == neighbour else "remote"
+            seen = source if name == "remote" or neighbour_has_moved else None
+            bench.hear(name, Ack(item.told(Ping).sequence, ROOT, None, seen), sender=item.address)
+        bench.hear("beside", Ping(1, "me"), sender=neighbour)
+    assert "others see 192.168.56.7" in bench.reasons["unreachable"]

@@ -9,6 +9,7 @@ from trio.testing import MockClock
 from virtual.whole_peers import PORT, Town, alive, open_town, schedule_by_seed, until
 
 from gossamer.peers import ConfigError, Peer
+from gossamer.peers.model import HostAddress
 
 
 @pytest.fixture(autouse=True)
@@ -111,3 +112,40 @@ async def test_a_peer_on_loopback_takes_no_seed_of_another_host(autojump_clock: 
             await peer.join(["10.0.0.9:7940"])
         with pytest.raises(ConfigError, match="which is loopback"):
             await town.start(2, advertise=f"127.0.0.1:{PORT}")
+
+
+async def _no_reports(_changed):
+    """Return at once, as on a system without netlink."""
+
+
+async def test_a_lone_peer_follows_its_host_without_netlink(autojump_clock):
+    async with open_town() as town:
+        host = town.network.host("10.0.0.1")
+        host.watch = _no_reports
+        peer = await town.start(1, bind=f"0.0.0.0:{PORT}")
+        peer.register("orders", port=1)
+        await trio.sleep(12)
+        host.move("192.168.1.9")
+        await until(lambda: peer.choose("orders").address == "192.168.1.9", 5.2)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("has_joined", "expected"), [(False, "10.8.0.2"), (True, "10.0.0.2")])
+async def test_a_new_route_to_the_seed_counts_only_before_the_join(
+    autojump_clock, has_joined, expected
+):
+    async def through_tunnel(_target):
+        return "10.8.0.2"
+
+    async with open_town() as town:
+        if has_joined:
+            await town.start(1)
+        host = town.network.host("10.0.0.2")
+        host.watch = _no_reports
+        peer = await town.start(2, bind=f"0.0.0.0:{PORT}")
+        await trio.sleep(3)
+        addresses = [*host.addresses(), HostAddress("wg0", "10.8.0.2")]
+        host.addresses = lambda: addresses
+        host.source_for = through_tunnel
+        await trio.sleep(6)
+        assert peer.address[0] == expected

@@ -94,6 +94,7 @@ nav:
           - Simulation: reference/python-simulation.md
       - Scenarios: reference/scenarios.md
       - Limits: reference/limits.md
+      - Bounds of the failure model: reference/bounds.md
       - Older releases: reference/rollback.md
       - Tested clients: reference/compatibility.md
   - Explanation:
@@ -101,6 +102,7 @@ nav:
       - Failure model: explanation/failure-model.md
       - Threat model: explanation/threat-model.md
       - Measurements: explanation/measurements.md
+      - Broken applications: explanation/broken-applications.md
       - Comparison: explanation/comparison.md
       - Papers: explanation/literature.md
       - Design decisions: explanation/decisions.md

@@ -3,6 +3,7 @@
 import re
 from typing import Any, get_args
 
+import httpx
 from manual import manual_page
 from samples.balanced import Shown, instance
 
@@ -12,22 +13,25 @@ from gossamer.peers import Instance
 _PAGE = manual_page("balance.md").read_text()
 
 
-async def test_the_examples_run() -> None:
+async def test_the_examples_run(monkeypatch) -> None:
     """All examples run one after the other, with a service that refuses the third connection."""
     asked = []
 
-    def fetch(chosen: Instance, path: str) -> int:
-        asked.append(path)
+    def get(url):
+        asked.append(httpx.URL(url).path)
         if asked.count("/health") == 3:
             asked.append("refused")
             raise ConnectionRefusedError
-        return 503
+        return httpx.Response(503)
 
     async def fetch_async(chosen: Instance, path: str) -> str:
         return path
 
     peer = Shown(*(instance(port, zone="eu-1a") for port in (1, 2)))
-    names: dict[str, Any] = {"peer": peer, "fetch": fetch, "fetch_async": fetch_async}
+    peer.wait_for = lambda service, timeout: peer.lookup(service)
+    monkeypatch.setattr("gossamer.start_peer", lambda config: peer)
+    monkeypatch.setattr(httpx, "get", get)
+    names: dict[str, Any] = {"fetch_async": fetch_async}
     blocks = re.findall(r"^```python\n(.*?)^```$", _PAGE, re.DOTALL | re.MULTILINE)
     assert len(blocks) == 6
     for block in blocks:

@@ -36,6 +36,7 @@ More tests:
   real         only the tests of test-all with real processes or sockets
   lowest       some tests with the lowest supported dependency versions
   newest       the smoke tests with the wheel on the newest Python (needs micromamba)
+  macos        the demo, the quick tests and the README in a model of macOS (as root)
   interop-own  our pages, helpers and files with real browsers, servers and gateways
   interop      that, and third-party programs: Eureka, Consul and Nacos clients, Envoy
   interop-all  the same with more clients, versions and faults, and pyright
@@ -113,7 +114,7 @@ TIMED = $(if $(DURATIONS),--durations-file=$(DURATIONS)/$@.csv)
 
 # It continues after a failure, so that one run shows all of them.
 release-check:
-	@env -u CI $(MAKE) --no-print-directory --keep-going behavior outside-ci interop-all lowest newest docs
+	@env -u CI $(MAKE) --no-print-directory --keep-going behavior outside-ci interop-all lowest newest macos docs
 
 .PHONY: behavior
 behavior: $(VENV)/.installed-test-all
@@ -150,9 +151,12 @@ dist: $(VENV)/.installed-dist
 	build/dist/bin/pip install --quiet --disable-pip-version-check dist/*.whl
 	cd build/dist && bin/gossamer --version && bin/gossamer demo --for 5 >/dev/null
 
+# Later versions have wheels for Apple silicon only from macOS 15 on.
+HELD := 'google-re2<=1.1.20251105' 'autobahn<=24.4.2'
+
 lock: | $(BIN)/python
 	$(BIN)/python -m venv --clear build/lock
-	build/lock/bin/pip install --quiet --disable-pip-version-check --no-compile '.[coverage,dist]'
+	build/lock/bin/pip install --quiet --disable-pip-version-check --no-compile '.[coverage,dist]' $(HELD)
 	{ echo '# The versions that the tests install; `make lock` writes this file.'; \
 		build/lock/bin/pip list --format=freeze --exclude gossamer --exclude pip --exclude setuptools; \
 	} > tests/constraints.txt
@@ -178,6 +182,19 @@ newest:
 	micromamba create --yes --quiet --prefix "$(NEWEST)/env" --override-channels --channel conda-forge python pip
 	"$(NEWEST)/env/bin/python" -m pip install --quiet --root-user-action ignore '.[test]'
 	env -u PYTHONPATH "$(NEWEST)/env/bin/pytest" -o pythonpath=tests/support -m smoke
+
+# Each Python process of this environment loads the model. TESTS=... replaces the quick tests.
+MACOS := build/macos
+
+.PHONY: macos
+macos:
+	@$(MAKE) --no-print-directory VENV=$(MACOS) $(MACOS)/.installed-test $(MACOS)/.installed-examples
+	@site=$$(echo $(MACOS)/lib/python*/site-packages); \
+		cp tests/support/real/macos.py $$site/macos_model.py && echo 'import macos_model' > $$site/macos_model.pth
+	$(MACOS)/bin/python -c 'import os; assert not os.path.exists("/proc"), "the model is not loaded"'
+	$(MAKE) --no-print-directory VENV=$(MACOS) demo </dev/null >/dev/null
+	GOSSAMER_EXTRAS=1 $(MACOS)/bin/pytest tests/test_start_pages.py -k readme
+	$(MACOS)/bin/pytest $(or $(TESTS),-n auto $(BY_FILE) -m quick)
 
 pictures: $(VENV)/.installed-test-all
 	@$(BIN)/python -m benchmarks pictures $${ALL:+--all "$$ALL"}

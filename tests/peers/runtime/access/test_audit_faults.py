@@ -28,10 +28,20 @@ class Disk:
         self.responds = threading.Event()
         self.responds.set()
         self._write = os.write
+        self._open = os.open
+        self._logs = set()
         monkeypatch.setattr(os, "write", self.write)
+        monkeypatch.setattr(os, "open", self.open)
+
+    def open(self, path, *arguments, **options):
+        descriptor = self._open(path, *arguments, **options)
+        self._logs.discard(descriptor)
+        if ".jsonl" in Path(path).name:
+            self._logs.add(descriptor)
+        return descriptor
 
     def write(self, descriptor, data):
-        if ".jsonl" not in Path(f"/proc/self/fd/{descriptor}").readlink().name:
+        if descriptor not in self._logs:
             return self._write(descriptor, data)
         assert self.responds.wait(10), "the caller waits for a hanging disk"
         if self.free is None:

@@ -137,9 +137,11 @@ async def test_a_stream_that_breaks_is_told_to_the_core(autojump_clock: MockCloc
 
 
 async def test_silent_streams_of_one_host_leave_places_to_others(
-    autojump_clock: MockClock,
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A host that opens silent streams gets at most half of the places for unknown hosts."""
+    # With few descriptors, as on macOS, a peer has fewer places.
+    monkeypatch.setattr("gossamer.peers.runtime.peer._driver.spare_descriptors", lambda: 1024)
     async with open_town() as town:
         peer = await town.start(1)
         stranger = await town.network.host("10.0.0.66").bind("10.0.0.66", 0)

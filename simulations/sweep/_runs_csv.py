@@ -4,12 +4,15 @@ import csv
 from io import StringIO
 from typing import Final
 
+from gossamer.simulations.scenario import Value
+
 from ._headings import HEADINGS
 from ._plan import as_text
 from ._run import Result
 from ._table import Measure, SweepTable
 
 _SUFFIXES: Final = {"": "", "%": "_pct", "s": "_s", "ms": "_ms", "/s": "_per_s", "B/s": "_per_s"}
+_FORMULA_STARTS: Final = ("=", "+", "-", "@")
 
 
 def runs_csv(table: SweepTable) -> str:
@@ -20,7 +23,7 @@ def runs_csv(table: SweepTable) -> str:
     errors = {failure.run.fingerprint: failure.why for failure in table.failures}
     text = StringIO()
     writer = csv.writer(text, lineterminator="\n")
-    writer.writerow([*varied, *columns])
+    writer.writerow([*map(_cell, varied), *columns])
     for run in plan.runs:
         values = plan.combinations[run.combination]
         result = table.results.get(run.fingerprint)
@@ -28,14 +31,21 @@ def runs_csv(table: SweepTable) -> str:
             continue  # the sweep was interrupted before this run
         writer.writerow(
             [
-                *(as_text(values[name]) for name in plan.varied),
+                *(_cell(values[name]) for name in plan.varied),
                 run.scenario.seed,
                 run.model,
                 *([""] * (len(HEADINGS) + 1) if result is None else _cells(result)),
-                errors.get(run.fingerprint, ""),
+                _cell(errors.get(run.fingerprint, "")),
             ]
         )
     return text.getvalue()
+
+
+def _cell(value: Value) -> str:
+    """Return a value, after an apostrophe if a spreadsheet would run it as a formula."""
+    if isinstance(value, str) and value.lstrip().startswith(_FORMULA_STARTS):
+        return f"'{value}"
+    return as_text(value)
 
 
 def _column(measure: Measure) -> str:

@@ -97,9 +97,11 @@ def _diagnose(client: PeerClient, document: Json) -> _Findings:
     ]
     has_unnamed = bool(troubles)  # problems without a clause of their own
     clauses = []
-    for problem in find_problems(client, document):
+    problems = list(find_problems(client, document))
+    for problem in problems:
         clauses.append(problem.clause)
         troubles.append((problem.label, problem.names))
+    troubles += [("if gone for good", problem.remedy) for problem in problems if problem.remedy]
     for region in document.get("regions", ()):
         label = f"region {region['name']}"
         troubles += [(label, text) for text in region_problems(region)]
@@ -217,7 +219,7 @@ def _region(region: Json) -> str:
 
 
 def _preserved(service: Json) -> str:
-    return f"{service['instances']} instances until {moment(service['ends_at'])}"
+    return f"{number(service['instances'], 'instance')} until {moment(service['ends_at'])}"
 
 
 def _missing(part: Json) -> str:

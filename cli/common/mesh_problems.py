@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from gossamer.peers.inputs import Json, routes
@@ -23,6 +23,8 @@ class Problem(NamedTuple):
     """For the first sentence, such as `2 members are dead`."""
     label: str
     names: str
+    remedy: str = ""
+    """The command that ends the problem, if that does not end by itself."""
 
 
 def find_problems(client: PeerClient, info: Json) -> Iterator[Problem]:
@@ -30,10 +32,12 @@ def find_problems(client: PeerClient, info: Json) -> Iterator[Problem]:
     counts = info.get("members", {})
     has_silent = counts.get("dead") or counts.get("suspect")
     members = client.ask(routes.MEMBERS)["members"] if has_silent else []
+    unsettled = [member for member in members if not member.get("settled")]
     for status in ("dead", "suspect"):
-        if names := [each["name"] for each in members if each["status"] == status]:
+        if names := [member["name"] for member in unsettled if member["status"] == status]:
             clause = _count(names, "member", f"is {status}", f"are {status}")
-            yield Problem(clause, status, _some(names, "members", status=status))
+            remedy = _forget(names) if status == "dead" else ""
+            yield Problem(clause, status, _some(names, "members", status=status), remedy)
 
     services = _all_services(client)
     if names := [each["name"] for each in services if not each["up"]]:
@@ -55,7 +59,19 @@ def unavailable_services(info: Json) -> Iterator[Problem]:
     for state, names in (("lost", lost), ("unreachable", info.get("unreachable_services"))):
         if names:
             clause = _count(names, "service", f"is {state}", f"are {state}")
-            yield Problem(clause, state, _some(names, "services", namespace="*"))
+            remedy = _accept_loss(names) if state == "lost" else ""
+            yield Problem(clause, state, _some(names, "services", namespace="*"), remedy)
+
+
+def _forget(members: Sequence[str]) -> str:
+    return suggest("forget", *members) if len(members) == 1 else suggest("forget", dead=True)
+
+
+def _accept_loss(services: Sequence[str]) -> str:
+    if len(services) > 1:
+        return suggest("accept-loss")
+    namespace, _, name = services[0].rpartition("/")
+    return suggest("accept-loss", name, namespace=namespace)
 
 
 def unavailable_in_namespace(client: PeerClient) -> Json:

@@ -218,7 +218,7 @@ class Screen:
 
     def _head(self, width: int) -> list[Text]:
         mesh, info = self._mesh, self._mesh.info
-        by_status = Counter(str(each["status"]) for each in mesh.members)
+        by_status = Counter(str(row["status"]) for row in mesh.members if not row.get("settled"))
         line = _line("")
         line.append(" gossamer top ", "bold black on cyan")
         line.append(f" {harmless(str(info['name']))} ", "bold")
@@ -372,7 +372,7 @@ def _letters(members: Iterable[Json], own: str) -> dict[str, tuple[str, str]]:
     found = {}
     for member in members:
         if member["status"] not in {"alive", "suspect"}:
-            is_dead = member["status"] == "dead"
+            is_dead = member["status"] == "dead" and not member.get("settled")
             found[str(member["name"])] = (DEAD, "bold red") if is_dead else (LEFT, "dim")
             continue
         place = places.setdefault(str(member["root"] or own), len(places))

@@ -46,12 +46,15 @@ groups:
           action: Compare "gossamer members" at different peers to find the sides, and fix the network between them. They merge automatically. A peer that is alone needs a running seed (--join).
 
       - alert: GossamerMemberDead
-        expr: max by (job) (gossamer_members{status="dead"}) > 0
+        # Peers before 0.16.0 lack the first metric, and so count harmless deaths too.
+        expr: >-
+          max by (job) (gossamer_members_dead_unsettled
+          or ignoring (status) gossamer_members{status="dead"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} peers of {{ $labels.job }} have been dead for 10 minutes."
-          action: Restart them ("gossamer members" lists them), or remove them with "gossamer forget NAME".
+          action: Restart them ("gossamer info" names them). If they are gone for good, run "gossamer forget NAME" or "gossamer forget --dead".
 
       - alert: GossamerDegraded
         expr: gossamer_degraded{code!="source-stale"} > 0
@@ -59,7 +62,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Lookups at {{ $labels.instance }} may be out of date or incomplete: {{ $labels.code }}."
-          action: Run "gossamer info" at this peer for the full reason, and look up its code in docs/explanation/failure-model.md.
+          action: Run "gossamer info" at this peer for the full reason, and look up its code in docs/explanation/failure-model.md. If the code is "loss" and the members are gone for good, run "gossamer accept-loss".
 
       - alert: GossamerSourceStale
         expr: max by (job) (gossamer_services_stale) > 0

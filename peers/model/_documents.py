@@ -220,6 +220,7 @@ class MemberJson(TypedDict):
     """Whether it has a data directory; null if that is unknown."""
     drains: Annotated[list[str], "The drains that cover it or its instances, such as `zone a`."]
     drained: Annotated[int, "How many of its instances they cover."]
+    settled: NotRequired[Annotated[bool, "True if it is dead, but needs no attention."]]
 
 
 class MissingJson(TypedDict):

@@ -93,6 +93,8 @@ class MemberInfo:
     """The drains that cover it or its instances, such as `zone eu-1a`."""
     drained: int = 0
     """How many of its instances they cover."""
+    settled: bool = False
+    """Whether it is dead, but needs no attention: its death was harmless, or is accepted."""
 
     @property
     def release(self) -> str | None:
@@ -123,11 +125,12 @@ class MemberInfo:
             disk=shown.get("disk"),
             drains=tuple(shown.get("drains", ())),
             drained=shown.get("drained", 0),
+            settled=shown.get("settled", False),
         )
 
     def to_json(self) -> MemberJson:
         """Return the JSON document that the HTTP interface and `--json` show."""
-        return {
+        document: MemberJson = {
             "name": self.name,
             "address": format_address(self.address),
             "status": self.status,
@@ -149,6 +152,9 @@ class MemberInfo:
             "drains": [*self.drains],
             "drained": self.drained,
         }
+        if self.settled:
+            document["settled"] = True
+        return document
 
 
 def show_offset(seconds: float | None) -> float | None:

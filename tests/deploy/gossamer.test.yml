@@ -34,6 +34,10 @@ tests:
       - {series: 'up{job="gossamer", instance="down"}', values: "0x30"}
       - {series: 'gossamer_members{job="cut", instance="a", status="alive"}', values: "3x30"}
       - {series: 'gossamer_members{job="cut", instance="b", status="alive"}', values: "2x30"}
+      - {series: 'gossamer_members{job="settled", instance="a", status="dead"}', values: "2x30"}
+      - {series: 'gossamer_members_dead_unsettled{job="settled", instance="a"}', values: "0x30"}
+      - {series: 'gossamer_members{job="unsettled", instance="a", status="dead"}', values: "2x30"}
+      - {series: 'gossamer_members_dead_unsettled{job="unsettled", instance="a"}', values: "1x30"}
       - {series: 'gossamer_members{job="dead", instance="a", status="dead"}', values: "1x30"}
       - {series: 'gossamer_region_up{job="eu", instance="a", region="us"}', values: "0x30"}
       - {series: 'gossamer_region_up{job="eu", instance="b", region="us"}', values: "0x30"}
@@ -67,7 +71,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="GossamerPeerDown"}', value: 1}
           - {labels: '{alertname="GossamerMembersDiffer"}', value: 1}
-          - {labels: '{alertname="GossamerMemberDead"}', value: 1}
+          - {labels: '{alertname="GossamerMemberDead"}', value: 2}
           - {labels: '{alertname="GossamerDegraded"}', value: 1}
           - {labels: '{alertname="GossamerSourceStale"}', value: 1}
           - {labels: '{alertname="GossamerRegionLost"}', value: 1}

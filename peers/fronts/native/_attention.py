@@ -1,13 +1,14 @@
 """What needs attention in the mesh, worst first, each with its cause and its beginning.
 
 One cause is one problem: a partition includes its silent members and their instances, a dead member
-the services that vanished with it, and a failing host its services.
+the services that vanished with it, and a failing host its services. A settled death is none.
 
 There is a `critical` problem or a `warning` exactly if `gossamer info` names one
 (cli/common/mesh_problems.py), except that the maintenance of this peer is `planned`.
 """
 
 import re
+import shlex
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from time import gmtime, strftime
@@ -190,8 +191,9 @@ def find_problems(
     past: Past,
 ) -> list[Problem]:
     """Return all problems, the worst first."""
+    unsettled = [member for member in members if not member.settled]
     found = [
-        *_silent_members(info, members, services, past),
+        *_silent_members(info, unsettled, services, past),
         *_living_members([each for each in members if each.status == "alive"], info.name, past),
         *_lacking_services(
             _beside_drains(lacks, info.drains), {each.name: each for each in members}
@@ -257,6 +259,8 @@ def _partition_problem(
         cause += f" Most probes fail, so {info.name} is probably the one that is cut off."
     elif info.reasons:
         cause += " Responses may be out of date."
+    if any(member.status == "dead" for member in group):
+        cause += _advise_on_deaths(group, lost)
     since = _earliest([past.first("suspected", _names(group)), group[0].since])
     partly = [service.name for service in services if service.unverified]
     affected = list(dict.fromkeys([*lost, *info.unreachable_services, *partly]))
@@ -269,8 +273,27 @@ def _death_problem(dead: Sequence[MemberInfo], lost: Sequence[str]) -> Problem:
         what = f"{lost[0]} is" if len(lost) == 1 else f"{len(lost):,} services are"
         title += f", and {what} lost with {'it' if len(dead) == 1 else 'them'}"
     cause = f"Stopped responding without leaving: a crash, or no network.{_unverified(dead)}"
+    cause += _advise_on_deaths(dead, lost)
     kind: Kind = "gone" if lost else "dead"
     return Problem("critical", kind, title, cause, dead[0].since, _names(dead), lost)
+
+
+def _advise_on_deaths(dead: Sequence[MemberInfo], lost: Sequence[str]) -> str:
+    advice = " If they are gone for good, run 'gossamer forget --dead'."
+    if len(dead) == 1:
+        advice = f" If it is gone for good, run 'gossamer forget {_argument(dead[0].name)}'."
+    return advice + _advise_on_losses(lost)
+
+
+def _advise_on_losses(services: Sequence[str]) -> str:
+    if len(services) == 1:
+        name = services[0]
+        return f" If {name} will not return, run 'gossamer accept-loss {_argument(name)}'."
+    return " If the services will not return, run 'gossamer accept-loss'." if services else ""
+
+
+def _argument(name: str) -> str:
+    return f"-- {shlex.quote(name)}" if name.startswith("-") else shlex.quote(name)
 
 
 def _suspicion_problem(suspects: Sequence[MemberInfo]) -> Problem:
@@ -288,6 +311,7 @@ def _unavailable_services(info: PeerInfo, known: Sequence[Problem]) -> list[Prob
     if lost := [service for service in info.lost_services if service.service not in explained]:
         names, first = [service.service for service in lost], lost[0]
         cause = f"{first.service} was not deregistered: {describe_end(first.why, first.member)}."
+        cause += _advise_on_losses(names)
         since = min(service.since for service in lost)
         problems.append(Problem("critical", "gone", _are(names, "lost"), cause, since, (), names))
     if names := [name for name in info.unreachable_services if name not in explained]:

@@ -224,7 +224,7 @@ class View:
             state = (
                 each.address, each.status, each.incarnation, each.epoch, each.zone, each.instances,
                 each.path, each.path_way, each.conflict, each.rtt, each.version,
-                each.drains, each.drained,
+                each.drains, each.drained, each.settled,
                 each.maintenance, in_sync or each.root, round(each.since or 0), is_cut_off,
                 each.clock_offset is None or round(each.clock_offset, 1), failing[each.name],
             )  # fmt: skip

@@ -107,6 +107,7 @@ def each_member(
                 root=_digest(member, own.root),
                 version=member.about.version,
                 disk=_has_disk(member),
+                settled=registry.is_settled(member),
             )
         except Exception as error:  # noqa: BLE001 - one member must not hide the others
             quarantine.set_aside(error, "members", member.name)

@@ -48,6 +48,7 @@ from ._families import (
     REMOTE_OPS as REMOTE_OPS,
     REPORTS as REPORTS,
     RESTART_GRACE as RESTART_GRACE,
+    SETTLED_DEATHS as SETTLED_DEATHS,
     SOURCE_STATES as SOURCE_STATES,
     VALUES as VALUES,
     Family as Family,

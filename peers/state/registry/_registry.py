@@ -11,7 +11,7 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Unpack
 
-from gossamer.gossip import STRICT, Event, Metric, Quarantine, Reason, by_key, encode
+from gossamer.gossip import STRICT, Event, Member, Metric, Quarantine, Reason, by_key, encode
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     CheckState,
@@ -519,6 +519,10 @@ class Registry:
         """Return the dead members whose instances self-preservation keeps."""
         return self._inside.preservation.kept
 
+    def is_settled(self, member: Member) -> bool:
+        """Whether a member is dead, but needs no attention."""
+        return member in self._inside.settled_deaths
+
     def lingering_instances(self) -> dict[str, list[InstanceKey]]:
         """Return, by departed owner, the instances that a lease or a restart grace keeps listed."""
         return self._view.lingering()
@@ -540,6 +544,8 @@ class Registry:
                     owners = self._inside.losses.owners(name)
                     for key in self._inside.acceptances.accept(owners, name, now):
                         self._view.reader.read_own((key,), now)
+            if service is None:
+                self._inside.settled_deaths.accept(self._mesh.members, now)
             update_reasons(self._inside, now)
         return before - self._view.staying(now)
 

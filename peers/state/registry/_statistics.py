@@ -84,6 +84,11 @@ REGISTRY: tuple[Statistic, ...] = (
         name="members_given_up",
     ),
     gauge(
+        "members_dead_unsettled",
+        "members",
+        "Dead members that need attention: their deaths are neither harmless nor accepted.",
+    ),
+    gauge(
         "peers_in_maintenance",
         "members",
         "Members that an operator has taken out of service with all their instances.",

@@ -45,6 +45,7 @@ from gossamer.peers.state.records import (
     NOOPS,
     REMOTE_OPS,
     REPORTS,
+    SETTLED_DEATHS,
     SOURCE_STATES,
     Family,
     Ignored,
@@ -64,6 +65,7 @@ from gossamer.peers.state.registry.losses import (
     LostServices,
     PreservedInstances,
     SelfPreservation,
+    SettledDeaths,
     SuspectedPartition,
 )
 from gossamer.peers.state.registry.ownership import (
@@ -156,6 +158,11 @@ class RegistryObjects:
         self.acceptances = AcceptedLosses(mesh, self.preservation, self.partition)
         self.lost_services = LostServices(mesh, self._is_listed)
         self.loss_reports = LossReports(mesh, self.lost_services)
+        self.settled_deaths = SettledDeaths(
+            mesh,
+            is_alive_at=self.preservation.is_alive_at,
+            is_reporter=self.loss_reports.is_reporter,
+        )
         self.maintenances = Maintenances(mesh)
         self.arrivals = PropagationDelays(mesh.clock, round(wall() * 1000))
         source_states = SourceStates()
@@ -180,6 +187,7 @@ class RegistryObjects:
                 LOSS_REPORT: self.loss_reports,
                 LOST_SERVICES: self.lost_services,
                 NOOPS: tombstones.noops,
+                SETTLED_DEATHS: self.settled_deaths,
                 SOURCE_STATES: source_states,
             },
             quarantine=quarantine,
@@ -237,6 +245,7 @@ class RegistryObjects:
             _BacklogReading(view, self.reconciler),
             self.preservation,
             self.loss_reports,
+            self.settled_deaths,
             tombstones.noops,
             self.actions,
             self.old_disk,  # before any copy from that disk is taken over
@@ -246,7 +255,7 @@ class RegistryObjects:
         self.counting: tuple[HasCounters, ...] = (
             self.own, self.actions, self.reconciler, view, self.recovery, self.losses,
             self.acceptances, self.maintenances, self.subscriptions, tombstones.noops,
-            self.permanents, self.lease_expiry, rivals,
+            self.permanents, self.lease_expiry, rivals, self.settled_deaths,
         )  # fmt: skip
 
     def _on_noop(
@@ -372,6 +381,7 @@ def _update_losses(inside: RegistryObjects, event: Event, name: str, now: float)
     _update_partition(event, inside, now)
     inside.view.reader.read_own(inside.acceptances.handle(event, name, now), now)
     inside.loss_reports.members_changed(now)
+    inside.settled_deaths.member_changed(name, now)
     if isinstance(event, MemberJoined | MemberReturned):
         inside.loss_reports.member_arrived(event.member, now)
     if type(event) is MemberReturned or (type(event) is MemberLeft and not event.by):
@@ -394,6 +404,7 @@ def _inherit_losses(inside: RegistryObjects, lost: int, now: float) -> None:
 
 def _accept_replacement(inside: RegistryObjects, now: float) -> None:
     """End `loss` as an operator would, so that it also ends at peers with other seeds."""
+    inside.settled_deaths.accept(inside.partition.names, now)
     try:
         inside.view.reader.read_own([*inside.acceptances.accept((), None, now)], now)
     except RecordTooLarge:

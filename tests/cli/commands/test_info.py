@@ -86,3 +86,19 @@ def test_the_end_of_the_uncertain_order_is_shown(answers: dict[str, Any]) -> Non
     assert "all is well" not in sentence
     assert line.split()[:3] == ["order", "uncertain", "until"]
     assert "2031-05-06" in line
+
+
+def test_a_settled_death_is_no_problem(answers):
+    lose(answers, "dead")
+    answers["/v1/members"]["members"][0]["settled"] = True
+    output = gossamer("info").out
+    assert output.splitlines()[0].endswith("; all is well.")
+    assert "forget" not in output
+
+
+def test_deaths_and_losses_name_the_commands_that_end_them(answers):
+    lose(answers, "dead")
+    answers["/v1/info"]["lost_services"] = [{"service": "staging/db"}]
+    output = gossamer("info", "--http", "127.0.0.1:9").out
+    assert "gossamer forget b --http 127.0.0.1:9\n" in output
+    assert "gossamer accept-loss db --namespace staging --http 127.0.0.1:9\n" in output

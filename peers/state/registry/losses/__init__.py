@@ -6,12 +6,14 @@
   `AcceptedLosses` replicates an operator's decision that ends both.
 - `LostServices` knows which services ended although nobody asked for that, for alerts.
   `LossReports` makes all peers agree on them. `FailedInstances` knows single instances.
+- `SettledDeaths` knows which dead members need no attention.
 
     _self_preservation  when a mass loss begins and ends
     _mass_loss          the suspected partition, accepted losses, and the preserved instances
     _lost_services      the last ending of each service, and whether it is a loss
     _loss_reports       exchanges these endings after restarts and partitions
     _failed_instances   the instances that ended unasked in the last hour
+    _settled_deaths     the deaths that raise no alarm
 """
 
 from ._failed_instances import FailedInstances as FailedInstances
@@ -23,3 +25,4 @@ from ._mass_loss import (
     SuspectedPartition as SuspectedPartition,
 )
 from ._self_preservation import SelfPreservation as SelfPreservation
+from ._settled_deaths import SettledDeaths as SettledDeaths

@@ -88,7 +88,7 @@ class LossReports:
         if now < self.deadline:
             return
         known = self._lost.to_report(now, corrected_after=now - _CORRECT_FOR)
-        if known and self._is_reporter():
+        if known and self.is_reporter():
             self._reports_all_until = inf
         else:
             self._reports_all_until = min(self._reports_all_until, now + _HANDOVER)
@@ -113,7 +113,8 @@ class LossReports:
         member = self._mesh.members.get(name)
         return member is not None and member.status.living and type(member) is not MemberFromDisk
 
-    def _is_reporter(self) -> bool:
+    def is_reporter(self) -> bool:
+        """Whether this peer is one of the few that publish all that they know."""
         me = self._mesh.name
         earlier = (name for name in self._mesh.members if name < me and self._is_live(name))
         return len(list(islice(earlier, _REPORTERS))) < _REPORTERS

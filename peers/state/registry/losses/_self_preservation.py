@@ -163,6 +163,10 @@ class SelfPreservation:
             return False
         return not missing.given_up or accepted_name(service) not in missing.given_up
 
+    def is_alive_at(self, address: Address) -> bool:
+        """Whether a member that is alive has this address."""
+        return address in self._places.alive_at
+
     def ends_at(self, name: str) -> float:
         """Return the latest time at which the preservation of a peer ends."""
         return self._missing[name].at + self._config.preserve_for

@@ -13,6 +13,7 @@ export const STANDINGS = Object.fromEntries(
     ["suspect", "warn", "suspect"],
     ["dead", "bad", "unreachable"],
     ["maintenance", "off", "out of service"],
+    ["gone", "off", "gone"], // dead, but settled
     ["left", "off", "left"],
   ].map(([state, kind, text]) => [state, { state, kind, text }]),
 );
@@ -22,8 +23,14 @@ export function isOutOfService({ maintenance, drains, drained, instances }) {
   return Boolean(maintenance) || (drains?.length > 0 && drained >= instances);
 }
 
+/** Whether a member should respond: it has not left, nor died in a way that needs no attention. */
+export function isExpected({ status, settled }) {
+  return status !== "left" && !settled;
+}
+
 /** Return `{state, kind, text}` for a member's status and its agreement with this peer. */
 export function standing(member, info) {
+  if (member.settled) return STANDINGS.gone;
   if (member.status !== "alive") return STANDINGS[member.status] ?? STANDINGS.new;
   if (member.root && member.name !== info.name && member.root !== ownDigest(info)) return STANDINGS.behind;
   if (isOutOfService(member)) return STANDINGS.maintenance;

@@ -91,7 +91,8 @@ function findings(member, info, members, page) {
     ? `, together with ${counted(cutOff.length - 1, "other member")}: this looks like a partition, so it may still be running`
     : ": it has stopped, or the network to it is down";
   const found = [
-    status === "dead" && ["bad", `It has been unreachable${when}${cause}.`],
+    member.settled && ["off", `It has been gone${when}. Its death was harmless or is accepted, and needs no attention.`],
+    status === "dead" && !member.settled && ["bad", `It has been unreachable${when}${cause}.`],
     status === "suspect" && ["warn", `It has been suspect${when}: it does not respond, and may soon be declared dead.`],
     status === "left" && ["off", `It left the mesh${since ? ` at ${moment(since)}` : ""}.`],
     conflict && ["bad", `Another process, at ${conflict}, claims its name. Give each peer a unique name.`],

@@ -27,7 +27,7 @@ export function Paths({ member, info, members }) {
 
 function stateOf(member) {
   const { status, path } = member;
-  if (status === "left") return { kind: "off", value: "not in use" };
+  if (status === "left" || member.settled) return { kind: "off", value: "not in use" };
   if (status === "dead") return { kind: "bad", value: "no response" };
   if (path || status === "suspect") return { kind: "warn", value: pathFault(member) || "no response" };
   return { kind: "good", value: "no known fault" };

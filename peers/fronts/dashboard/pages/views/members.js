@@ -9,14 +9,14 @@ import { Choice, Filters, Search } from "../parts/filters.js";
 import { Table } from "../parts/table.js";
 import { Forget, isGone, Maintenance, milliseconds, releaseOf, remarks } from "./member_facts.js";
 
-const WORST_FIRST = ["dead", "suspect", "behind", "maintenance", "new", "synced", "left"];
+const WORST_FIRST = ["dead", "suspect", "behind", "maintenance", "new", "synced", "gone", "left"];
 
 /** Return a member with what the list shows of it; this is done once, and not for each typed letter. */
 function toRow(member, info) {
   const { state, kind, text } = standing(member, info);
   const release = releaseOf(member);
   const said = remarks(member);
-  const states = new Set([member.status, state === "new" ? "alive" : state, (member.maintenance || member.drains?.length > 0) && "maintenance"]);
+  const states = new Set([!member.settled && member.status, state === "new" ? "alive" : state, (member.maintenance || member.drains?.length > 0) && "maintenance"]);
   const words = [member.name, member.address, member.zone, release, member.status, text, said].join("\n").toLowerCase();
   // Among those in sync, one with a remark or a failing instance comes first.
   const rank = WORST_FIRST.indexOf(kind === "good" ? "synced" : state) - (said || member.failing ? 0.5 : 0);

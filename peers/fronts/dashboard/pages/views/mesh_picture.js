@@ -52,7 +52,7 @@ function followHealing(members, beyond) {
   parted.isOpen = beyond.size > 0;
   if (parted.isOpen) parted.seenAt = now;
   for (const { name } of beyond) parted.names.add(name);
-  const known = members.filter(({ name }) => parted.names.has(name));
+  const known = members.filter(({ name, settled }) => parted.names.has(name) && !settled);
   const back = new Set(known.filter(({ status }) => status === "alive").map(({ name }) => name));
   // While a partition begins, single members that were suspected by mistake come back too.
   if (back.size <= beyond.size || !back.size) return { back: new Set() };

@@ -4,12 +4,14 @@ import { html, useLayoutEffect, useState } from "../vendor/htm-preact.js";
 
 // With a radius of 1.
 const HEXAGON = "M0-1L.87-.5V.5L0 1L-.87.5V-.5Z";
+const CROSS = "M-.5-.85L0-.35L.5-.85L.85-.5L.35 0L.85.5L.5.85L0 .35L-.5.85L-.85.5L-.35 0L-.85-.5Z";
 export const SHAPES = {
   synced: HEXAGON,
   new: HEXAGON,
   behind: "M0-1.05L1.05 0L0 1.05L-1.05 0Z",
   suspect: "M0-.95L1 .8H-1Z",
-  dead: "M-.5-.85L0-.35L.5-.85L.85-.5L.35 0L.85.5L.5.85L0 .35L-.5.85L-.85.5L-.35 0L-.85-.5Z",
+  dead: CROSS,
+  gone: CROSS,
   maintenance: "M-.75-.75H.75V.75H-.75Z",
   left: "M-.7 0a.7.7 0 1 0 1.4 0a.7.7 0 1 0-1.4 0",
 };

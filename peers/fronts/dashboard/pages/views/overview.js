@@ -6,7 +6,7 @@
 
 import { html } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
-import { isOutOfService, standing } from "../state/members.js";
+import { isExpected, isOutOfService, standing } from "../state/members.js";
 import { send } from "../state/requests.js";
 import { amount } from "../parts/chart.js";
 import { confirm, dated, duration, moment, StatusBar, useClock, useMesh } from "../parts/common.js";
@@ -126,8 +126,9 @@ function Figure({ name, href, value, of, notes, calm }) {
 
 function MemberFigure({ info }) {
   const { members } = useMesh();
-  const { alive = 0, suspect = 0, dead = 0 } = info.members;
-  const present = members.filter(({ status }) => status !== "left");
+  const { alive = 0, suspect = 0 } = info.members;
+  const present = members.filter(isExpected);
+  const dead = present.filter(({ status }) => status === "dead").length;
   const zones = new Set(present.map(({ zone }) => zone).filter(Boolean)).size;
   const resting = present.filter(isOutOfService).length;
   return html`<${Figure}
@@ -179,7 +180,7 @@ function InstanceFigure({ services }) {
 
 function SyncFigure({ info, members }) {
   const { delay } = useMesh();
-  const present = members.filter(({ status }) => status !== "left");
+  const present = members.filter(isExpected);
   const silent = present.filter(({ status }) => status !== "alive").length;
   const behind = present.filter((member) => standing(member, info).state === "behind").length;
   return html`<${Figure}

@@ -1,0 +1,155 @@
+"""A dead member raises an alarm only while someone must act, and the alarm names the command."""
+
+import random
+from itertools import count
+
+import pytest
+import trio
+from virtual.http_wire import open_peer_lab
+from virtual.seeds import trial_seeds
+from virtual.whole_peers import alive, open_town, schedule_by_seed, status, until, vanish
+
+pytestmark = pytest.mark.long
+
+
+async def problems(peer):
+    async with open_peer_lab(peer) as lab:
+        return (await lab.connect().get("/v1/overview")).json["problems"]
+
+
+async def assert_alarms(peers, expected):
+    """Check the dashboard, the metric of the alert rule, and the members that `info` reads."""
+    for peer in peers:
+        alarms = [problem for problem in await problems(peer) if problem["level"] == "critical"]
+        assert sum(alarm["member_count"] for alarm in alarms) == len(expected), peer.name
+        assert all("'gossamer forget " in alarm["cause"] for alarm in alarms)
+        assert peer.info().counters["members_dead_unsettled"] == len(expected)
+        dead = [member for member in peer.members() if member.status == "dead"]
+        assert {member.name for member in dead if not member.settled} == set(expected)
+        assert peer.info().members["dead"] == len(dead)
+
+
+class History:
+    """Three lasting peers, visitors that die, and a model of the deaths that need attention."""
+
+    def __init__(self, town, peers, rng):
+        self.peers = peers
+        self.unsettled = {}
+        self._town = town
+        self._rng = rng
+        self._numbers = count(10)
+
+    async def _start(self, host, name):
+        peer = await self._town.start(host, name=name, join=["10.0.0.1", "10.0.0.2", "10.0.0.3"])
+        await trio.sleep(6)
+        return peer
+
+    async def _die(self, name, *, is_certain):
+        host = next(self._numbers)
+        visitor = await self._start(host, name)
+        visitor.abort() if is_certain else vanish(self._town.network, visitor)
+        await until(lambda: all(status(peer, name) == "dead" for peer in self.peers), 60)
+        return host
+
+    async def job_is_killed(self):
+        await self._die(f"cron-{next(self._numbers):08x}", is_certain=True)
+
+    async def job_vanishes(self):
+        name = f"cron-{next(self._numbers):08x}"
+        await self._die(name, is_certain=False)
+        self.unsettled[name] = None
+
+    async def server_is_killed(self):
+        name = self._rng.choice(["db", "mail"])  # it may have died before
+        self.unsettled[name] = await self._die(name, is_certain=True)
+
+    async def address_is_reused_for_a_while(self):
+        await self.server_is_killed()
+        name = self._rng.choice([name for name, host in self.unsettled.items() if host])
+        successor = await self._start(self.unsettled.pop(name), f"new{next(self._numbers)}")
+        await successor.leave()
+
+    async def operator_accepts(self):
+        self._rng.choice(self.peers).accept_loss()
+        self.unsettled.clear()
+
+    async def peers_restart_in_turn(self):
+        for index, peer in enumerate(self.peers):
+            await peer.leave()
+            self.peers[index] = await self._start(index + 1, peer.name)
+
+
+STEPS = [step for name, step in vars(History).items() if not name.startswith("_")]
+
+
+@pytest.mark.parametrize("seed", trial_seeds(50))
+async def test_all_peers_report_exactly_the_deaths_that_need_attention(
+    seed, monkeypatch, autojump_clock
+):
+    schedule_by_seed(monkeypatch, seed)
+    rng = random.Random(seed)
+    async with open_town(seed) as town:
+        history = History(town, await town.start_many(3), rng)
+        for step in [*rng.sample(STEPS, len(STEPS)), *rng.sample(STEPS, len(STEPS))]:
+            await step(history)
+            await trio.sleep(3)
+            await assert_alarms(history.peers, history.unsettled)
+
+
+async def test_an_accepted_partition_is_reported_again_if_it_recurs(autojump_clock):
+    async with open_town() as town:
+        peers = await town.start_many(6)
+        await trio.sleep(10)
+        hosts = [peer.address[0] for peer in peers]
+        near = peers[:3]
+        for _ in range(2):
+            town.network.cut(hosts[:3], hosts[3:])
+            await until(lambda: all(peer.info().members["dead"] == 3 for peer in near), 120)
+            near[1].accept_loss("orders")
+            await assert_alarms(near, ["p4", "p5", "p6"])
+            near[1].accept_loss()
+            await until(lambda: not any(peer.condition().reasons for peer in near), 60)
+            await trio.sleep(1)
+            assert [await problems(peer) for peer in near] == [[], [], []]
+            town.network.heal()
+            await until(lambda: all(alive(peer) == 6 for peer in peers), 60)
+            await trio.sleep(3)
+        records = [key for part in peers[0]._gossip.parts.values() for key in part.records]
+        assert not [key for key in records if key.startswith("sd\n")]
+
+
+async def test_the_service_of_a_harmless_death_has_its_own_alarm(autojump_clock):
+    async with open_town() as town:
+        first, _ = await town.start_many(2)
+        program = await town.start(3, name="web-0123abcd")
+        program.register("mail", port=25)
+        await trio.sleep(5)
+        program.abort()
+        await until(lambda: first.info().lost_services, 60)
+        [problem] = await problems(first)
+        assert problem["title"] == "mail is lost"
+        assert "'gossamer accept-loss mail'" in problem["cause"]
+
+
+async def test_a_killed_job_beside_the_only_peer_is_harmless(autojump_clock):
+    async with open_town() as town:
+        peer = await town.start(1)
+        job = await town.start(2, name="cron-0123abcd")
+        await trio.sleep(5)
+        job.abort()
+        await until(lambda: status(peer, job.name) == "dead", 60)
+        await trio.sleep(15)
+        assert await problems(peer) == []
+
+
+@pytest.mark.outside_ci
+async def test_deaths_are_settled_when_the_seeds_end_the_loss(autojump_clock):
+    async with open_town() as town:
+        peers = await town.start_many(6)
+        await trio.sleep(10)
+        for peer in peers[3:]:
+            vanish(town.network, peer)
+        await trio.sleep(850)
+        await assert_alarms(peers[:3], ["p4", "p5", "p6"])
+        await trio.sleep(150)
+        await assert_alarms(peers[:3], [])

@@ -128,7 +128,7 @@ class MeshAdmission(Component):
         rows = self._table.rows
         there = (row.name for row in self._table if row.address == exchange.address)
         name = name or next(there, "")
-        is_seed = exchange.purpose == "heal" and exchange.address in self._seeds
+        is_seed = exchange.purpose == "heal" and self._seeds.is_configured(exchange.address)
         if is_seed or name in self.lost_names:
             return 0
         is_member = name in rows and rows[name].status.living

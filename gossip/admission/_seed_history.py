@@ -6,6 +6,9 @@
   A peer that restarted with them has not heard them yet, and consults its disk instead.
 - A seed name that led to lost members, and now leads only to live ones, shows a replaced fleet.
 - A seed name that gets other addresses later is no request to merge with the mesh there.
+- A peer that announces itself under a discovered seed asks for one mesh, so its mesh counts as a
+  successor: the two merge, with their stored data, unless an operator has split them. An
+  announcement outlasts its process, so this ends once a member was seen at that address.
 """
 
 import re
@@ -44,9 +47,10 @@ class _Sighting(NamedTuple):
 class _Seed:
     """One seed as the operator gave it."""
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, *, is_discovered: bool) -> None:
         self.text = text
-        self.is_name = _IP_ADDRESS.fullmatch(text) is None
+        self.is_discovered = is_discovered
+        self.is_name = _IP_ADDRESS.fullmatch(text) is None and not is_discovered
         self.addresses: frozenset[Address] = frozenset()
         self.first_led_at = inf
         # Its name, and those in its file, until a peer has spoken from one of their addresses.
@@ -84,6 +88,9 @@ class _Seed:
             self.sightings[address] = _Sighting(member, member.told, member.since)
         self.names.keep(member.name, None)
         self.first_led_at = min(self.first_led_at, now)
+
+    def announces_stranger(self, address: Address) -> bool:
+        return self.is_discovered and address in self.addresses and address not in self.sightings
 
     def was_succeeded_by(
         self, founder: Founder, reached_at: Address, now: float, time_ms: int
@@ -124,9 +131,17 @@ class SeedHistory(Component):
         context.signals.contact_answered.listen(self.met)
         context.signals.joined.listen(self._find_members)
 
-    def resolve(self, addresses: Mapping[str, tuple[Sequence[Address], Lines]], now: float) -> None:
+    def resolve(
+        self,
+        addresses: Mapping[str, tuple[Sequence[Address], Lines]],
+        now: float,
+        discovered: Collection[str] = (),
+    ) -> None:
         """Take the present addresses of all seeds, and those of their lines."""
-        self._seeds = {text: self._seeds.get(text) or _Seed(text) for text in addresses}
+        self._seeds = {
+            text: self._seeds.get(text) or _Seed(text, is_discovered=text in discovered)
+            for text in addresses
+        }
         for text, seed in self._seeds.items():
             seed.resolve(*addresses[text])
         self._find_members(now)
@@ -165,14 +180,16 @@ class SeedHistory(Component):
         return any(seed.sightings for seed in self._seeds.values())
 
     def may_lead_to_successor(self, address: Address) -> bool:
-        """Whether an address belongs to a seed that has led to a member, in this run or before."""
+        """Whether an address belongs to a seed that is discovered, or has ever led to a member."""
         earlier = self._earlier.seeds or ()
         seeds = (seed for seed in self._seeds.values() if address in seed.addresses)
-        return any(seed.sightings or seed.text in earlier for seed in seeds)
+        return any(seed.is_discovered or seed.sightings or seed.text in earlier for seed in seeds)
 
     def is_successor(self, greeting: Greeting, name: str, address: Address, now: float) -> bool:
         """Whether our seeds founded the mesh of the peer that greets us from a seed's address."""
         ours, seeds = set(), self._seeds.values()
+        if any(seed.announces_stranger(address) for seed in seeds):
+            return True
         time_ms = self._clock.time(now)
         for founder in greeting.founders:
             reached_at = address if founder.name == name else founder.address

@@ -9,6 +9,10 @@ A seed invites: the mesh at its address and this peer's mesh merge. It does so o
 another mesh appears later at the same address, a host has moved, and no operator wanted to merge
 the two. _seed_history.py has the exception, and the rule for new addresses of a name.
 
+A *discovered* seed has the addresses of the peers that this one hears. Each side of a partition
+hears only itself, so they are no evidence that a partition has ended, or that this side is the
+main one. Having none is normal. They do not invite; _seed_history.py says when their meshes merge.
+
 A restarted peer remembers the addresses of its mesh's members. It tries some of them after its
 seeds, if its operator still gives a seed of that mesh.
 """
@@ -60,6 +64,8 @@ class Resolved(NamedTuple):
     is_optional: bool = False
     """Whether it is only a port to try, so that a refused connection shows that nobody is there."""
     lines: Lines = ()
+    is_discovered: bool = False
+    """Whether peers announce these addresses themselves, as by mDNS."""
 
 
 Given = Mapping[str, Resolved]
@@ -143,6 +149,15 @@ class Seeds(Component):
         """Whether an address belongs to a seed."""
         return address in self._seeds
 
+    def is_configured(self, address: Address) -> bool:
+        """Whether an address belongs to a seed that is not discovered."""
+        return any(address in resolved.addresses for resolved in self.configured.values())
+
+    @property
+    def configured(self) -> Given:
+        """The seeds that are not discovered."""
+        return {text: seed for text, seed in self._given.items() if not seed.is_discovered}
+
     @property
     def given(self) -> Given:
         """The seeds with their current addresses."""
@@ -197,7 +212,7 @@ class Seeds(Component):
         A seed on this host is on this peer's side of every partition, so it is no evidence.
         """
         has_remote_seed = False
-        for text, resolved in self._given.items():
+        for text, resolved in self.configured.items():
             if resolved.is_optional:
                 continue
             if not resolved.addresses or not all(addresses for _, addresses in resolved.lines):
@@ -231,10 +246,13 @@ class Seeds(Component):
             self._inviting = further - {*(earlier.seeds or ())}
         self._inviting = (self._inviting & {*given}) | {*joined}
         self._given = dict(given)
+        discovered = given.keys() - self.configured.keys()
+        self._inviting -= discovered
         self._seeds = {}
         addresses = {text: (resolved.addresses, resolved.lines) for text, resolved in given.items()}
-        self.history.resolve(addresses, now)
-        for text, found in given.items():
+        self.history.resolve(addresses, now, discovered)
+        # Configured seeds come last, and so decide about an address that is also discovered.
+        for text, found in sorted(given.items(), key=lambda item: not item[1].is_discovered):
             # Unlike the addresses of a name, the lines of a file are an operator's own words.
             is_wanted = text.startswith("file:") or self.history.is_starting_set(text, now)
             for address in found.addresses:

@@ -127,7 +127,8 @@ class JoinDiagnosis(Component):
             self._began_at = None
             return
         self._update_reason()
-        if (self._reported is not None or self._seeds.any_unresolved) and not self._me.aside:
+        lacks_address = any(not seed.addresses for seed in self._seeds.configured.values())
+        if (self._reported is not None or lacks_address) and not self._me.aside:
             begins_at = self._joining.begins_at
             self._events.append(
                 NobodyMet(

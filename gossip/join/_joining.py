@@ -31,11 +31,13 @@ from gossamer.gossip.state import (
     Status,
 )
 from gossamer.gossip.sync import ContactPings, Exchanges, SyncExchange, explain
-from gossamer.gossip.util import Timer, describe_time
+from gossamer.gossip.util import DEFAULT_BOOTSTRAP_WAIT, Timer, describe_time
 
 from ._near_member import NearMember
 
 _JOINS_AT_ONCE = 3
+# In seconds. Unlike a name in DNS, an announcement appears as soon as its peer runs.
+_DISCOVERY_WAIT = 1.0
 
 
 class Joining(Component):
@@ -117,7 +119,7 @@ class Joining(Component):
 
     @property
     def _has_no_address(self) -> bool:
-        return bool(self._seeds) and not self._seeds.addresses
+        return bool(self._seeds.configured) and not self._seeds.addresses
 
     def go_on(self, now: float) -> None:
         """Count as joined at once: this peer's mesh has just begun, and it looks for the others."""
@@ -220,8 +222,14 @@ class Joining(Component):
         if self.joined or not self._seeds.lead_nowhere:
             self.begins_at = None
         elif self.begins_at is None:
-            self.begins_at = now + self._config.bootstrap_wait
+            self.begins_at = now + self._bootstrap_wait
             self._timers.at(self.begins_at, self._found_mesh_if_first)
+
+    @property
+    def _bootstrap_wait(self) -> float:
+        wait = self._config.bootstrap_wait
+        only_discovers = bool(self._seeds) and not self._seeds.configured
+        return _DISCOVERY_WAIT if only_discovers and wait == DEFAULT_BOOTSTRAP_WAIT else wait
 
     def _found_mesh_if_first(self, now: float) -> None:
         self._look_whether_first(now)

@@ -184,7 +184,8 @@ class PartitionHealing(Component):
         if exchange.purpose == "heal" and exchange.address == self._reviewer:
             self._reviewer = None
             return  # that member was never lost, so no partition has ended
-        if exchange.purpose == "heal" and reason is None and exchange.address in self._seeds:
+        has_healed = exchange.purpose == "heal" and reason is None
+        if has_healed and self._seeds.is_configured(exchange.address):
             self._events.append(SeedReturned(exchange.address))
         if exchange.purpose == "heal" and reason is not None and exchange.retry_after is not None:
             address = exchange.address

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -200,7 +201,18 @@ def _register(
     stamp: str | None = None,
 ) -> Json:
     line = routes.register(service, id, securing)
-    return client.ask(line, body, stamp=None if id is None else stamp)
+    instance = client.ask(line, body, stamp=None if id is None else stamp)
+    _warn_if_misplaced(service, instance)
+    return instance
+
+
+def _warn_if_misplaced(service: str, instance: Json) -> None:
+    from gossamer.peers.system.local_ports import misplaced_warning
+
+    if port := instance.get("port"):
+        with suppress(OSError):
+            if warning := misplaced_warning(service, instance.get("address", ""), port):
+                note(f"Warning: {warning}.")
 
 
 # Fields that a service file may set, and the options that exclude a file.

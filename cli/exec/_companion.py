@@ -23,6 +23,7 @@ from gossamer.cli.common.failures import sentence
 from gossamer.peers import GossamerError
 
 from ._needed_services import InstanceAddress, variables
+from ._server_address import Relocatable, follow_server
 from ._specs import CommandSpec
 
 if TYPE_CHECKING:
@@ -82,7 +83,7 @@ class CompanionsEnd:
                     yield document["order"]
 
 
-class CommandHome(Protocol):
+class CommandHome(Relocatable, Protocol):
     """The peer that has the command as an instance."""
 
     @property
@@ -154,15 +155,17 @@ async def _accompany(spec: CommandSpec, end: socket.socket) -> None:
             for service, prefix in spec.needs.items():
                 found |= variables(prefix, *await home.find(service, spec.wait))
             await channel.say(ready=True, variables=found)
-            async for order in orders:
-                if order == "begin":
-                    await home.mark_running()
-                elif order == "finish":
-                    await home.finish()
-                    await channel.say(finished=True)
-                else:
-                    await home.drain()
-                    await channel.say(drained=True)
+            async with trio.open_nursery() as nursery:
+                async for order in orders:
+                    if order == "begin":
+                        await home.mark_running()
+                        nursery.start_soon(follow_server, home, spec)
+                    elif order == "finish":
+                        await home.finish()
+                        await channel.say(finished=True)
+                    else:
+                        await home.drain()
+                        await channel.say(drained=True)
     except* (click.ClickException, GossamerError) as errors:
         error = _first(errors)
         await channel.say(error=sentence(error), code=error.exit_code)

@@ -67,6 +67,10 @@ class RunningPeer:
         self._began = trio.current_time()
         # None until it is registered.
         self._id: str | None = None
+        self.default_address = ""
+        # The address in the other IP version, if the command listens only there.
+        self._address: str | None = None
+        self._relocating = trio.Lock()
         self._is_leaving = False
         # The status of the command with its output, and the last one that the peer has received.
         self._said: tuple[KnownStatus, str] = "STARTING", ""
@@ -101,10 +105,30 @@ class RunningPeer:
 
     async def register(self) -> None:
         """Register the command as `STARTING`."""
-        body = {**self._spec.fields, "status": self._said[0], "ttl": _LEASE}
+        await self._register_at(self._address)
+
+    async def relocate(self, address: str | None) -> None:
+        """Have the instance listed at this address; None means the default."""
+        if address == self._address:
+            return
+        # The registration must not arrive after the deregistration.
+        async with self._relocating:
+            if not self._is_leaving:
+                with trio.CancelScope(shield=True):
+                    await self._register_at(address)
+
+    async def _register_at(self, address: str | None) -> None:
+        reported = self._said
+        body = {**self._spec.fields, "status": reported[0], "ttl": _LEASE}
+        if address is not None:
+            body["address"] = address
         name = self._id or body.get("id")
         found = await self._ask(routes.register(self._spec.service, name), body)
         self._id = found["id"]
+        self._address = address
+        self._sent = reported[0], ""
+        if address is None:
+            self.default_address = found["address"]
         self.target = CheckTarget(found["address"], found["port"])
 
     async def mark_running(self) -> None:
@@ -124,7 +148,8 @@ class RunningPeer:
         self._is_leaving = True
         grace = self._spec.grace
         with suppress(click.ClickException), trio.move_on_after(grace):
-            await self._ask(routes.deregister(*self._names(), drain=f"{grace:g}"))
+            async with self._relocating:
+                await self._ask(routes.deregister(*self._names(), drain=f"{grace:g}"))
             while True:
                 await self._ask(routes.find(*self._names()))
                 await trio.sleep(_LOOK)

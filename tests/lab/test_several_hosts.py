@@ -2,14 +2,16 @@
 
 import json
 import re
+import socket
 import subprocess
 import sys
+from functools import partial
 
 import pytest
 from manual import code_blocks, manual_page
 from real.namespaces import needs_namespaces
 from real.needed import outside_ci
-from real.processes import eventually
+from real.processes import GOSSAMER, eventually, throughout
 
 pytestmark = [*needs_namespaces(), pytest.mark.long, pytest.mark.extras]
 
@@ -35,6 +37,7 @@ with run_in_thread(PeerConfig(join=sys.argv[1:])) as peer:
     for _ in sys.stdin:
         with httpx.Client(transport=transport(peer)) as client:
             print(json.dumps([call() for _ in range(6)]), flush=True)
+    print(json.dumps({one.id: one.address for one in peer.lookup("orders")}))
 """
 PLAIN_APP = "import os\nfrom fastapi import FastAPI\napp = FastAPI()\n"
 
@@ -63,8 +66,27 @@ def serve(lab, host, source, *, listen="0.0.0.0", wrapper=()):
     return log
 
 
+def serve_as(form, lab, host, seeds, listen="0.0.0.0"):
+    """Run the application with a helper or under `exec`, as the words of `form` say."""
+    joins = [f"--join={seed}" for seed in seeds]
+    if "attached" in form:
+        host.peer(host.name, "--bind", "[::]:7941", *joins)
+    if "exec" in form:
+        options = ["--http=127.0.0.1:8761"] if "attached" in form else ["--bind=[::]:7941", *joins]
+        if "check" in form:
+            options.append("--check-tcp")
+        wrapper = [*GOSSAMER, "exec", "orders", "--port=8000", *options, "--"]
+        return serve(lab, host, PLAIN_APP, listen=listen, wrapper=wrapper)
+    source = manual_app(seeds)
+    if "attached" in form:
+        source = source.replace("lifespan(config", "lifespan(gossamer.client.attach()")
+    if "check" in form:
+        source = source.replace("port=port", "port=port, check=gossamer.HttpCheck('/')")
+    return serve(lab, host, "import gossamer.client\n" + source, listen=listen)
+
+
 def assert_calls_succeed(host, seeds, servers):
-    """Wait until no call from a host fails, and each of the servers gets some."""
+    """Wait until no call from a host fails, and each server gets some; return addresses by id."""
     expected = {server.hostname for server in servers}
     with host.start(sys.executable, "-c", CALLER, *seeds) as caller:
 
@@ -76,7 +98,7 @@ def assert_calls_succeed(host, seeds, servers):
             eventually(lambda: results() == expected, 60, pause=1)
         except AssertionError:
             pytest.fail(f"calls gave {results()}")
-        caller.communicate(timeout=30)
+        return json.loads(caller.communicate(timeout=30)[0])
 
 
 def vagrant_hosts(lab):
@@ -121,13 +143,14 @@ def test_a_peer_without_seeds_corrects_its_address_beside_another_peer(lab):
 
 
 @outside_ci
-def test_applications_that_join_the_peer_of_their_host_correct_their_addresses(lab):
+@pytest.mark.parametrize("form", ["helper", "exec"])
+def test_applications_that_join_the_peer_of_their_host_correct_their_addresses(lab, form):
     *servers, client = vagrant_hosts(lab)
     seeds = [host.seed for host in servers]
     for host in servers:
         host.peer(host.name, "--join", seeds[0], "--join", seeds[1])
     for host in servers:
-        serve(lab, host, manual_app(["127.0.0.1:7940"]))
+        serve_as(form, lab, host, ["127.0.0.1:7940"])
     assert_calls_succeed(client, seeds, servers)
 
 
@@ -147,3 +170,78 @@ def test_peers_may_start_before_the_tunnel_to_their_seed(lab, app_joins):
     assert_calls_succeed(client, [client.seed], [server])
     assert peer.member("early")["address"] == server.seed
     assert not peer.logged("reach this peer at 10.0.2.15")
+
+
+# Two IP versions
+
+
+def dual_stack_hosts(lab, count):
+    """Return hosts whose names `web0.lan`, `web1.lan` and so on resolve to IPv6 first."""
+    network = lab.network()
+    hosts = [lab.host(f"web{number}", network, gateway=False) for number in range(count)]
+    for number, host in enumerate(hosts, 1):
+        host.interfaces[0].set_addresses(host.address, f"2001:db8:1::{number}")
+    names = {f"{host.name}.lan": host.addresses for host in hosts}
+    for host in hosts:
+        host.set_names(names)
+    return hosts
+
+
+@pytest.mark.parametrize(
+    ("forms", "seeds_by", "listen"),
+    [
+        (["helper", "exec"], "name", "0.0.0.0"),
+        pytest.param(["helper", "helper"], "name", "0.0.0.0", marks=outside_ci),
+        pytest.param(["helper", "helper", "exec"], "name", "::", marks=outside_ci),
+        pytest.param(["helper", "attached helper", "exec"], "address", "::", marks=outside_ci),
+        pytest.param(["helper check", "exec check"], "name", "0.0.0.0", marks=outside_ci),
+        pytest.param(
+            ["attached helper check", "attached exec check"], "name", "0.0.0.0", marks=outside_ci
+        ),
+    ],
+)
+def test_an_instance_gets_the_ip_version_of_its_server(lab, forms, seeds_by, listen):
+    *servers, client = dual_stack_hosts(lab, len(forms) + 1)
+    seeds = [f"{host.name}.lan" if seeds_by == "name" else host.address for host in servers[:2]]
+    seeds = [f"{seed}:7941" for seed in seeds]
+    logs = [
+        serve_as(form, lab, host, seeds, listen) for form, host in zip(forms, servers, strict=True)
+    ]
+    addresses = assert_calls_succeed(client, seeds, servers)
+    expected = [host.addresses[listen == "::"] for host in servers]
+    assert sorted(addresses.values()) == expected
+    assert addresses[f"orders-{expected[0]}-8000"] == expected[0]
+    # The first server has waited for its seed, and a check fails until its port is open.
+    lines = logs[-1].read_text().splitlines()
+    assert [line for line in lines if not re.search("INFO|check of .* is critical", line)] == []
+
+
+def test_register_warns_if_the_port_accepts_only_elsewhere(lab):
+    [host] = dual_stack_hosts(lab, 1)
+    second = lab.plug(host).addresses[0]
+    peer = host.peer("a", "--advertise", host.address)
+    assert peer.gossamer("register", "orders", "--port=8000").err == ""
+    for listen, advised in {
+        "0.0.0.0": None,
+        host.address: None,
+        "127.0.0.1": "127.0.0.1",
+        "::1": "::1",
+        "::": "2001:db8:1::1",
+        second: second,
+    }.items():
+        family = socket.AF_INET6 if ":" in listen else socket.AF_INET
+        with host.call(partial(socket.create_server, (listen, 8000), family=family)):
+            result = peer.gossamer("register", "orders", "--port=8000")
+            assert (result.code, result.out) == (0, f"orders-{host.address}-8000\n")
+            if advised is not None:
+                assert f"--address {advised}" in result.err
+                result = peer.gossamer("register", "orders", "--port=8000", "--address", advised)
+            assert result.err == ""
+
+
+@outside_ci
+def test_exec_warns_once_about_a_server_on_loopback(lab):
+    host = lab.host()
+    log = serve_as("exec", lab, host, [f"{host.address}:7941"], "127.0.0.1")
+    eventually(lambda: "listen on 0.0.0.0, or use --address 127.0.0.1" in log.read_text(), 30)
+    throughout(lambda: log.read_text().count("Warning") == 1, 3)

@@ -8,6 +8,7 @@ Each `step` moves the registry towards the desired state, and a failed step is r
 - A new id or peer is registered before the old one is given up, so lookups have no gap.
 - Until this server can respond, it leaves its instance to any other process that lists it:
   `STARTING` would hide a server that runs.
+- Without a given address, it uses the host's other IP version if the server listens only there.
 - It leaves alone a mark `failing` that somebody else has set.
 """
 
@@ -37,6 +38,7 @@ from gossamer.peers.model import (
     own_override,
 )
 from gossamer.peers.model.failing import MAX_LEASE, Mark, all_are_failing
+from gossamer.peers.system.local_ports import ServerAddress, in_other_version
 from gossamer.peers.system.log import logger
 
 from .desired_state import Decisions, PeerSource, Phase, Removal, Spec
@@ -95,6 +97,7 @@ class Reconciler:
         self._last_phase = Phase.LOADING
         self._is_reloaded = False
         self._is_ready = False
+        self._address = ServerAddress()
         # What keeps the instance from getting calls at its start, and since when.
         self._delay: str | None = ""
         self._delayed_since = 0.0
@@ -188,7 +191,8 @@ class Reconciler:
         if self.decisions.removal is not None:
             self._deregister_all(peer)
         elif self._should_register(peer):
-            wanted = self._is_ready, None if is_attached(peer) else peer.address[0]
+            default = None if is_attached(peer) else peer.address[0]
+            wanted = self._is_ready, self._address.other or default
             if self._applied != wanted:
                 self._register(peer, host=wanted[1])
                 self._applied, self._is_reloaded = wanted, False
@@ -304,11 +308,30 @@ class Reconciler:
         if self._last_phase is Phase.BYSTANDER:
             self._is_ready = False
             return False
-        if self._is_ready:
-            return True
-        twin = None if self.instance else self._find_twin(peer)
-        self._is_ready = self._can_respond(self.instance or twin)
+        twin = None if self.instance or self._is_ready else self._find_twin(peer)
+        self._locate_server(peer, self.instance or twin)
+        self._is_ready = self._is_ready or self._can_respond(self.instance or twin)
         return self._is_ready or twin is None
+
+    def _locate_server(self, peer: "ThreadedPeer", instance: Instance | None) -> None:
+        """Find out in which IP version the server listens, unless its address is given."""
+        fields = self._fields()
+        port = fields.get("port")
+        if fields.get("address") or not isinstance(port, int):
+            self._address = ServerAddress()
+            return
+        if instance is None or self._last_phase is not Phase.LOADED:
+            return
+
+        def probe(address: str, port: int) -> bool:
+            return self._probe(replace(instance, address=address, port=port))
+
+        if not is_attached(peer):
+            default = peer.address[0]
+        else:
+            default = self._address.default if self._address.other else instance.address
+        with suppress(OSError):
+            self._address.update(default, port, probe)
 
     def _can_respond(self, instance: Instance | None) -> bool:
         if self._last_phase is not Phase.LOADED:
@@ -317,6 +340,8 @@ class Reconciler:
             return True
         if instance is None or instance.port != self._fields().get("port"):
             return False
+        if self._address.other is not None:
+            instance = replace(instance, address=self._address.other)
         # Again, because another process may just have opened the port.
         return self._probe(instance) and self._phase() is Phase.LOADED
 
@@ -329,7 +354,7 @@ class Reconciler:
                     continue
                 if (instance.id, instance.port) != (self._spec.id_at(instance.address), port):
                     continue
-                if instance.address == address if address else is_own_host(peer, instance.address):
+                if instance.address == address if address else _is_default(peer, instance.address):
                     return instance
         return None
 
@@ -344,6 +369,8 @@ class Reconciler:
         if follows_host and last is not None and host is not None:
             # The registry would keep the id of a former address, which another host may get.
             fields["id"] = last.id if fields.get("permanent") else self._spec.id_at(host)
+        if self._address.other is not None:
+            fields["address"] = self._address.other
         has_checks = fields.get("check") is not None or fields.get("checks")
         if has_checks and self._last_phase is Phase.LOADING and not fields.get("permanent"):
             fields["checks"] = [*(fields.get("checks") or ()), _LOADING_CHECK]
@@ -356,6 +383,23 @@ class Reconciler:
             reported, output = self.decisions.report
             instance = peer.report(instance.service, instance.id, reported, output=output)
         self.instance = instance
+        if follows_host and last is not None:
+            self._give_up_former_id(peer, last, instance)
+
+    def _give_up_former_id(
+        self, peer: "ThreadedPeer", former: Instance, instance: Instance
+    ) -> None:
+        """Withdraw only this peer's record of an id that names a former address.
+
+        Other workers, or hosts that had the same address, may still list that id. They would take
+        a deregistration for an operator's, and stay unlisted. Only that ends an override, though.
+        """
+        is_same_server = (former.service, former.port) == (instance.service, instance.port)
+        if not is_same_server or former.id == instance.id or former.permanent:
+            return
+        if not is_attached(peer) and former.override is None:
+            peer._withdraw(former.service, former.id)
+            self._registered.discard((former.service, former.id))
 
     def _status(self, current: Instance | None) -> str | None:
         """Return the status to register with; None leaves it to the check."""
@@ -541,3 +585,14 @@ class Reconciler:
         """Return the last runs of the instance's checks."""
         peer, service, instance_id = self._target()
         return peer.check_runs(service, instance_id)
+
+
+def _is_default(peer: "ThreadedPeer", address: str) -> bool:
+    """Return whether a server without a given address may get this one, in either IP version."""
+    if is_own_host(peer, address):
+        return True
+    if is_attached(peer) or (":" in address) == (":" in peer.address[0]):
+        return False
+    with suppress(OSError):
+        return address in in_other_version(peer.address[0])
+    return False

@@ -93,9 +93,12 @@ class Host:
 
     # Names
 
-    def set_names(self, names: Mapping[str, str]) -> None:
+    def set_names(self, names: Mapping[str, str | list[str]]) -> None:
         """Replace all names in `/etc/hosts`, except localhost, by these names and addresses."""
-        lines = ["127.0.0.1 localhost", *(f"{address} {name}" for name, address in names.items())]
+        lines = ["127.0.0.1 localhost"]
+        for name, given in names.items():
+            addresses = [given] if isinstance(given, str) else given
+            lines += [f"{address} {name}" for address in addresses]
         self._write("hosts", lines)
 
     def use_dns(self) -> None:

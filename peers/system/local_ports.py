@@ -1,0 +1,133 @@
+"""Finds the address of this host at which a server accepts connections.
+
+An instance gets its peer's address, which was chosen for gossip. Its server may listen only in the
+other IP version, or only on loopback. These functions block, and connect only to this host.
+They raise `OSError` if the system does not list its interfaces.
+"""
+
+import socket
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from ipaddress import ip_address
+
+from ifaddr import get_adapters
+
+# In seconds. This host responds at once, unless a firewall drops the connection.
+_CONNECT_TIMEOUT = 0.25
+# In seconds. A server may open its sockets one after the other.
+_SETTLE_TIME = 0.2
+# A node of Kubernetes can have an address for each service.
+_MAX_ADDRESSES = 16
+
+
+def accepts(address: str, port: int) -> bool:
+    """Return whether a port accepts a connection."""
+    try:
+        socket.create_connection((address, port), _CONNECT_TIMEOUT).close()
+    except OSError:
+        return False
+    return True
+
+
+def is_local(address: str) -> bool:
+    """Return whether this host has an IP address."""
+    return address in _interfaces()
+
+
+def in_other_version(address: str) -> list[str]:
+    """Return the counterparts of an address in the other IP version; none for another host's.
+
+    They are those of its interface, which the same hosts reach, or else that of the default route.
+    """
+    interfaces = _interfaces()
+    if address not in interfaces:
+        return []
+    own = ip_address(address)
+    others = [
+        other
+        for other in interfaces
+        if (":" in other) != (":" in address) and ip_address(other).is_loopback == own.is_loopback
+    ]
+    same_interface = [other for other in others if interfaces[other] == interfaces[address]]
+    if same_interface or not others:
+        return same_interface[:_MAX_ADDRESSES]
+    routed = _default_source(ipv6=own.version == 4)
+    return [routed] if routed in others else []
+
+
+def misplaced_warning(service: str, address: str, port: int) -> str | None:
+    """Return a command's warning if a port accepts connections only elsewhere on this host."""
+    interfaces = _interfaces()
+    if address not in interfaces or accepts(address, port):
+        return None
+    loopback = [other for other in interfaces if ip_address(other).is_loopback]
+    external = [
+        other for other in (*in_other_version(address), *interfaces) if other not in loopback
+    ]
+    candidates = dict.fromkeys([*external[:_MAX_ADDRESSES], *loopback[:_MAX_ADDRESSES]])
+    candidates.pop(address, None)
+    listener = _find_instead(address, list(candidates), lambda other: accepts(other, port))
+    if listener is None:
+        return None
+    wildcard = "::" if ":" in address else "0.0.0.0"
+    condition = " if all callers are on this host" if listener in loopback else ""
+    return (
+        f"{service} is registered at {address}, but port {port} accepts connections only at"
+        f" {listener}: let the server listen on {wildcard}, or use --address {listener}{condition}"
+    )
+
+
+class ServerAddress:
+    """Chooses between an instance's default address and the other IP version."""
+
+    def __init__(self) -> None:
+        self.default = ""
+        self.other: str | None = None
+        """The address to register; None for the default."""
+        self.is_settled = False
+        """Whether the server has accepted a connection, which ends the probes."""
+        self._port = 0
+
+    def update(self, default: str, port: int, probe: Callable[[str, int], bool] = accepts) -> None:
+        """Probe the port, unless the last result still holds."""
+        if (default, port) != (self.default, self._port):
+            self.default = default
+            self._port = port
+        elif self.is_settled and (self.other is None or is_local(self.other)):
+            return
+        self.other = None
+        self.is_settled = not is_local(default) or probe(default, port)
+        if not self.is_settled:
+            others = in_other_version(default)
+            self.other = _find_instead(default, others, lambda other: probe(other, port))
+            self.is_settled = self.other is not None
+
+
+def _find_instead(address: str, others: list[str], probe: Callable[[str], bool]) -> str | None:
+    """Return the first of `others` that accepts connections, if `address` still does not."""
+    listener = next(filter(probe, others), None)
+    if listener is None:
+        return None
+    time.sleep(_SETTLE_TIME)
+    return None if probe(address) else listener
+
+
+def _interfaces() -> dict[str, str]:
+    """Return the interface of each address of this host, except link-local ones."""
+    interfaces = {}
+    for adapter in get_adapters():
+        for entry in adapter.ips:
+            address = ip_address(entry.ip if isinstance(entry.ip, str) else entry.ip[0])
+            if not address.is_link_local:
+                interfaces[str(address)] = adapter.name.partition(":")[0]
+    return interfaces
+
+
+def _default_source(*, ipv6: bool) -> str:
+    """Return this host's address on the default route, or an empty string; it sends nothing."""
+    family, anywhere = (socket.AF_INET6, "2001:db8::1") if ipv6 else (socket.AF_INET, "192.0.2.1")
+    with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+        probe.connect((anywhere, 9))
+        return str(probe.getsockname()[0])
+    return ""

@@ -213,12 +213,15 @@ def _wait_for_member(client: PeerClient, addresses: list[str], timeout: float) -
     """Return the name of a live member at one of the addresses."""
     deadline = time.monotonic() + timeout
     while True:
+        # An mdns: seed may get its first address later.
+        expected = addresses or client.ask(routes.INFO)["seeds"]
         for member in client.ask(routes.MEMBERS)["members"]:
-            if member["status"] == "alive" and member["address"] in addresses:
+            if member["status"] == "alive" and member["address"] in expected:
                 return str(member["name"])
         if time.monotonic() >= deadline:
+            where = ", ".join(expected) or "an announced address"
             raise NegativeAnswer(
-                f"No member is alive at {', '.join(addresses)} after {timeout:g} s: check the"
+                f"No member is alive at {where} after {timeout:g} s: check the"
                 " gossip port, the key and the cluster. The peer keeps trying until it restarts."
             )
         time.sleep(0.2)

@@ -36,7 +36,7 @@ from ._network import Network
 
 # Addresses for documentation (RFC 5737, RFC 3849). The peer only asks the routing table, and sends
 # nothing; no host has these addresses, so no route is special.
-_ANYWHERE: tuple[Address, ...] = (("192.0.2.1", 9), ("2001:db8::1", 9))
+ANYWHERE: tuple[Address, ...] = (("192.0.2.1", 9), ("2001:db8::1", 9))
 _LOOPBACK = ("127.0.0.1", "::1")
 
 
@@ -163,7 +163,7 @@ class OwnAddress:
         """Return the addresses of this host on the routes to others, and to anywhere."""
         found = []
         virtual = self._virtual(targets)
-        for target in (*targets, *_ANYWHERE):
+        for target in (*targets, *ANYWHERE):
             with suppress(OSError):  # no route there
                 if not is_loopback(target[0]) and target[0] not in virtual:
                     found.append(await self._network.source_for(target))

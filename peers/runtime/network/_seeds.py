@@ -18,7 +18,8 @@ from gossamer.peers.system.files import read_file
 from gossamer.peers.system.log import Log, logger
 from gossamer.peers.system.process import none_left
 
-from ._network import Network
+from ._lan_seed import NOBODY_ANNOUNCED, LanSeed
+from ._network import Network, SocketNetwork
 
 _LOOKUP_TIME = 5.0
 _PERIOD = 30.0
@@ -41,9 +42,11 @@ _NO_SERVER = Resolved((), "does not resolve, because no name server responds", A
 
 
 class SeedAddresses:
-    """The seeds, each with its present addresses."""
+    """The seeds, each with its present addresses; `mdns:` seeds announce `port` and `cluster`."""
 
-    def __init__(self, network: Network, bound: str, log: Log = logger) -> None:
+    def __init__(
+        self, network: Network, bound: str, log: Log = logger, *, port: int = 0, cluster: str = ""
+    ) -> None:
         self._network = network
         self._log = log
         # A socket bound to one family cannot send to the other.
@@ -54,6 +57,10 @@ class SeedAddresses:
         # They are bounded, since each failed join may name another file.
         self._lines = BoundedMap[str, tuple[Seed, ...]](FILES)
         self._complaints = BoundedMap[str, str](FILES)
+        self._bound = (bound, port)
+        self._cluster = cluster
+        self._lan_seeds: dict[Seed, LanSeed] = {}
+        self._lan_changed = trio.Event()
 
     @property
     def resolved(self) -> dict[str, Resolved]:
@@ -76,8 +83,12 @@ class SeedAddresses:
 
     @property
     def unresolved(self) -> list[str]:
-        """The seeds without a known address."""
-        return [seed.text for seed, found in self._found.items() if not found.addresses]
+        """The seeds that should have an address, but have none."""
+        return [
+            seed.text
+            for seed, resolved in self._found.items()
+            if not (resolved.addresses or resolved.is_optional)
+        ]
 
     def check_capacity(self, seeds: Sequence[Seed]) -> None:
         """Raise `BadInput` if these would be too many."""
@@ -96,7 +107,7 @@ class SeedAddresses:
             before = self._found.get(seed, _NOTHING)
             certain = now.absence is Absence.NOBODY
             replaces = now.addresses or not before.addresses or (alone and certain)
-            self._found[seed] = now if replaces else before
+            self._found[seed] = now if replaces or now.is_discovered else before
 
     async def look_up(self, seeds: Iterable[Seed]) -> dict[Seed, Resolved]:
         """Return the present addresses of each seed."""
@@ -110,10 +121,31 @@ class SeedAddresses:
                 nursery.start_soon(look_up_one, seed)
         return found
 
-    async def serve(self, alone: Callable[[], bool], changed: Callable[[], None]) -> None:
-        """Look everything up periodically; call `changed` if the result differs."""
+    async def release(self, seeds: Iterable[Seed]) -> None:
+        """Stop announcing those of these seeds that were looked up, but not kept."""
+        for seed in seeds:
+            if seed in self._lan_seeds and seed not in self._found:
+                await self._lan_seeds.pop(seed).aclose()
+
+    async def aclose(self) -> None:
+        """Stop announcing this peer."""
+        while self._lan_seeds:
+            await self._lan_seeds.popitem()[1].aclose()
+
+    async def serve(
+        self,
+        alone: Callable[[], bool],
+        changed: Callable[[], None],
+        prepare: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
+        """Look everything up periodically, and after announcements.
+
+        If the result differs, await `prepare`, and then call `changed`.
+        """
         while True:
-            await trio.sleep(_PERIOD_ALONE if alone() else _PERIOD)
+            with trio.move_on_after(_PERIOD_ALONE if alone() else _PERIOD):
+                await self._lan_changed.wait()
+            self._lan_changed = trio.Event()
             before, unresolved = self.resolved, self.unresolved
             fixed = (SeedKind.ADDRESS,)
             seeds = [
@@ -124,7 +156,13 @@ class SeedAddresses:
                 if text not in self.unresolved:
                     self._log.info("seed %s now resolves", text)
             if self.resolved != before:
+                if prepare is not None:
+                    await prepare()
                 changed()
+
+    # A method, because `serve` replaces the event.
+    def _note_announcement(self) -> None:
+        self._lan_changed.set()
 
     async def _look_up(self, seed: Seed) -> Resolved:
         match seed.kind:
@@ -134,6 +172,20 @@ class SeedAddresses:
                 return await self._in_time(partial(self._resolve_service, seed.target))
             case SeedKind.FILE:
                 return await self._read(seed)
+            case SeedKind.MDNS:
+                return await self._discover(seed)
+
+    async def _discover(self, seed: Seed) -> Resolved:
+        if not isinstance(self._network, SocketNetwork):
+            return NOBODY_ANNOUNCED  # a peer on a network in memory must not reach the real one
+        if seed not in self._lan_seeds:
+            try:
+                self._lan_seeds[seed] = LanSeed(
+                    seed.target, self._cluster, self._network, self._bound, self._note_announcement
+                )
+            except OSError:  # its event loop needs descriptors
+                return _NO_DESCRIPTOR._replace(is_discovered=True)
+        return await self._lan_seeds[seed].look_up()
 
     async def _in_time(self, find: Callable[[], Awaitable[list[Address]]]) -> Resolved:
         """Return the addresses of a name that this peer can send to."""
@@ -215,6 +267,8 @@ def read_seed_file(path: Path) -> tuple[Seed, ...]:
         raise BadInput("join", f"it has over {SEED_LIMIT} seeds")
     if any(seed.kind is SeedKind.FILE for seed in seeds):
         raise BadInput("join", "it names another file")
+    if any(seed.kind is SeedKind.MDNS for seed in seeds):
+        raise BadInput("join", "it has an mdns: seed, which belongs in the setting join")
     return seeds
 
 

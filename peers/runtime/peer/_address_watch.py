@@ -116,6 +116,11 @@ class AddressWatch:
         if (not self._own.is_free and self._found.sure) or self._has_company:
             refuse_loopback(self._gossip.address, seeds)
 
+    async def follow_seeds(self) -> None:
+        """Take the route to new addresses of the seeds, before the peers there meet this one."""
+        if self._is_provisional and not self._adapted:
+            await self._check_address(changed=False)
+
     # As a task
 
     async def serve(self, moved: Callable[[], None]) -> None:

@@ -279,7 +279,10 @@ async def _open_resources(
         on_failure.callback(earlier.close)
     endpoint = await _bind(config, network)
     on_failure.push_async_callback(_close, endpoint)
-    seeds = await _find_seeds(config, network, endpoint)
+    host, port = endpoint.address
+    seeds = SeedAddresses(network, host, port=port, cluster=config.cluster)
+    on_failure.push_async_callback(seeds.aclose)
+    await _find_seeds(config, seeds)
     own_address = OwnAddress(config, network, endpoint.address)
     addresses = await own_address.find(seeds.addresses)
     if addresses.sure:
@@ -424,17 +427,15 @@ def _keys(
     )
 
 
-async def _find_seeds(config: PeerConfig, network: Network, endpoint: Endpoint) -> SeedAddresses:
-    seeds = SeedAddresses(network, endpoint.address[0])
+async def _find_seeds(config: PeerConfig, seeds: SeedAddresses) -> None:
     seeds.keep(await seeds.look_up(config.seeds))
     if seeds.addresses:
         # Without any address, the reason `not-joined` names all seeds until the peer has joined.
         for text, found in seeds.resolved.items():
-            if not found.addresses:
+            if text in seeds.unresolved:
                 logger.warning(
                     "seed %s %s; this peer keeps trying",
                     text,
                     found.why,
                     extra={"peer": config.name},
                 )
-    return seeds

@@ -207,6 +207,7 @@ class Lifecycle:
             await self._endpoint.aclose()
             if self.bridge is not None:
                 await self.bridge.aclose()
+            await self._seeds.aclose()
         if self.disk is not None:
             self.disk.close()
         if self._storage is not None:
@@ -384,7 +385,9 @@ class Lifecycle:
         self._cancel()
 
     async def _look_up_seeds(self) -> None:
-        await self._seeds.serve(lambda: self._gossip.is_alone, self.join_seeds)
+        await self._seeds.serve(
+            lambda: self._gossip.is_alone, self.join_seeds, self._own_address.follow_seeds
+        )
 
     def disk_changed(self) -> None:
         """Tell the followers that the disk fails, works again, or has restored records."""

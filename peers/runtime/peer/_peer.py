@@ -21,7 +21,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import Condition, Front, Settings, Source, SourceLink
 from gossamer.peers.runtime.network import Network, SeedAddresses
-from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
+from gossamer.peers.runtime.settings import PeerConfig, Seed, SeedKind, parse_seed
 from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.history import ConvergenceHistory, CountPoint, EventLog, ServiceCounts
 from gossamer.peers.system.process import when_forked
@@ -407,9 +407,15 @@ class Peer(Lookups, Actions, Broadcasting):
         parsed = [parse_seed(seed).make_absolute() for seed in seeds]
         self._seeds.check_capacity(parsed)
         self._life.check_process()
-        found = await self._seeds.look_up(parsed)
+        try:
+            return await self._join_parsed(parsed)
+        finally:
+            await self._seeds.release(parsed)
+
+    async def _join_parsed(self, seeds: Sequence[Seed]) -> list[Address]:
+        found = await self._seeds.look_up(seeds)
         for seed, resolved in found.items():
-            if not resolved.addresses:
+            if not (resolved.addresses or resolved.is_optional):
                 # HTTP clients may name any file, and the reason can quote a line of it.
                 in_log = seed.kind is SeedKind.FILE
                 why = "leads to no peer, and the log may say why" if in_log else resolved.why

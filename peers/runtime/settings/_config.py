@@ -59,8 +59,8 @@ class PeerConfig:
     the bound port."""
 
     join: Sequence[str] = ()
-    """Seeds, retried indefinitely: gossip addresses, `srv:NAME` (DNS SRV) or `file:PATH` (one per
-    line). A list, or comma-separated."""
+    """Seeds, retried indefinitely: gossip addresses, `srv:NAME` (DNS SRV), `file:PATH` (one per
+    line) or `mdns:NAME` (peers on this LAN). A list, or comma-separated."""
 
     bootstrap_wait: float = 10.0
     """Start a new mesh if no seed resolves to another peer in this time. With another value than

@@ -6,13 +6,16 @@ HOST:PORT       a peer; the host can be a name with several addresses; the defau
 srv:NAME        an SRV record of DNS, which has hosts and ports; names that begin with an
                 underscore, as in RFC 2782, need no `srv:`
 file:PATH       a file with one seed in each line; the peer reads it again, so it may change
+mdns:NAME       the peers that announce this name on the LAN; with a number, it is HOST:PORT
 """
 
 import os
 import re
 import socket
 from collections.abc import Sequence
+from contextlib import suppress
 from enum import Enum
+from importlib.util import find_spec
 from pathlib import Path
 from typing import NamedTuple
 
@@ -179,6 +182,7 @@ def check_paths(config: object) -> None:
 
 _SERVICE = "srv:"
 _FILE = "file:"
+_MDNS = "mdns:"
 
 
 class SeedKind(Enum):
@@ -187,6 +191,7 @@ class SeedKind(Enum):
     ADDRESS = "a host and a port"
     SERVICE = "an SRV record"
     FILE = "a file with seeds"
+    MDNS = "a name that peers announce on a LAN"
 
 
 class Seed(NamedTuple):
@@ -195,7 +200,7 @@ class Seed(NamedTuple):
     text: str
     kind: SeedKind
     target: str
-    """The host, the name of the record, or the path."""
+    """The host, the name, or the path."""
     port: int = 0
 
     def make_absolute(self, field: str = "join") -> "Seed":
@@ -216,6 +221,8 @@ def parse_seed(text: object, field: str = "join") -> Seed:
             return _parse_file(text, field)
         if text.startswith(_SERVICE) or (text.startswith("_") and ":" not in text):
             return _parse_record(text, field)
+        if text.lower().startswith(_MDNS) and not text[len(_MDNS) :].strip().isdecimal():
+            return _parse_mdns(text, field)
     host, port = parse_address(text, field, GOSSIP_PORT)
     if port == 0:
         raise BadInput(field, f"{field} {text!r} needs a port, as in {host}:7940")
@@ -260,6 +267,22 @@ def _parse_record(text: str, field: str) -> Seed:
             field, f"{field} {text!r} is not the name of an SRV record, as in srv:mesh.example.org"
         )
     return Seed(text, SeedKind.SERVICE, name)
+
+
+def _parse_mdns(text: str, field: str) -> Seed:
+    name = text[len(_MDNS) :].strip().lower()
+    if field == "bridge_join":
+        raise BadInput(field, f"{field} {text!r} cannot find other regions: give HOST:PORT")
+    if not re.fullmatch(r"[\w.-]{1,63}", name):
+        raise BadInput(
+            field,
+            f"{field} {text!r} needs a name of up to 63 letters, digits, '.', '-' or '_', as in"
+            " mdns:shop",
+        )
+    with suppress(ImportError):
+        if find_spec("zeroconf") is not None:
+            return Seed(_MDNS + name, SeedKind.MDNS, name)
+    raise BadInput(field, f"{field} {text!r} needs an extra package: pip install 'gossamer[mdns]'")
 
 
 def _parse_file(text: str, field: str) -> Seed:

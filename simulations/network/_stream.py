@@ -11,10 +11,11 @@ there is no answer. When a process dies, its kernel resets its streams.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from enum import IntEnum
 from typing import Final, Protocol
 
+from ._keepalive import Keepalive
 from ._packet import Address, Carrier, DatagramPort, Packet, PacketKind
 
 # The first retransmission timeout in seconds, as in Linux: 1 s for the SYN (RFC 6298), 200 ms
@@ -189,6 +190,12 @@ class StreamEnd:
         self.gone = True
         self.powerless = True
         self._early.clear()
+
+    def _keep_alive(
+        self, schedule: tuple[int, int, int], on_silence: Callable[[], None]
+    ) -> Keepalive:
+        """Begin to probe the other end; for the HTTP clients of a test mesh."""
+        return Keepalive(self._fabric, self.local, self.remote, schedule, on_silence)
 
     def _post(self, step: _Step, data: bytes = b"") -> None:
         self._fabric.stream_bytes += len(data)

@@ -7,7 +7,9 @@ from ._call import (
     Attempt as Attempt,
     Call as Call,
     Deadline as Deadline,
+    has_errno as has_errno,
     is_cancellation as is_cancellation,
+    lacks_descriptors as lacks_descriptors,
 )
 from ._table import CallTable as CallTable
 

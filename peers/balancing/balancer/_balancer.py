@@ -102,17 +102,24 @@ class Balancer:
     ) -> None:
         """Create a balancer; raises `BadInput` that names the argument.
 
-        `service` is a name in `namespace`, or a full name such as `staging/orders`.
-        `region` is the only region to call, or `*` for all; without it, calls stay in your own,
-        unless the traffic rule `failover` says otherwise.
-        `zone` is your own zone: its instances come first, as far as they have the capacity.
-        `subset` is the largest number of instances of a zone that this balancer calls.
-        `tag` and `metadata` select instances, as in `peer.lookup`.
-        `eject_after` is the number of consecutive failures after which an instance is ejected for a
-        while, up to five minutes; 0 means never. Without it, an instance is ejected if it fails
-        more than the others. An instance that registers anew starts without its earlier failures.
-        `slow_start` is the number of seconds in which the calls of a new instance grow to its full
-        share; 0 gives it the full share from the start.
+        Arguments:
+          peer: Any embedded or attached peer.
+          service: A name in `namespace`, or a full name such as `staging/orders`.
+          namespace: The namespace of the service.
+          region: The only region to call, or `*` for all. Without it, calls stay in your own,
+            unless the traffic rule `failover` says otherwise.
+          policy: The name of a balancing policy, or your own `Policy`.
+          zone: Your own zone. Its instances come first, as far as they have the capacity.
+          subset: The largest number of instances of a zone that this balancer calls.
+          tag: Selects instances by one tag or several, as in `peer.lookup`.
+          metadata: Selects instances by their metadata, as in `peer.lookup`.
+          eject_after: The number of consecutive failures after which an instance is ejected for a
+            while, up to five minutes; 0 means never. Without it, an instance is ejected if it fails
+            more than the others. An instance that registers anew starts without its failures.
+          slow_start: The seconds in which the calls of a new instance grow to its full share; 0
+            gives it the full share from the start.
+          clock: Returns the time in seconds; for tests.
+          rng: The source of random choices; for tests.
         """
         self._service = _read_service(service, namespace)
         self._peer = peer = read_peer(peer)
@@ -233,9 +240,7 @@ class Balancer:
         """Choose an instance, and count the call; for `Call` and the HTTP clients."""
         rules, deadline = self.traffic, deadline or self._deadline
         patiences = deadline.patiences(timeouts)
-        failover = None
-        if rules.failover and self._region is None:
-            failover = partial(self._other_regions, rules.failover)
+        failover = self._failover(rules)
         names = self._bar(barred, rules) if barred else ()
         with self._lock:
             # Within the lock, so that an older lookup never replaces a newer one.
@@ -258,6 +263,22 @@ class Balancer:
                     raise self._with_suggestion(error, found) from None
                 target = remote
             return Attempt(pool, target, deadline, timeouts, frozen_by), now
+
+    def _has_untried(self, tried: Collection[Instance]) -> bool:
+        """Return whether a retry would find an instance, also in the regions of `failover`."""
+        if self._pool.size > len(tried):
+            return True
+        failover = self._failover(self.traffic)
+        if failover is None and len(tried) == 1:
+            return False
+        names = self._bar(tried, _NO_RULES)
+        with self._lock:
+            return self._pool.has_untried(names, self._clock(), failover)
+
+    def _failover(self, rules: Traffic) -> Callable[[], Iterator[Lookup]] | None:
+        if rules.failover and self._region is None:
+            return partial(self._other_regions, rules.failover)
+        return None
 
     def _warn_if_forked(self, lookup: Lookup) -> str:
         """Return why a fork has frozen a lookup, if it has; its addresses may still work."""

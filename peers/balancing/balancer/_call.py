@@ -1,5 +1,6 @@
 """One call of a balancer: how it ends, and who learns from its timeout."""
 
+import errno
 from collections.abc import Collection, Hashable
 from functools import lru_cache
 from math import inf, log2
@@ -135,7 +136,7 @@ class Call:
 
     At the end of the block the balancer records the duration and the result: an exception, such as
     a timeout within the block, is a failure. A cancellation is one only if the call has taken more
-    than twice the usual time.
+    than twice the usual time, and your own lack of file descriptors is none.
     """
 
     __slots__ = ("_attempt", "_balancer", "_barred", "_began", "_failed", "_is_superseded", "_key")
@@ -178,7 +179,8 @@ class Call:
             if attempt.frozen_by:
                 error.add_note(attempt.frozen_by)  # the program's own exception keeps its text
             attempt.timed_out = is_cancellation(error) and not self._is_superseded
-            succeeded = False if isinstance(error, Exception) else None
+            is_failure = isinstance(error, Exception) and not lacks_descriptors(error)
+            succeeded = False if is_failure else None
         self._balancer.end(attempt, self._began, succeeded)
 
     async def __aenter__(self) -> Instance:
@@ -193,6 +195,29 @@ class Call:
     ) -> None:
         """As `__exit__`; it never waits."""
         self.__exit__(kind, error, trace)
+
+
+def has_errno(error: BaseException | None, numbers: Collection[int]) -> bool:
+    """Return whether an error has one of these numbers, or wraps one that has."""
+    pending: list[object] = [error]
+    seen = set()
+    while pending:
+        cause = pending.pop()
+        if not isinstance(cause, BaseException) or id(cause) in seen:
+            continue
+        if isinstance(cause, OSError) and cause.errno in numbers:
+            return True
+        seen.add(id(cause))
+        # Not `__context__`, which may be any error that the caller was handling.
+        pending += cause.__cause__, *cause.args
+        if isinstance(cause, BaseExceptionGroup):
+            pending += cause.exceptions
+    return False
+
+
+def lacks_descriptors(error: BaseException | None) -> bool:
+    """Return whether the caller could open no socket, which says nothing about the instance."""
+    return has_errno(error, (errno.EMFILE, errno.ENFILE))
 
 
 def is_cancellation(error: BaseException) -> bool:

@@ -10,16 +10,22 @@ A connector is not told how a request ends, so `_Exchange` observes its response
 """
 
 import asyncio
+import errno
 import weakref
 from collections.abc import Callable, Hashable
 from contextvars import ContextVar
 from copy import copy
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, NamedTuple, Unpack
 from urllib.request import getproxies
 
 from gossamer.peers.balancing.balancer import is_cancellation
-from gossamer.peers.balancing.policies import DEFAULT_RETRIES, FailureKind
+from gossamer.peers.balancing.policies import (
+    DEFAULT_RETRIES,
+    DEFAULT_SILENCE,
+    FailureKind,
+    kind_of_break,
+)
 from gossamer.peers.model import GossamerError, Instance
 
 from .service_calls import (
@@ -29,8 +35,10 @@ from .service_calls import (
     Balancing,
     Request,
     ServiceCalls,
+    max_idle_connections,
     needs_extra,
 )
+from .silence import SILENT_HOST, SilenceOption, SocketLimit, is_small_request
 
 with needs_extra("gossamer.contrib.aiohttp", "aiohttp"):
     import aiohttp
@@ -38,10 +46,15 @@ with needs_extra("gossamer.contrib.aiohttp", "aiohttp"):
     from aiohttp.connector import Connection
     from aiohttp.helpers import BaseTimerContext, TimerNoop
     from aiohttp.tracing import Trace
+    from attr import evolve
     from yarl import URL
 
 # After these, aiohttp sends an idempotent request again.
 _REPEATED_ERRORS = aiohttp.ClientOSError, aiohttp.ServerDisconnectedError
+# aiohttp limits only the connections in use, and would keep idle ones to every instance.
+_MAX_IDLE = 1000
+# Its total of five minutes is not the user's choice.
+_DEFAULT_TIMEOUT = getattr(aiohttp.client, "DEFAULT_TIMEOUT", None)
 
 
 def connector(
@@ -50,6 +63,7 @@ def connector(
     suffix: str | None = None,
     retries: int = DEFAULT_RETRIES,
     is_failure: Callable[[int], bool] | None = None,
+    silence_limits: SilenceOption = DEFAULT_SILENCE,
     options: dict[str, Any] | None = None,
     **balancing: Unpack[Balancing],
 ) -> "_Connector":
@@ -59,14 +73,19 @@ def connector(
             async with session.get("http://orders/42") as response:
                 ...
 
-    `suffix`, `retries` and `is_failure` are as in `gossamer.contrib.httpx.transport`, and so are
-    the hosts that count as services.
-    Without an instance, a request raises `aiohttp.ClientConnectionError`.
+    `suffix`, `retries`, `is_failure` and `silence_limits` are as in
+    `gossamer.contrib.httpx.transport`, and so are the hosts that count as services.
+    Without an instance, a request raises `aiohttp.ClientConnectorError`.
     `aiohttp.TCPConnector` gets `options`, and `gossamer.balance.Balancer` further arguments.
     Raises `BadInput` that names the argument.
     """
     services = ServiceCalls(
-        peer, suffix=suffix, retries=retries, is_failure=is_failure, **balancing
+        peer,
+        suffix=suffix,
+        retries=retries,
+        is_failure=is_failure,
+        silence_limits=silence_limits,
+        **balancing,
     )
     return _Connector(services, **(options or {}))
 
@@ -79,6 +98,7 @@ class _Failure(NamedTuple):
     timer: BaseTimerContext
     final_error: BaseException | None
     """The error of a broken connection, if the request must not be sent again."""
+    was_silent: bool
 
     def is_repeated_by(self, request: aiohttp.ClientRequest) -> bool:
         """Whether this is aiohttp's own retry, a new request with the same timer."""
@@ -110,6 +130,10 @@ class _Connector(aiohttp.TCPConnector):
         super().__init__(**options)
         self._services = services
         self._failed = weakref.WeakKeyDictionary[asyncio.Task[Any], _Failure]()
+        # The failure that has used up aiohttp's one retry, also for the redirects that follow.
+        self._retried = weakref.WeakKeyDictionary[asyncio.Task[Any], _Failure]()
+        self._socket_limits = weakref.WeakKeyDictionary[ResponseHandler, SocketLimit]()
+        self._max_idle = max_idle_connections(max(_MAX_IDLE, self.limit))
 
     def statistics(self) -> dict[str, dict[str, int]]:
         """Return the counters of `Balancer.statistics` for each service that was called."""
@@ -124,7 +148,10 @@ class _Connector(aiohttp.TCPConnector):
         """Return a connection to the first instance that accepts one."""
         attempts = None if _has_explicit_proxy(req) else self._choose_instance(req, timeout)
         if attempts is None:
-            return await super().connect(req, traces, timeout)
+            connection = await super().connect(req, traces, timeout)
+            if connection.protocol in self._socket_limits:  # the URL has an instance's address
+                self._limit_of(connection).set(None)
+            return connection
         req.update_proxy(None, None, None)
         # aiohttp limits each connection; its users expect a limit for all attempts together.
         async with asyncio.timeout(timeout.connect) as limit:
@@ -163,20 +190,24 @@ class _Connector(aiohttp.TCPConnector):
     ) -> Attempts | None:
         task, url = asyncio.current_task(), req.url
         failure = None if task is None else self._failed.pop(task, None)
-        if failure is not None and failure.final_error is not None and failure.is_repeated_by(req):
-            raise failure.final_error
+        if task is not None and failure is not None and failure.is_repeated_by(req):
+            if failure.final_error is not None:
+                raise failure.final_error
+            self._retried[task] = failure
         timeouts = (
             _shortest(limits.total, limits.connect, limits.sock_connect),
             _shortest(limits.total, limits.sock_read),
         )
         key = req.headers.get(KEY_HEADER)
-        described = Request(url.scheme, key, timeouts, self._tls_of(req))
+        users_timeout = None if limits is _DEFAULT_TIMEOUT else timeouts[1]
+        described = Request(url.scheme, key, timeouts, self._tls_of(req), users_timeout)
         port = None if url.is_default_port() else url.port
         avoid = None if failure is None else failure.instance
         try:
             return self._services.choose_instance(url.host or "", port, described, avoid=avoid)
         except GossamerError as error:
-            raise aiohttp.ClientConnectionError(str(error)) from error
+            cause = OSError(errno.EHOSTUNREACH, str(error))
+            raise aiohttp.ClientConnectorError(req.connection_key, cause) from error
 
     def _tls_of(self, req: aiohttp.ClientRequest) -> Hashable:
         settings = self._ssl if req.ssl is True else req.ssl
@@ -198,18 +229,64 @@ class _Connector(aiohttp.TCPConnector):
         instance = queueing.attempts.instance
         address = instance.ip or instance.address
         self._services.require_real(address, aiohttp.ClientConnectionError)
-        url = req.url.with_scheme("https") if instance.scheme == "https" else req.url
-        req.url = url.with_host(address).with_port(instance.port)
+        scheme = "https" if instance.scheme == "https" else req.url.scheme
+        req.url = _origin(scheme, address, instance.port)
         if req.is_ssl():
             req.server_hostname = named[1] or named[0].host
+        task = asyncio.current_task()
+        retried = self._retried_failure(task, req)
+        if retried is not None and retried.was_silent:
+            # This host may have vanished too, and now only a connect can still move.
+            self._close_idle(req.connection_key)
+        watch = queueing.attempts.silence
+        seconds = watch.connect_timeout(limits.sock_connect or None, limits.connect or None)
         token = _queueing.set(queueing)
         try:
-            connection = await super().connect(req, traces, limits)
+            connection = await super().connect(req, traces, _with_sock_connect(limits, seconds))
         finally:
             req.url, req.server_hostname = named
             _queueing.reset(token)
-        _Exchange(req, queueing, partial(self._note, asyncio.current_task())).observe(connection)
+        watch.on_request(
+            self._limit_of(connection),
+            is_safe=retried is None and _is_safe(req),
+            is_small=is_small_request(req.headers),
+        )
+        _Exchange(req, queueing, partial(self._note, task)).observe(connection)
         return connection
+
+    def _retried_failure(
+        self, task: asyncio.Task[Any] | None, req: aiohttp.ClientRequest
+    ) -> _Failure | None:
+        failure = self._retried[task] if task is not None and task in self._retried else None
+        return failure if failure is not None and failure.is_repeated_by(req) else None
+
+    def _limit_of(self, connection: Connection) -> SocketLimit:
+        protocol = connection.protocol
+        if protocol is None or protocol.transport is None:
+            return SocketLimit(None)
+        limit = self._socket_limits.get(protocol)
+        if limit is None:
+            limit = SocketLimit(protocol.transport.get_extra_info("socket"))
+            self._socket_limits[protocol] = limit
+            self._close_surplus()  # only a new connection raises the total
+        return limit
+
+    @property
+    def _idle(self) -> Any:
+        # It is private. Without it, idle connections would only expire.
+        return getattr(self, "_conns", {})
+
+    def _close_surplus(self) -> None:
+        idle = self._idle
+        for _ in range(sum(map(len, idle.values())) - self._max_idle):
+            oldest = next(key for key in idle if idle[key])
+            idle[oldest].popleft()[0].close()
+            if not idle[oldest]:
+                del idle[oldest]
+
+    def _close_idle(self, key: Hashable) -> None:
+        for protocol, _ in self._idle.pop(key, ()):
+            protocol.close()
 
     def _note(self, task: asyncio.Task[Any] | None, failure: _Failure) -> None:
         if task is not None:
@@ -257,13 +334,19 @@ class _Exchange:
     ) -> aiohttp.ClientResponse:
         del vars(response)["start"]
         self._awaits_head = True
+        watch = self._attempts.silence
         try:
             await response.start(connection)
         except BaseException as error:
+            if isinstance(error, aiohttp.ClientOSError | aiohttp.SocketTimeoutError):
+                watch.on_error(error)
             self._end(
                 FailureKind.FINAL if isinstance(error, Exception) else FailureKind.CALLER, error
             )
+            if watch.is_silent:
+                raise aiohttp.ClientOSError(errno.ETIMEDOUT, SILENT_HOST) from error
             raise
+        watch.on_response(rules_limit_body=False)
         self._awaits_head, self._body = False, response.content
         self._attempts.receive_status(response.status)
         if self._is_released:  # the whole body came with the head
@@ -308,9 +391,27 @@ class _Exchange:
             is_final = not attempts.retries and isinstance(error, _REPEATED_ERRORS)
             # A copy: the traceback refers to the task, which would then never leave the table.
             final_error = copy(error) if is_final else None
+            was_silent = attempts.silence.is_silent
             self._note_failure(
-                _Failure(attempts.instance, self._request_ref, self._timer, final_error)
+                _Failure(attempts.instance, self._request_ref, self._timer, final_error, was_silent)
             )
+
+
+@lru_cache(4096)
+def _origin(scheme: str, address: str, port: int) -> URL:
+    return URL.build(scheme=scheme, host=address, port=port)
+
+
+@lru_cache(64)
+def _with_sock_connect(limits: aiohttp.ClientTimeout, seconds: float | None) -> Any:
+    return evolve(limits, sock_connect=seconds)
+
+
+def _is_safe(request: aiohttp.ClientRequest) -> bool:
+    """Return whether a request changes nothing, and aiohttp would send it again."""
+    has_stream = not isinstance(request.body, (bytes, aiohttp.BytesPayload))
+    is_safe = kind_of_break(request.method, has_stream=has_stream) is FailureKind.BROKEN
+    return is_safe and getattr(request.session, "_retry_connection", True)
 
 
 def _shortest(*timeouts: float | None) -> float | None:

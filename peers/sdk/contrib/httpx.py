@@ -3,9 +3,10 @@
 from collections.abc import Callable
 from typing import Unpack
 
-from gossamer.peers.balancing.policies import DEFAULT_RETRIES
+from gossamer.peers.balancing.policies import DEFAULT_RETRIES, DEFAULT_SILENCE
 
 from .service_calls import AnyPeer, Balancing, needs_extra
+from .silence import SilenceOption
 from .transports import AsyncTransport, SyncTransport
 
 with needs_extra("gossamer.contrib.httpx", "httpx"):
@@ -32,6 +33,7 @@ def transport(
     suffix: str | None = None,
     retries: int = DEFAULT_RETRIES,
     is_failure: Callable[[int], bool] | None = None,
+    silence_limits: SilenceOption = DEFAULT_SILENCE,
     inner: httpx.BaseTransport | None = None,
     trust_env: bool = True,
     **balancing: Unpack[Balancing],
@@ -42,21 +44,47 @@ def transport(
             client.get("http://orders/42")
 
     A host without a dot, in a URL without a port, is a service; all others are called as usual.
-    With `suffix="mesh"`, only hosts such as `http://orders.mesh/` are services.
-    If a connection fails, or breaks during a request that changes nothing, the transport tries up
-    to `retries` other instances. Without an instance, a request raises `httpx.ConnectError`.
-    `is_failure(status)` says which responses count against an instance; by default 5xx and 429.
-    Deadlines such as `asyncio.timeout` count too; waiting for the connection pool does not.
-    The peer keeps these results for 1,000 services. Clients share them if they have the same
-    `is_failure`, `eject_after` and TLS settings; with `inner`, the same `SSLContext`.
+    Without an instance, a request raises `httpx.ConnectError`.
+    Errors, timeouts and deadlines such as `asyncio.timeout` count against an instance; waiting for
+    the connection pool does not. The peer keeps these results for 1,000 services. Clients share
+    them if they have the same `is_failure`, `eject_after` and TLS settings; with `inner`, the same
+    `SSLContext`.
 
-    `inner` sends the requests, with your own certificates and limits; closing this transport closes
-    it too. Without `inner`, other hosts follow the environment's proxies, unless `trust_env` is
-    false. Further arguments are passed to `gossamer.balance.Balancer`.
+    Arguments:
+      peer: Any embedded or attached peer, or the handle of a web helper.
+      suffix: With `"mesh"`, only hosts such as `http://orders.mesh/` are services.
+      retries: How many other instances to try if a connection fails, or breaks during a request
+        that changes nothing.
+      is_failure: Takes a status, and returns whether it counts against the instance; by default
+        5xx and 429 do.
+      silence_limits: Two limits for a host that acknowledges nothing, in whole seconds from 2.
+        After the first, a connect or a safe request moves to another instance. After the second,
+        any other request fails, unless it has a timeout. None turns off one of them, or both.
+      inner: The transport that sends the requests, with your own certificates and limits. Closing
+        this transport closes it too.
+      trust_env: Whether to use the environment's certificates, and for other hosts its proxies.
+        It has no effect with `inner`.
+      namespace: The namespace of the services.
+      region: The only region to call, or `*` for all.
+      policy: The name of a balancing policy, or your own `Policy`.
+      zone: Your own zone, whose instances come first.
+      subset: The largest number of instances of a zone that this client calls.
+      tag: Selects instances by one tag or several.
+      metadata: Selects instances by their metadata.
+      eject_after: The consecutive failures that eject an instance, as in `Balancer`.
+      slow_start: The seconds in which the calls of a new instance grow to its full share.
+
     Raises `BadInput` that names the argument.
     """
     return _SyncTransport(
-        peer, inner, trust_env, suffix=suffix, retries=retries, is_failure=is_failure, **balancing
+        peer,
+        inner,
+        trust_env,
+        suffix=suffix,
+        retries=retries,
+        is_failure=is_failure,
+        silence_limits=silence_limits,
+        **balancing,
     )
 
 
@@ -66,6 +94,7 @@ def async_transport(
     suffix: str | None = None,
     retries: int = DEFAULT_RETRIES,
     is_failure: Callable[[int], bool] | None = None,
+    silence_limits: SilenceOption = DEFAULT_SILENCE,
     inner: httpx.AsyncBaseTransport | None = None,
     trust_env: bool = True,
     **balancing: Unpack[Balancing],
@@ -79,5 +108,12 @@ def async_transport(
     of `transport`.
     """
     return _AsyncTransport(
-        peer, inner, trust_env, suffix=suffix, retries=retries, is_failure=is_failure, **balancing
+        peer,
+        inner,
+        trust_env,
+        suffix=suffix,
+        retries=retries,
+        is_failure=is_failure,
+        silence_limits=silence_limits,
+        **balancing,
     )

@@ -3,9 +3,10 @@
 from collections.abc import Callable
 from typing import Unpack
 
-from gossamer.peers.balancing.policies import DEFAULT_RETRIES
+from gossamer.peers.balancing.policies import DEFAULT_RETRIES, DEFAULT_SILENCE
 
 from .service_calls import AnyPeer, Balancing, needs_extra
+from .silence import SilenceOption
 from .transports import AsyncTransport, SyncTransport
 
 with needs_extra("gossamer.contrib.httpx2", "httpx2"):
@@ -32,6 +33,7 @@ def transport(
     suffix: str | None = None,
     retries: int = DEFAULT_RETRIES,
     is_failure: Callable[[int], bool] | None = None,
+    silence_limits: SilenceOption = DEFAULT_SILENCE,
     inner: httpx2.BaseTransport | None = None,
     trust_env: bool = True,
     **balancing: Unpack[Balancing],
@@ -45,7 +47,14 @@ def transport(
     Without an instance, a request raises `httpx2.ConnectError`.
     """
     return _SyncTransport(
-        peer, inner, trust_env, suffix=suffix, retries=retries, is_failure=is_failure, **balancing
+        peer,
+        inner,
+        trust_env,
+        suffix=suffix,
+        retries=retries,
+        is_failure=is_failure,
+        silence_limits=silence_limits,
+        **balancing,
     )
 
 
@@ -55,6 +64,7 @@ def async_transport(
     suffix: str | None = None,
     retries: int = DEFAULT_RETRIES,
     is_failure: Callable[[int], bool] | None = None,
+    silence_limits: SilenceOption = DEFAULT_SILENCE,
     inner: httpx2.AsyncBaseTransport | None = None,
     trust_env: bool = True,
     **balancing: Unpack[Balancing],
@@ -68,5 +78,12 @@ def async_transport(
     `transport`.
     """
     return _AsyncTransport(
-        peer, inner, trust_env, suffix=suffix, retries=retries, is_failure=is_failure, **balancing
+        peer,
+        inner,
+        trust_env,
+        suffix=suffix,
+        retries=retries,
+        is_failure=is_failure,
+        silence_limits=silence_limits,
+        **balancing,
     )

@@ -11,6 +11,9 @@ if TYPE_CHECKING:
     from .desired_state import Spec
     from .response_counter import ResponseCounter
 
+SIMULATED_LIMIT = "gossamer.silence_limit"
+"""The name of the `ConnectionLimit` in the extra info of a test mesh's stream."""
+
 
 class SimulatedHost(Protocol):
     """What `gossamer.testing` offers to the programs on one of its hosts."""

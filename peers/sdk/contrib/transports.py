@@ -5,17 +5,19 @@ library's base classes to the classes here, and names it in `library`.
 """
 
 from collections.abc import AsyncIterator, Hashable, Iterator, Mapping
-from functools import cache, cached_property, partial
+from functools import cache, cached_property, lru_cache, partial
 from typing import Any
 from urllib.request import getproxies
 from weakref import WeakKeyDictionary, ref
 
 from gossamer.peers.balancing.balancer import is_cancellation
-from gossamer.peers.balancing.policies import FailureKind, kind_of_break
+from gossamer.peers.balancing.policies import FailureKind, kind_of_break, shortest
 from gossamer.peers.model import BadInput, GossamerError
 
+from .httpx_pool import AsyncPool, SyncPool
+from .httpx_progress import Progress
 from .service_calls import KEY_HEADER, AnyPeer, Attempts, Request, ServiceCalls
-from .tracing import is_instrumented
+from .silence import SILENT_HOST
 
 
 class _Transport:
@@ -27,6 +29,7 @@ class _Transport:
     _client: str
     _plain: str
     _sends: str
+    _pool_class: type[SyncPool | AsyncPool]
 
     def __init__(self, peer: AnyPeer, inner: Any, trust_env: bool, **options: Any) -> None:
         plain = getattr(self.library, self._plain)
@@ -38,7 +41,12 @@ class _Transport:
             )
         self._is_plain = inner is None or type(inner) is plain
         self._services = ServiceCalls(peer, route=_route_of(inner, self._is_plain), **options)
-        self._inner = plain(trust_env=trust_env) if inner is None else inner
+        self._inner = inner
+        self._connections = inner
+        if inner is None:
+            context = self.library.create_ssl_context(trust_env=trust_env)
+            self._inner = plain(verify=context)  # a test mesh replaces its sockets
+            self._connections = self._pool_class(self.library, partial(plain, verify=context))
         self._tls = None if inner is None and trust_env else _tls_of(self._inner)
         # The library ignores the environment's proxies if it is given a transport.
         self._has_proxies = inner is None and trust_env and bool(getproxies())
@@ -55,14 +63,33 @@ class _Transport:
 
     def _transport_for_host(self, url: Any) -> Any:
         """Return the transport for a URL that names no service."""
-        inner = self._plain_client._transport_for_url(url) if self._has_proxies else self._inner
+        if not self._has_proxies:
+            return self._direct_transport()
+        inner = self._plain_client._transport_for_url(url)
         if (simulated := self._services.simulated_host) is not None:
             simulated.route(inner)
         return inner
 
+    def _direct_transport(self, instance_address: str | None = None) -> Any:
+        if (simulated := self._services.simulated_host) is None:
+            return self._connections
+        simulated.route(self._inner, instance_address)
+        return self._inner
+
+    def _to_close(self) -> list[Any]:
+        own_pool = None if self._connections is self._inner else self._connections
+        parts = self._inner, own_pool, vars(self).get("_plain_client")
+        return [part for part in parts if part is not None]
+
     def _choose_instance(self, request: Any) -> Attempts | None:
         """Choose an instance; return None if the URL names no service."""
         url, earlier = request.url, self._attempts.get(request)
+        if not isinstance(url, self.library.URL):
+            theirs = type(request).__module__.partition(".")[0]
+            raise TypeError(
+                f"this transport is for {self.library.__name__}, but the client uses {theirs}:"
+                f" import it from gossamer.contrib.{theirs}"
+            )
         avoid = None if earlier is None else earlier.failed
         timeouts = request.extensions.get("timeout", {})
         described = Request(
@@ -70,6 +97,7 @@ class _Transport:
             request.headers.get(KEY_HEADER),
             (timeouts.get("connect"), timeouts.get("read")),
             (self._tls, name) if (name := request.extensions.get("sni_hostname")) else self._tls,
+            timeouts.get("read"),
         )
         try:
             attempts = self._services.choose_instance(url.host, url.port, described, avoid=avoid)
@@ -79,39 +107,51 @@ class _Transport:
             self._attempts[request] = attempts
         return attempts
 
-    def _address(self, request: Any, attempts: Attempts) -> Any:
-        """Return the request with the address of the instance, and with the time that is left.
+    def _address(self, request: Any, attempts: Attempts, trace: Any) -> tuple[Any, Any]:
+        """Return a transport, and the request with the instance's address and the time left.
 
         The service's name stays in `Host`, and the instance's certificate must be for this name.
         """
         url = request.url
         scheme, host, port = attempts.target(url.scheme)
-        if (simulated := self._services.simulated_host) is not None:
-            simulated.route(self._inner, host)
-        extensions = {"sni_hostname": url.host, **request.extensions, **_limit(request, attempts)}
+        extensions = {
+            "sni_hostname": url.host,
+            **request.extensions,
+            "timeout": _timeouts(request, attempts),
+            "trace": trace,
+        }
+        # Tracing, such as OpenTelemetry's, reads the URL in the library's own transport.
+        if not self._is_plain:
+            url = url.copy_with(scheme=scheme, host=host, port=port)
+        elif url.scheme != scheme:
+            url = url.copy_with(scheme=scheme)
         addressed = self.library.Request(
             request.method,
-            url.copy_with(scheme=scheme, host=host, port=port),
+            url,
             headers=request.headers,
             stream=request.stream,
             extensions=extensions,
         )
-        raw_host = addressed.url.raw_host
-        if scheme == "https":
-            raw_host = _CertifiedHost(raw_host)
-            raw_host.name = extensions["sni_hostname"]
-        # Tracing, such as OpenTelemetry's, reads the URL in the library's own transport.
-        shown = url if self._is_plain else addressed.url
-        addressed.url = _url_class(self.library.URL)(shown, scheme=scheme)
-        addressed.url.raw_host, addressed.url.port = raw_host, port
-        return addressed
+        certified_name = extensions["sni_hostname"] if scheme == "https" else ""
+        addressed.url = _url_class(self.library.URL)(url)
+        addressed.url.raw_host = _instance_host(self.library.URL, host, certified_name)
+        addressed.url.port = port
+        return self._direct_transport(host), addressed
 
     def _retry(
         self, request: Any, attempts: Attempts, error: BaseException, *, is_queued: bool = False
     ) -> bool:
-        """End an attempt that got no response; return whether there is another one."""
+        """End an attempt that got no response; return whether there is another one.
+
+        If there is none and the host was silent, raises the error for that.
+        """
         timed_out = _is_timeout(self.library, error) or (is_cancellation(error) and not is_queued)
-        return attempts.retry(self._kind(request, error), error, timed_out=timed_out)
+        silence = _silence_error(self.library, attempts, error)
+        if attempts.retry(self._kind(request, silence or error), error, timed_out=timed_out):
+            return True
+        if silence is not None:
+            raise silence from error
+        return False
 
     def _kind(self, request: Any, error: BaseException) -> FailureKind:
         """Classify an error that came before the response."""
@@ -119,9 +159,12 @@ class _Transport:
         if isinstance(error, library.ConnectError | library.ConnectTimeout):
             return FailureKind.UNSENT
         if isinstance(error, library.NetworkError | library.RemoteProtocolError):
-            has_stream = not isinstance(request.stream, library.ByteStream)
-            return kind_of_break(request.method, has_stream=has_stream)
+            return self._kind_of_break(request)
         return _kind_in_body(library, error)
+
+    def _kind_of_break(self, request: Any) -> FailureKind:
+        has_stream = not isinstance(request.stream, self.library.ByteStream)
+        return kind_of_break(request.method, has_stream=has_stream)
 
 
 class _Body:
@@ -141,12 +184,15 @@ class _Body:
         # A cancellation does not count here: that is how streams end.
         kind, timed_out = _kind_in_body(self._library, error), _is_timeout(self._library, error)
         self._attempts.end(kind, error, timed_out=timed_out)
+        if (silence := _silence_error(self._library, self._attempts, error)) is not None:
+            raise silence from error
 
 
 class SyncTransport(_Transport):
     """The transport for `Client`."""
 
     _client, _plain, _sends = "Client", "HTTPTransport", "handle_request"
+    _pool_class = SyncPool
 
     class Body(_Body):
         """The stream of its responses."""
@@ -172,12 +218,10 @@ class SyncTransport(_Transport):
         if attempts is None:
             return self._transport_for_host(request.url).handle_request(request)
         while True:
+            progress = Progress(request, attempts, self._kind_of_break(request))
             try:
-                addressed = self._address(request, attempts)
-                if is_instrumented():
-                    users_trace = request.extensions.get("trace")
-                    addressed.extensions["trace"] = partial(_trace, attempts, users_trace)
-                response = self._inner.handle_request(addressed)
+                inner, addressed = self._address(request, attempts, progress.trace)
+                response = inner.handle_request(addressed)
             except BaseException as error:
                 if not self._retry(request, attempts, error):
                     raise
@@ -187,15 +231,15 @@ class SyncTransport(_Transport):
 
     def close(self) -> None:
         """Close all connections."""
-        self._inner.close()
-        if "_plain_client" in vars(self):
-            self._plain_client.close()
+        for part in self._to_close():
+            part.close()
 
 
 class AsyncTransport(_Transport):
     """The transport for `AsyncClient`."""
 
     _client, _plain, _sends = "AsyncClient", "AsyncHTTPTransport", "handle_async_request"
+    _pool_class = AsyncPool
     # Whether the inner transport has been seen to report its progress.
     _traces = False
 
@@ -224,11 +268,11 @@ class AsyncTransport(_Transport):
         if attempts is None:
             return await self._transport_for_host(request.url).handle_async_request(request)
         while True:
-            progress = _Progress(self, attempts, request.extensions.get("trace"))
+            progress = Progress(request, attempts, self._kind_of_break(request))
             try:
-                addressed = self._address(request, attempts)
-                addressed.extensions["trace"] = progress.trace
-                response = await self._inner.handle_async_request(addressed)
+                trace = progress.async_trace if self._traces else partial(self._detect, progress)
+                inner, addressed = self._address(request, attempts, trace)
+                response = await inner.handle_async_request(addressed)
             except BaseException as error:
                 is_queued = self._traces and not progress.has_connection
                 if not self._retry(request, attempts, error, is_queued=is_queued):
@@ -239,41 +283,20 @@ class AsyncTransport(_Transport):
 
     async def aclose(self) -> None:
         """Close all connections."""
-        await self._inner.aclose()
-        if "_plain_client" in vars(self):
-            await self._plain_client.aclose()
+        for part in self._to_close():
+            await part.aclose()
+
+    async def _detect(self, progress: Progress, event: str, info: Any) -> None:
+        self._traces = True
+        await progress.async_trace(event, info)
 
 
-class _Progress:
-    """Notes when an attempt leaves the queue of the connection pool, which traces nothing."""
-
-    def __init__(self, transport: AsyncTransport, attempts: Attempts, users_trace: Any) -> None:
-        self._transport = transport
-        self._attempts = attempts
-        self._users_trace = users_trace
-        self.has_connection = False
-
-    async def trace(self, event: str, info: Any) -> None:
-        if not self.has_connection:
-            self.has_connection = self._transport._traces = True
-            self._attempts.restart_clock()
-            self._attempts.trace()
-        if self._users_trace is not None:
-            await self._users_trace(event, info)
-
-
-# OpenTelemetry opens its span inside the inner transport, where only this callback runs.
-def _trace(attempts: Attempts, users_trace: Any, event: str, info: Any) -> None:
-    attempts.trace()
-    if users_trace is not None:
-        users_trace(event, info)
-
-
-class _CertifiedHost(bytes):
-    """An address that equals only the same address with the same name in the certificate.
+class _InstanceHost(bytes):
+    """An instance's address, which equals only that with the same name in the certificate.
 
     The libraries reuse a connection if host and port are equal. Two services may share both, and a
-    connection that was checked for one must not carry the requests of the other.
+    connection that was checked for one must not carry the requests of the other. Nor must a URL
+    with that address share a connection that has a limit of silence.
     """
 
     name: str
@@ -284,24 +307,36 @@ class _CertifiedHost(bytes):
     __hash__ = bytes.__hash__
 
 
+@lru_cache(4096)  # parsing a URL is slow
+def _instance_host(url_class: Any, host: str, certified_name: str) -> _InstanceHost:
+    raw_host = _InstanceHost(url_class(scheme="http", host=host).raw_host)
+    raw_host.name = certified_name
+    return raw_host
+
+
 @cache
 def _url_class(theirs: type) -> Any:
     """Return a class of URLs in which `raw_host` and `port`, where it connects, can be set."""
     return type("URL", (theirs,), {"raw_host": b"", "port": None})
 
 
-def _limit(request: Any, attempts: Attempts) -> Mapping[str, Any]:
+def _timeouts(request: Any, attempts: Attempts) -> Mapping[str, float | None]:
     """Return the timeouts of a request, shortened to the time that is left."""
-    left = attempts.seconds_left
-    if left is None:
-        return {}
-    given = request.extensions.get("timeout", {})
-    phases = {name: given.get(name) for name in ("connect", "read", "write", "pool")}
-    return {
-        "timeout": {
-            name: left if each is None else min(each, left) for name, each in phases.items()
-        }
-    }
+    timeouts = dict(request.extensions.get("timeout", ()))
+    if (left := attempts.seconds_left) is not None:
+        for phase in ("connect", "read", "write", "pool"):
+            timeouts[phase] = shortest(timeouts.get(phase), left)
+    timeouts["connect"] = attempts.silence.connect_timeout(timeouts.get("connect"))
+    return timeouts
+
+
+def _silence_error(library: Any, attempts: Attempts, error: BaseException) -> Exception | None:
+    """Return the error for a silent host, which the library takes for a timeout or a disconnect."""
+    if not attempts.silence.is_silent or not isinstance(error, library.TransportError):
+        return None
+    was_writing = isinstance(error, library.WriteTimeout | library.WriteError)
+    error_class: type[Exception] = library.WriteError if was_writing else library.ReadError
+    return error_class(SILENT_HOST)
 
 
 def _route_of(inner: Any, is_plain: bool) -> Hashable:

@@ -1,6 +1,7 @@
 """Network backends for httpcore, which connect httpx and httpx2 to the hosts of a test mesh.
 
 Only the sockets are replaced. Connection pools, timeouts and HTTP remain those of the library.
+In place of the kernel, simulated probes enforce the limits of silence while a read or write waits.
 """
 
 # ruff: noqa: ASYNC109 - httpcore defines the argument `timeout`
@@ -14,8 +15,9 @@ from typing import Any, Protocol, Self
 
 import trio
 
+from gossamer.peers.balancing.policies import ProbeSchedule
 from gossamer.peers.model import Unavailable
-from gossamer.peers.sdk.contrib.simulated import current_server
+from gossamer.peers.sdk.contrib.simulated import SIMULATED_LIMIT, current_server
 from gossamer.simulations import MemoryStream
 
 from ._loop import MeshLoop
@@ -108,15 +110,57 @@ def _step(
     return run
 
 
+class _StreamLimit:
+    """The `ConnectionLimit` of a stream in memory."""
+
+    def __init__(self, stream: MemoryStream) -> None:
+        self.seconds: int | None = None
+        self.is_small = False
+        self._stream = stream
+        self._has_expired = False
+        self._unanswered = 0
+
+    def set(self, seconds: int | None, is_small: bool = False) -> None:
+        self.seconds = seconds
+        self.is_small = is_small
+
+    def has_expired(self, error: BaseException | None) -> bool:
+        return self._has_expired
+
+    def unanswered_probes(self) -> int:
+        return self._unanswered
+
+    async def run(self, operation: Callable[[Any], Awaitable[Any]], argument: object) -> Any:
+        """Read or write, and break the stream if the host is silent meanwhile."""
+        if self.seconds is None:
+            return await operation(argument)
+        keepalive = self._stream.end._keep_alive(
+            ProbeSchedule.for_limit(self.seconds), self._expire
+        )
+        try:
+            return await operation(argument)
+        finally:
+            keepalive.stop()
+            self._unanswered = keepalive.unanswered
+
+    def _expire(self) -> None:
+        self._has_expired = True
+        # As in the kernel, the request is no longer retransmitted.
+        self._stream.end.vanish()
+        self._stream.broken("silent")
+
+
 class _Stream:
     def __init__(self, stream: MemoryStream, loop: MeshLoop, library: Any) -> None:
         self._stream, self._loop, self._library = stream, loop, library
+        self._limit = _StreamLimit(stream)
 
     def get_extra_info(self, info: str) -> object:
         return {
             "is_readable": self._stream.is_readable,
             "client_addr": self._stream.end.local,
             "server_addr": self._stream.end.remote,
+            SIMULATED_LIMIT: self._limit,
         }.get(info)
 
     def close(self) -> None:
@@ -126,12 +170,14 @@ class _Stream:
 class _SyncStream(_Stream):
     def read(self, max_bytes: int, timeout: float | None = None) -> Any:
         with _errors_of(self._library, "Read"):
-            return self._loop.block_on(_step(timeout, self._stream.receive_some, max_bytes))
+            return self._loop.block_on(
+                _step(timeout, self._limit.run, self._stream.receive_some, max_bytes)
+            )
 
     def write(self, buffer: bytes, timeout: float | None = None) -> None:
         if buffer:
             with _errors_of(self._library, "Write"):
-                self._loop.block_on(_step(timeout, self._stream.send_all, buffer))
+                self._loop.block_on(_step(timeout, self._limit.run, self._stream.send_all, buffer))
 
     def start_tls(self, *_: object, **__: object) -> Self:
         return self  # the servers of a test mesh have no certificates
@@ -140,12 +186,14 @@ class _SyncStream(_Stream):
 class _AsyncStream(_Stream):
     async def read(self, max_bytes: int, timeout: float | None = None) -> Any:
         with _errors_of(self._library, "Read"):
-            return await self._loop.run(_step(timeout, self._stream.receive_some, max_bytes))
+            return await self._loop.run(
+                _step(timeout, self._limit.run, self._stream.receive_some, max_bytes)
+            )
 
     async def write(self, buffer: bytes, timeout: float | None = None) -> None:
         if buffer:
             with _errors_of(self._library, "Write"):
-                await self._loop.run(_step(timeout, self._stream.send_all, buffer))
+                await self._loop.run(_step(timeout, self._limit.run, self._stream.send_all, buffer))
 
     async def start_tls(self, *_: object, **__: object) -> Self:
         return self

@@ -164,3 +164,13 @@ async def test_clients_find_a_service_that_only_another_region_has(
     await until(lambda: eu.knows("Bills", region="us"), 5)
     attempts = ServiceCalls(eu, suffix=None, retries=0).choose_instance("bills", None)
     assert attempts.instance.region == "us"
+
+
+async def test_a_silent_host_is_left_while_any_region_has_another_instance(
+    world: Regions, autojump_clock: MockClock
+) -> None:
+    attempts = ServiceCalls(world["eu"][0], suffix=None, retries=9).choose_instance("orders", None)
+    limits = [attempts.silence.connect_timeout(None)]
+    while attempts.retry(FailureKind.UNSENT):
+        limits.append(attempts.silence.connect_timeout(None))
+    assert limits == [5, 5, None]

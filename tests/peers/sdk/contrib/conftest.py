@@ -14,6 +14,16 @@ def peer() -> Iterator[ThreadedPeer]:
 
 
 @pytest.fixture
+def certificate(tmp_path, monkeypatch):
+    """A certificate for `orders`, which httpx trusts by default."""
+    from samples.certificates import certificate_for
+
+    path = certificate_for("orders", tmp_path)
+    monkeypatch.setenv("SSL_CERT_FILE", str(path))
+    return path
+
+
+@pytest.fixture
 def register(peer: ThreadedPeer) -> Iterator[Register]:
     """Register services on loopback, and deregister them after the test."""
     yield Register(peer)

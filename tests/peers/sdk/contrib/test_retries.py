@@ -1,6 +1,8 @@
 """Retries and tracing that users add to an HTTP client see the service, not one instance."""
 
 import io
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import httpx
 import pytest
@@ -69,3 +71,20 @@ def test_tracing_of_httpx_sees_the_name_of_the_service(peer, services, monkeypat
     with httpx.Client(transport=transport(peer)) as client:
         client.get("http://orders/")
     assert hosts == ["orders"]
+
+
+def test_urllib3_rewinds_a_body_that_cannot_be_iterated(peer, services):
+    file = io.BytesIO(b"cart")
+    body = SimpleNamespace(read=file.read, seek=file.seek, tell=file.tell)
+    with retrying(peer, 1) as client:
+        for _ in range(2):
+            file.seek(0)
+            assert client.post("http://orders/", data=body, timeout=5).json()["body"] == "cart"
+    assert services[0].asked
+
+
+@pytest.mark.parametrize("error", [requests.Timeout, requests.ConnectionError])
+def test_an_error_without_a_message_is_passed_on(peer, services, monkeypatch, error):
+    monkeypatch.setattr(requests.adapters.HTTPAdapter, "send", Mock(side_effect=error))
+    with session(peer) as client, pytest.raises(error):
+        client.get("http://orders/")

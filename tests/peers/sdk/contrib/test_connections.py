@@ -1,0 +1,179 @@
+"""Clients reuse their connections to many instances, and bound their number."""
+
+import os
+import resource
+import socket
+from contextlib import contextmanager
+
+import pytest
+
+pytest.importorskip("aiohttp")
+
+import aiohttp
+import anyio
+import httpx
+import httpx2
+import requests
+from real.http_clients import LIBRARIES
+from real.needed import sampled
+from real.processes import eventually
+from real.silent_hosts import open_site
+
+from gossamer.balance import Balancer
+from gossamer.contrib.httpx import transport
+from gossamer.peers.sdk.contrib import httpx_pool, httpx_progress
+
+pytestmark = [pytest.mark.sockets, pytest.mark.extras]
+
+CONNECT_ERRORS = (
+    httpx.ConnectError,
+    httpx2.ConnectError,
+    requests.ConnectionError,
+    aiohttp.ClientConnectorError,
+)
+IN_TURN = {"zone": None, "policy": "round-robin"}
+
+
+@contextmanager
+def descriptor_limit(limit):
+    before = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, before[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, before)
+
+
+def no_descriptors():
+    lowest_free = os.open(os.devnull, os.O_RDONLY)
+    os.close(lowest_free)
+    return descriptor_limit(lowest_free)
+
+
+def grow(site, count):
+    return [site.first, site.second, *(site.add_server(f"s{n}") for n in range(2, count))]
+
+
+def count_open(servers):
+    return sum(len(server.open_connections()) for server in servers)
+
+
+@pytest.mark.parametrize("library", sampled(LIBRARIES, in_ci=["httpx", "requests", "aiohttp"]))
+def test_each_of_100_instances_gets_one_connection(library, peer, certificate):
+    with open_site(library, peer, certificate, **IN_TURN) as site:
+        servers = grow(site, 100)
+        site.client.repeat("http://orders/", 200)
+        assert {len(server.connections) for server in servers} == {1}
+
+
+@pytest.mark.parametrize("library", ["httpx", "httpx2-asyncio", "aiohttp"])
+def test_idle_connections_leave_descriptors_to_the_program(library, peer, certificate, monkeypatch):
+    monkeypatch.setattr(resource, "getrlimit", lambda _: (25, 25))
+    with open_site(library, peer, certificate, **IN_TURN) as site:
+        servers = grow(site, 20)
+        site.client.repeat("http://orders/", 40)
+        eventually(lambda: 10 <= count_open(servers) <= 11, 5)
+
+
+@pytest.mark.parametrize("library", ["httpx", "httpx-trio"])
+def test_idle_connections_expire(library, peer, certificate, monkeypatch):
+    monkeypatch.setattr(httpx_pool, "_IDLE_SECONDS", 0)
+    with open_site(library, peer, certificate) as site:
+        site.client.call("GET")
+        site.deregister(site.first)
+        site.client.call("GET")
+        eventually(lambda: count_open([site.first]) == 0, 5)
+
+
+@pytest.mark.parametrize("library", ["httpx", "httpx-trio", "httpx2-asyncio"])
+def test_the_limit_of_httpx_holds_for_the_whole_client(library, peer, certificate):
+    with open_site(library, peer, certificate, **IN_TURN) as site:
+        servers = site.first, site.second
+        site.first.holds = site.second.holds = "stream"
+        calls = [site.start("GET") for _ in range(100)]
+        for server in servers:
+            server.wait_until_held(50)
+        for url in ("http://orders/", f"http://127.0.0.1:{site.first.port}/"):
+            with pytest.raises(site.client.library.PoolTimeout):
+                site.client.call("GET", url, timeout=0.05)
+        calls.append(site.start("GET"))
+        for server in servers:
+            server.resume.set()
+        assert {call.result(30) for call in calls} == {b"first", b"second"}
+        assert site.client.statistics()["failures"] == 0
+
+
+@pytest.mark.parametrize("library", ["httpx-asyncio", "httpx-trio"])
+@pytest.mark.parametrize("phase", ["waiting", "stream"])
+def test_cancelled_calls_free_their_slots(library, phase, peer, certificate, monkeypatch):
+    async def cancel_calls():
+        async with anyio.create_task_group() as tasks:
+            for _ in range(5):
+                tasks.start_soon(site.client.session.get, "http://orders/")
+            await anyio.to_thread.run_sync(site.first.wait_until_held, 2)
+            tasks.cancel_scope.cancel()
+
+    monkeypatch.setattr(httpx_pool, "_MAX_REQUESTS", 2)
+    with open_site(library, peer, certificate) as site:
+        site.first.holds = phase
+        for _ in range(3):
+            site.client.portal.call(cancel_calls)
+        assert len(site.first.methods) == 6
+
+
+@pytest.mark.parametrize("library", LIBRARIES)
+def test_a_lack_of_descriptors_is_no_failure_of_an_instance(library, peer, certificate):
+    with open_site(library, peer, certificate, eject_after=1) as site:
+        site.client.call("GET")  # imports need descriptors too
+        site.deregister(site.first)
+        with no_descriptors(), pytest.raises(CONNECT_ERRORS):
+            site.client.call("GET")
+        assert site.client.statistics()["failures"] == 0
+
+
+def test_nor_is_it_one_in_a_balancers_call(peer):
+    peer.register("plain", port=1)
+    balancer = Balancer(peer, "plain")
+    with pytest.raises(OSError, match="Too many"), balancer.call(), no_descriptors():
+        socket.socket()
+    assert balancer.statistics()["failures"] == 0
+
+
+@pytest.mark.parametrize("library", LIBRARIES)
+def test_a_service_without_instances_raises_the_connect_error(library, peer, certificate):
+    with (
+        open_site(library, peer, certificate) as site,
+        pytest.raises(CONNECT_ERRORS, match="no instance"),
+    ):
+        site.client.call("GET", "http://absent/")
+
+
+def test_the_transport_of_the_other_httpx_is_named(peer, certificate):
+    with (
+        httpx2.Client(transport=transport(peer)) as client,
+        pytest.raises(TypeError, match=r"gossamer\.contrib\.httpx2"),
+    ):
+        client.get("http://orders/")
+
+
+def test_the_libraries_have_the_internals_that_the_adapters_use(peer, certificate):
+    """Those of httpcore are its trace events, which `test_silent_hosts.py` depends on."""
+    import urllib3
+
+    assert callable(urllib3.connection.HTTPSConnection._new_conn)
+    for library in (httpx, httpx2):
+        limits = library._config.DEFAULT_LIMITS
+        assert limits.max_connections == httpx_pool._MAX_REQUESTS
+        assert limits.keepalive_expiry == httpx_pool._IDLE_SECONDS
+    with open_site("aiohttp", peer, certificate) as site:
+        site.client.call("GET")
+        assert len(site.client.adapter._conns) == 1
+        assert site.client.session._retry_connection
+        assert site.client.session.timeout is aiohttp.client.DEFAULT_TIMEOUT
+
+
+@pytest.mark.parametrize("missing", list(httpx_progress._HANDLERS)[:7])
+def test_calls_work_without_a_trace_event(missing, peer, certificate, monkeypatch):
+    monkeypatch.delitem(httpx_progress._HANDLERS, missing)
+    with open_site("httpx", peer, certificate, tls=True) as site:
+        assert [site.client.call("GET") for _ in range(2)] == [b"first"] * 2

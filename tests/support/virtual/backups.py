@@ -4,6 +4,7 @@ import shutil
 from pathlib import Path
 
 from gossamer.peers import Peer
+from gossamer.peers.fronts.native._restore_mount import _slices
 from gossamer.peers.model import format_mesh_id
 from gossamer.peers.runtime.peer._restore import PeerRestorer
 from gossamer.peers.runtime.storage.snapshots import read_snapshot, save_snapshot
@@ -39,4 +40,8 @@ def merge(peer: Peer, source: Path, *, dry_run=False, force=False, drains=False)
             return None
     if not dry_run:
         restorer.begin_merge(mesh, entries)
-    return {entry.name: restorer.merge(entry, dry_run=dry_run) for entry in entries}
+    return {
+        entry.name: outcome
+        for part in _slices(entries)
+        for entry, outcome in zip(part, restorer.merge_all(part, dry_run=dry_run), strict=True)
+    }

@@ -1,6 +1,6 @@
 """The API client for commands: its errors become messages with exit codes.
 
-Each connection carries one request. Proxies of the environment are ignored.
+Outside `keep_alive`, each connection carries one request. Proxies of the environment are ignored.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import re
 import sys
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
 from urllib.parse import unquote
 
@@ -47,6 +47,8 @@ if TYPE_CHECKING:
 TIMEOUT = 10.0
 # Seconds until a waiting user gets an explanation.
 PATIENCE = 2.0
+# In seconds. A busy peer may close a connection that was idle for longer, just as it is reused.
+_MAX_IDLE = 1.0
 # The paths that take the parameter `namespace`.
 _IN_NAMESPACES = ("/v1/services", "/v1/watch")
 _FULL_NAME = re.compile(r"/v1/(?:services/|watch\?service=)([^/?&]*)%2F")
@@ -79,6 +81,20 @@ class PeerClient:
         self._notes_doubt = notes_doubt
         self.authority = self.server.written
         self.timeout = TIMEOUT if timeout is None else timeout
+        # Connections with the time of their last response; None if they are not reused.
+        self._idle: list[tuple[Connection, float]] | None = None
+
+    @contextmanager
+    def keep_alive(self) -> Iterator[PeerClient]:
+        """Reuse connections within the block, also between threads."""
+        self._idle = []
+        try:
+            yield self
+        finally:
+            idle = self._idle
+            self._idle = None
+            for connection, _ in idle:
+                connection.close()
 
     def within(self, namespace: str) -> PeerClient:
         """Return a client of the same peer with another namespace of its own."""
@@ -150,15 +166,13 @@ class PeerClient:
     @contextmanager
     def _exchange(self, request: ApiRequest[object], timeout: float) -> Iterator[Connection]:
         """Send a request; the block reads the body of a successful response."""
-        from gossamer.peers.api_client.blocking import Connection
-
-        settings, line = self.settings(), self._in_namespace(request.line)
-        headers = {**request.headers, "Connection": "close"}
-        for name, value in {**settings.headers, **request.headers}.items():
+        line = self._in_namespace(request.line)
+        headers = {**request.headers, "Connection": "close" if self._idle is None else "keep-alive"}
+        for name, value in {**self._access.headers(), **request.headers}.items():
             if not (value.isascii() and value.isprintable()):
                 raise UserError(f"The header {name} may have only visible ASCII characters.")
         try:
-            with closing(Connection(self.server, settings, self.timeout)) as connection:
+            with self._connection() as connection:
                 connection.socket.settimeout(timeout)
                 connection.send(request._replace(line=line, headers=headers))
                 self._await(connection, timeout)
@@ -182,6 +196,29 @@ class PeerClient:
             self._unreachable(error.strerror or type(error).__name__)
         except ValueError:
             self._stranger()
+
+    @contextmanager
+    def _connection(self) -> Iterator[Connection]:
+        """Yield an idle or a new connection; it is kept only if the block succeeds."""
+        from gossamer.peers.api_client.blocking import Connection
+
+        connection = self._take_idle() or Connection(self.server, self.settings(), self.timeout)
+        with ExitStack() as cleanup:
+            cleanup.callback(connection.close)
+            yield connection
+            if (idle := self._idle) is not None and connection.is_reusable:
+                cleanup.pop_all()
+                idle.append((connection, time.monotonic()))
+
+    def _take_idle(self) -> Connection | None:
+        with suppress(IndexError):  # another thread took the last one
+            while idle := self._idle:
+                connection, since = idle.pop()
+                # Input without a request means that the peer has closed it.
+                if time.monotonic() - since < _MAX_IDLE and not connection.wait(0):
+                    return connection
+                connection.close()
+        return None
 
     def _in_namespace(self, line: RequestLine) -> RequestLine:
         if not self.namespace or not line.path.startswith(_IN_NAMESPACES):

@@ -101,7 +101,7 @@ def import_command(
         if kv:
             raise click.UsageError("Keys have no namespaces: omit --kv or CONSUL_NAMESPACE.")
         peer = peer._replace(namespace=peer.namespace or of_consul)
-    client, output = PeerClient(peer), ImportOutput(as_json, LEASE)
+    client, output = _lasting_client(peer), ImportOutput(as_json, LEASE)
     try:
         report = output.show if kv else None
         if datacenter and kind != "consul":
@@ -172,6 +172,11 @@ class _Source(NamedTuple):
     keys: OtherKeys | None
     pause: float
     """The usual time between two requests, in seconds."""
+
+
+def _lasting_client(peer: PeerAt) -> PeerClient:
+    """Return a client that reuses its connections until the command ends."""
+    return click.get_current_context().with_resource(PeerClient(peer).keep_alive())
 
 
 def _open_eureka(addresses: Sequence[str], client: PeerClient, keep: float) -> _Source:

@@ -27,12 +27,14 @@ from gossamer.cli.common.output import (
     show,
     terminal,
 )
+from gossamer.cli.common.progress import ProgressBar
 from gossamer.cli.common.readiness import require_all_keys
 from gossamer.cli.common.regions import find_regions, region_option
 from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import ENCRYPTED, Json, routes
 
-from .kv_files import decode_value, export_command, import_command, is_listed, prefix_argument
+from .kv_export import export_command, is_listed, prefix_argument
+from .kv_files import decode_value, import_command
 
 if TYPE_CHECKING:
     from gossamer.peers import ValueKeys
@@ -234,13 +236,16 @@ def _show_deleted(keys: list[str], *, dry_run: bool, as_json: bool) -> None:
 def _delete_all(client: PeerClient, keys: list[str], securing: dict[str, object]) -> None:
     from gossamer.peers.model import KV_BATCH
 
-    for first in range(0, len(keys), KV_BATCH):
-        batch = dict.fromkeys(keys[first : first + KV_BATCH])
-        try:
-            client.ask(routes.kv_put_all(securing=securing), {"values": batch})
-        except click.ClickException:
-            note(f"Failed after {first} of {number(len(keys), 'key')}.")
-            raise
+    deleted = 0
+    try:
+        with ProgressBar("Deleting") as bar, client.keep_alive():
+            while batch := dict.fromkeys(keys[deleted : deleted + KV_BATCH]):
+                client.ask(routes.kv_put_all(securing=securing), {"values": batch})
+                deleted += len(batch)
+                bar.count(deleted, len(keys), "keys")
+    except (click.ClickException, KeyboardInterrupt):
+        note(f"Failed after {deleted} of {number(len(keys), 'key')}. Repeat it to delete the rest.")
+        raise
 
 
 @kv.command(short_help="List keys.")

@@ -14,6 +14,7 @@ import click
 from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.cli.common.output import age, note, number, print_json, say
+from gossamer.cli.common.progress import ProgressBar
 from gossamer.cli.common.readiness import require_all_keys
 from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import Json, routes
@@ -181,16 +182,18 @@ class _Merger:
         is_old = False
         outcomes: list[str] = []
         foreign: list[BackupEntry] = []
-        for batch in _batches(entries):
-            try:
-                response = self._client.ask(line, {**self._fields, "entries": batch})
-            except click.ClickException:
-                if outcomes and not flags.get("dry_run"):
-                    note("A part of the snapshot was merged. It is safe to repeat the command.")
-                raise
-            is_old |= response["old"]
-            foreign += (entries[len(outcomes) + index] for index in self._foreign(response))
-            outcomes += response["outcomes"]
+        is_dry = flags.get("dry_run")
+        try:
+            with ProgressBar("Checking" if is_dry else "Merging") as bar, self._client.keep_alive():
+                for batch in _batches(entries):
+                    response = self._client.ask(line, {**self._fields, "entries": batch})
+                    is_old |= response["old"]
+                    foreign += (entries[len(outcomes) + index] for index in self._foreign(response))
+                    outcomes += response["outcomes"]
+                    bar.count(len(outcomes), len(entries), "entries")
+        except (click.ClickException, KeyboardInterrupt):
+            note("Nothing was restored." if is_dry else _partly_merged(outcomes, len(entries)))
+            raise
         return _Result(is_old, list(zip(entries, outcomes, strict=True)), foreign)
 
     def _foreign(self, response: Json) -> list[int]:
@@ -199,6 +202,15 @@ class _Merger:
         # An earlier peer does not know which of its data it has from the snapshot's mesh.
         outcomes = enumerate(response["outcomes"])
         return [index for index, outcome in outcomes if outcome in ("replaced", "deleted")]
+
+
+def _partly_merged(outcomes: list[str], total: int) -> str:
+    merged = sum(outcome not in ("full", "unreadable") for outcome in outcomes)
+    unconfirmed = min(_BATCH_ENTRIES, total - len(outcomes))
+    return (
+        f"Merged {merged} of {total} entries; up to {unconfirmed} more may have been merged."
+        " It is safe to repeat the command, which completes the merge."
+    )
 
 
 def _batches(entries: Sequence[BackupEntry]) -> Iterator[list[Json]]:

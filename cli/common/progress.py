@@ -1,4 +1,4 @@
-"""Shows the progress of simulations and sweeps on stderr, with the estimated time left."""
+"""Shows the progress of long work on stderr, with the estimated time left."""
 
 from __future__ import annotations
 
@@ -50,22 +50,34 @@ class ProgressBar:
         _error: BaseException | None,
         _trace: TracebackType | None,
     ) -> None:
+        self.clear()
+
+    def clear(self) -> None:
+        """Take the bar off the terminal until the next progress, so that a line can be printed."""
         if self._bar is not None:
             self._bar.stop()
+            self._bar = None
 
     def show(self, progress: Progress) -> None:
-        """Show the progress, unless it was shown a moment ago."""
+        """Show the progress of a simulation, unless it was shown a moment ago."""
+        self._draw(progress.share, progress.note)
+
+    def count(self, done: int, total: int, things: str) -> None:
+        """Show how many things are done, unless that was shown a moment ago."""
+        self._draw(done / max(total, 1), f"{done} of {total} {things}")
+
+    def _draw(self, share: float, note: str) -> None:
         now = time.monotonic()
         if self._is_logged and now - self._drawn_at >= LOGGED_EVERY:
             self._drawn_at = now
-            left = remaining(now - self._began, progress.share).strip()
-            click.echo(", ".join(filter(None, (f"{self._name}: {progress.note}", left))), err=True)
+            left = remaining(now - self._began, share).strip()
+            click.echo(", ".join(filter(None, (f"{self._name}: {note}", left))), err=True)
         if not self._wanted or now - self._began < PATIENCE or now - self._drawn_at < DRAWN_EVERY:
             return
         self._drawn_at = now
-        share = min(max(progress.share, 0.0), 1.0)
+        share = min(max(share, 0.0), 1.0)
         shown: dict[str, Any] = {
-            "description": progress.note,
+            "description": note,
             "left": remaining(now - self._began, share),
         }
         begins = self._bar is None

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from functools import partial, update_wrapper
-from typing import Annotated, TypedDict
+from typing import Annotated
 
 import trio
 
@@ -14,7 +14,6 @@ from gossamer.peers.model import (
     KV_KEY_BYTES,
     KV_VALUE_BYTES,
     RULE_KEYS,
-    TEXT_TYPE,
     BadInput,
     Changed,
     Conflict,
@@ -61,6 +60,7 @@ from gossamer.peers.system.http import (
     translating,
 )
 
+from ._bodies import TogetherJson, WrittenJson, read_content_type, read_items
 from ._json_cache import EncodedList, ListCache, ListQuery, encode_event
 
 WHY = (
@@ -92,8 +92,6 @@ class NoLocks:
 WAIT_MOST = 300.0
 KEEP_ALIVE = 15.0
 _WHOLE = re.compile(r"[0-9]{1,19}", re.ASCII)
-# curl sends this type with every body, unless you give another one.
-_NO_TYPE = {b"", b"application/x-www-form-urlencoded"}
 _STATUSES: tuple[tuple[type[GossamerError], int], ...] = (
     (Changed, 412),
     (NotFound, 404),
@@ -155,18 +153,6 @@ _NO_INSTANCE = "There is no such instance."
 _NO_DISK = "The peer has no data directory for durable writes."
 _NOTED = "the deletion is noted, and wins over an earlier write that has not arrived here"
 _CHANGED = "The value has another stamp, or there is one already."
-
-
-class TogetherJson(TypedDict):
-    """Keys that are written together."""
-
-    values: Annotated[dict[str, str | None], "The text of each key; null deletes the key."]
-
-
-class WrittenJson(TypedDict):
-    """The written values."""
-
-    items: list[KeyValueJson]
 
 
 class KeyValueMount:
@@ -359,16 +345,23 @@ class KeyValueMount:
         )
 
     def _write_all(self, catalog: Catalog, request: Request) -> Answer:
-        """Write up to 64 text values atomically; null deletes a key."""
+        """Write up to 64 keys. Readers see all `values` or none, even after a crash, but it is no
+        transaction: a concurrent write can win for single keys. null deletes a key.
+
+        `items` are separate writes, made in order until one is refused.
+        """
         secured = read_securing(catalog.securing, request)
+        for batch in request.fields.values():
+            if isinstance(batch, dict | list) and len(batch) > KV_BATCH:  # before each key's scope
+                raise HttpError(
+                    413,
+                    f"you can write at most {KV_BATCH} keys together, and these are {len(batch)}:"
+                    " write them in several calls",
+                    "kv_batch",
+                )
+        if request.fields.get("items") is not None:
+            return secured(json_response(self._write_items(request)))
         values = request.fields.get("values")
-        if isinstance(values, dict) and len(values) > KV_BATCH:  # before the scope of each key
-            raise HttpError(
-                413,
-                f"you can write at most {KV_BATCH} keys together, and these are {len(values)}:"
-                " write them in several calls",
-                "kv_batch",
-            )
         if not isinstance(values, dict) or not all(
             value is None or isinstance(value, str) for value in values.values()
         ):
@@ -379,6 +372,29 @@ class KeyValueMount:
             instance=request.arguments.get("instance"),
         )
         return secured(_list(written, ()))
+
+    def _write_items(self, request: Request) -> WrittenJson:
+        """Write keys as single requests would, so that no commit marker uses up capacity."""
+        if request.fields.get("values") is not None:
+            raise HttpError(400, "Give either values or items, not both.", "items")
+        ttl = _read_ttl(request.arguments.get("ttl"))
+        written: list[KeyValueJson] = []
+        for item in read_items(request.fields["items"]):
+            try:
+                value = self._kv.put(
+                    item.key,
+                    item.value,
+                    content_type=item.content_type,
+                    ttl=ttl if item.ttl is None else item.ttl,
+                    instance=request.arguments.get("instance"),
+                )
+            except (GossamerError, HttpError) as error:
+                if not written:
+                    raise
+                # An error status would tell clients that nothing has changed.
+                return {"items": written, "refused": str(error)}
+            written.append(value.to_json())
+        return {"items": written}
 
     def _delete(self, catalog: Catalog, request: Request) -> Answer:
         """Delete a key."""
@@ -522,14 +538,8 @@ def _wanted(request: Request, present: str) -> str | None:
 
 
 def _content_type(request: Request) -> str | None:
-    given = (request.header(b"content-type") or b"").strip()
-    if given not in _NO_TYPE:
-        return given.decode("latin-1")
-    try:
-        request.body.decode()
-    except UnicodeDecodeError:
-        return None
-    return TEXT_TYPE
+    given = request.header(b"content-type") or b""
+    return read_content_type(given.decode("latin-1"), request.body)
 
 
 def _read_ttl(given: str | None) -> float | None:

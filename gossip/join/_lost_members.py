@@ -58,11 +58,13 @@ class LostMembers(Component):
         return self._seeds.history.name_that_replaced(set(self._admission.lost_names) - recent)
 
     def _has_preservation_ended(self, now: float) -> bool:
-        recent = self._lost_after(now - self.preserve_for)
+        # Switching self-preservation off must not hide partitions.
+        duration = self.preserve_for or _REPLACED_AFTER
+        recent = self._lost_after(now - duration)
         if not recent:
             return True
         # In a fleet with steady churn, some death is always recent.
-        return now >= self._loss_began_at + self.preserve_for and not self._is_mass_loss(recent)
+        return now >= self._loss_began_at + duration and not self._is_mass_loss(recent)
 
     def _is_main_side(self) -> bool:
         # Failing probes show a partition before the votes do.

@@ -257,3 +257,12 @@ def test_a_lost_member_that_restarts_does_not_miss_itself(names: str, seeds: str
     mesh.run(30.0)
     assert mesh["b"].gossip.members["a"].status.living
     assert [codes(mesh, name) for name in "ab"] == [[], []]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("preserve_for", "expected"), [(60, []), (0, ["loss"])])
+def test_the_main_side_reports_a_partition_even_without_self_preservation(preserve_for, expected):
+    mesh = InstantMesh(*"abcd", config=RegistryConfig(preserve_for=preserve_for))
+    mesh.cut("ab", "cd")
+    mesh.run(LONG)
+    assert codes(mesh, "a") == expected

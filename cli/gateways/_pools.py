@@ -3,8 +3,8 @@
 A gateway with an empty pool refuses every request, so a pool must not be empty by mistake. A
 peer with `degraded` answers may be cut off from the instances, or has just started. If such a
 peer shows no instance, the pool stays as it was, until the peer is sure or shows some: the rule is
-`may_lack`, as for Envoy. All other changes apply immediately: the gateway's own checks find
-instances that do not answer.
+`may_lack`, as for Envoy. But an instance that the peer saw drained or removed leaves a kept pool.
+All other changes apply immediately: the gateway's own checks find instances that do not answer.
 
 Pools follow the fail-over, unless a lookup names a region or a zone: another region may have a zone
 of the same name. Each other value of `region` has pools of its own, which are filled when they are
@@ -33,12 +33,15 @@ from gossamer.peers.model import (
     fail_over_subset,
     full_name,
     has_effect,
+    is_drained,
     may_lack,
     one_name,
     read_region,
     split_name,
     without_effect,
 )
+
+from ._removals import Removals
 
 LookupQuery = tuple[str, str | None, Filter, bool]
 """Service, region, filter, and whether to include instances that are not `UP`."""
@@ -126,6 +129,11 @@ class Pools:
         self._empty = BoundedMap[str, Lookup](_REMEMBERED)
         self.remembered = BoundedMap[LookupQuery, Lookup](_REMEMBERED)
         """The last result of each lookup, for degraded answers."""
+        self.removals = Removals()
+        self.doubted = BoundedMap[LookupQuery, Lookup](_REMEMBERED)
+        """The lookups whose empty result is in doubt, with the instances that each keeps."""
+        # The services whose earlier answer stays, since their peer has just started.
+        self._held: set[str] = set()
         self._failover_rules = BoundedMap[str, tuple[str, ...]](_REMEMBERED)
         self._is_whole = False
         self.open: set[str] = set()
@@ -140,6 +148,8 @@ class Pools:
                 trusting=self.is_trusting, namespace=self._namespace
             )
             made._region, made.regions, made.remembered = region, self.regions, self.remembered
+            made.removals = self.removals
+            made.doubted = self.doubted
         return self.regions[region]
 
     def at_home(self, service: str) -> Pools:
@@ -158,8 +168,10 @@ class Pools:
         would_lose = not found or any(each.status == "UP" for each in before or ())
         doubted = is_newcomer(found) or (would_lose and may_lack(found, is_early=is_early))
         if before and doubted and not self.is_trusting:
-            self.open.add(service)
-            return False
+            return self._hold(before, found)
+        self._held.discard(service)
+        if not found.degraded:
+            self._end_doubts(service)
         if found or found.degraded:
             self._answers[service] = found
         else:
@@ -170,6 +182,35 @@ class Pools:
         else:
             self.open.add(service)
         return before is None or (found, found.links) != (before, before.links)
+
+    def _hold(self, before: Lookup, latest: Lookup) -> bool:
+        """Keep an earlier answer, apart from drains and removals; return whether there were any."""
+        service = before.service
+        drained = {instance.id: instance for instance in latest if is_drained(instance)}
+        held = [
+            drained.get(instance.id, instance)
+            for instance in before
+            if not self.removals.has_ended(instance, is_early=True)
+        ]
+        self._answers[service] = Lookup(service, held, reasons=before.reasons, links=before.links)
+        self._held.add(service)
+        self.open.add(service)
+        return held != list(before)
+
+    def _end_doubts(self, service: str) -> None:
+        for question, pool in list(self.doubted.items()):
+            if (pool.service, question[1]) == (service, self._region):
+                del self.doubted[question]
+
+    def in_doubt(self) -> set[str]:
+        """Return the services of all regions whose pools may change with `removals`."""
+        return {pool.service for pool in self.doubted.values()} | self.kept().keys()
+
+    def kept(self) -> dict[str, str]:
+        """Return the services of all regions that have a kept pool, each with the reason."""
+        held = [service for pools in self.regions.values() for service in pools._held]
+        degraded = {pool.service: pool.reasons[0].text for pool in self.doubted.values() if pool}
+        return dict.fromkeys(held, "the peer may have just started") | degraded
 
     def store_rules(self, lookup: Lookup, rules: Traffic | None) -> bool:
         """Store the traffic rules that came with a lookup; return whether `failover` changed."""
@@ -230,10 +271,36 @@ class Pools:
         chosen = wanted.select(tuple([each for each in found if all or each.status == "UP"]))
         chosen = chosen if all else _without_last_resorts(chosen)
         pool = Lookup(service, lend_weights(chosen), reasons=found.reasons, filter=wanted)
-        if not pool and may_lack(pool, is_degraded=pool.degraded) and not self.is_trusting:
-            before = self.remembered.get(question)
-            if before is None:
-                raise PoolUncertain(service, pool.reasons)
-            return before
+        self.doubted.pop(question, None)
+        if not pool and pool.degraded and not self.is_trusting:
+            kept = lend_weights(self._keep(question, found))
+            pool = Lookup(service, kept, reasons=found.reasons, filter=wanted)
         self.remembered.keep(question, pool)
         return pool
+
+    def _keep(self, question: LookupQuery, latest: Lookup) -> tuple[Instance, ...]:
+        """Return what stays of a pool that a degraded answer would empty."""
+        service, region, wanted, _ = question
+        before = self.remembered.get(question)
+        if before is None:
+            is_local = region in {None, FAILOVER}
+            was_emptied = is_local and not latest and self.removals.was_emptied(latest.service)
+            if was_emptied or not may_lack(wanted.select(latest[:]), is_degraded=True):
+                return ()
+            self.doubted.keep(question, Lookup(latest.service, reasons=latest.reasons))
+            raise PoolUncertain(service, latest.reasons)
+        # One that is `UP` no longer matches the filter.
+        excluded = {
+            (instance.id, instance.netloc)
+            for instance in latest
+            if instance.status == "UP" or is_drained(instance)
+        }
+        kept = tuple(
+            instance
+            for instance in before
+            if (instance.id, instance.netloc) not in excluded
+            and not self.removals.has_ended(instance)
+        )
+        if kept:
+            self.doubted.keep(question, Lookup(latest.service, kept, reasons=latest.reasons))
+        return kept

@@ -80,6 +80,10 @@ class RenderLoop:
             self._changed = self._following.changed
             try:
                 return await self._text()
+            except PoolUncertain:
+                if await self._following.read_removals():
+                    continue
+                raise
             except PoolUnknown as error:
                 try:
                     self._following.supply(error)

@@ -6,7 +6,7 @@ If a peer stops, falls silent or has not joined its mesh yet, the next peer take
 known instances stay. A peer that is not ready is not asked: it would say that nothing exists.
 Two changes are in no stream: a peer becomes sure that a service has no instances, or the last
 instance is removed between two streams. So services without instances are polled every second, as
-are the keys of other regions.
+are the keys of other regions. While a pool is in doubt, the peer's history is polled for removals.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
     RESTART_GRACE,
+    HistoryEvent,
     KeyValue,
     Lookup,
     LookupJson,
@@ -64,6 +65,7 @@ class ServiceWatch:
     ) -> None:
         """`report` gets a sentence when all peers have failed, and when one answers again.
 
+        It also gets one for each pool that is kept.
         Without `is_patient`, raise an error if no peer answers at the beginning.
         """
         self._clients = {peer.server: PeerClient(peer) for peer in peers}
@@ -86,6 +88,7 @@ class ServiceWatch:
         # The regions whose list of services is missing, and those that the peer does not know.
         self._unlisted: set[str | None] = set()
         self._unknown: set[str | None] = set()
+        self._kept: set[str] = set()
         # Each stream occupies a thread.
         self._threads = trio.CapacityLimiter(math.inf)
         self._nursery: trio.Nursery | None = None
@@ -268,8 +271,44 @@ class ServiceWatch:
         self.changed.set()
         self.changed = trio.Event()
 
+    async def read_removals(self) -> bool:
+        """Read the peer's history of the pools in doubt; return whether it had news of them."""
+        client = self._client
+        services = sorted(self.pools.in_doubt())
+        cursors: dict[str | None, str | None] = dict.fromkeys(services)
+        has_news = False
+        for service in [*services, None] if services else []:
+            since = self.pools.removals.cursors.get(service)
+            kind = "instance" if service else "member"
+            line = routes.events(service=service, kind=kind, since=since)
+            try:
+                history = await self._in_thread(client.ask, line)
+            except click.ClickException:
+                break  # the pools stay, and the streams report a peer that is gone
+            cursors[service] = history["since"]
+            for document in history["events"]:
+                self.pools.removals.note(HistoryEvent.from_json(document))
+                has_news = True
+        self.pools.removals.cursors = cursors
+        if has_news:
+            self._note_change()
+        return has_news
+
+    def _report_kept(self) -> None:
+        # A pool counts as kept only once its history was read, which may empty it.
+        kept = self.pools.kept()
+        confirmed = kept.keys() & self.pools.removals.cursors.keys()
+        for service in sorted(confirmed - self._kept):
+            self._report(
+                f"The pool of {service} is kept, though the peer does not offer its instances:"
+                f" {kept[service]}."
+            )
+        self._kept = confirmed
+
     async def _ask_again(self) -> None:
         client = self._client
+        self._report_kept()
+        await self.read_removals()
         for region in list(self._unlisted):
             listed = await self._in_thread(_in_region, client.ask, routes.services(), region)
             names = {each["name"] for each in listed["services"]}

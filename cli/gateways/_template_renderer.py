@@ -249,6 +249,8 @@ _REASON = 1000
 # The attributes of a `Template` that a rendering changes for the next one.
 _LEARNED = "_all", "_proven", "_failing", "_refused", "_judged", "left_out"
 
+_Results = list[tuple[LookupQuery, Lookup]]
+
 Subject = tuple[str, str]
 """Service and id of an instance; ids can be equal in two regions, so its region follows it."""
 Search = Generator[frozenset[Subject], str | None, dict[Subject, str]]
@@ -337,20 +339,22 @@ class Template:
     async def isolated(self, pools: Pools, shown: AbstractSet[Subject] | None = None) -> str:
         """As `render`, or `render_with` for `shown`, within the limits; it can be cancelled."""
 
-        def run() -> tuple[str | Exception, dict[str, object], list[tuple[LookupQuery, Lookup]]]:
+        def run() -> tuple[str | Exception, dict[str, object], _Results, _Results]:
             result: str | Exception
             try:
                 result = self.render(pools) if shown is None else self.render_with(shown)
             except (RenderFailed, PoolUnknown, PoolUncertain) as error:
                 result = error
             learned = {name: getattr(self, name) for name in _LEARNED}
-            return result, learned, list(pools.remembered.items())
+            return result, learned, list(pools.remembered.items()), list(pools.doubted.items())
 
         self._pools = pools
-        result, learned, remembered = await _run(run)
+        result, learned, remembered, doubted = await _run(run)
         vars(self).update(learned)
         for question, pool in remembered:
             pools.remembered.keep(question, pool)
+        pools.doubted.clear()
+        pools.doubted.update(doubted)
         if isinstance(result, Exception):
             raise result
         return result

@@ -40,6 +40,7 @@ from ._documents import (
     DrainJson as DrainJson,
     EjectedJson as EjectedJson,
     FailingRequests as FailingRequests,
+    Handover as Handover,
     InfoJson as InfoJson,
     InstanceJson as InstanceJson,
     KeyJson as KeyJson,
@@ -259,7 +260,7 @@ from ._registration import (
     Registration as Registration,
     RegistrationFields as RegistrationFields,
 )
-from ._restart_grace import may_lack as may_lack
+from ._restart_grace import is_drained as is_drained, is_removal as is_removal, may_lack as may_lack
 from ._sidecar_ports import (
     PROGRAM_PORTS as PROGRAM_PORTS,
     TCP_SCHEMES as TCP_SCHEMES,

@@ -87,6 +87,7 @@ class CheckJson(TypedDict):
 
 
 FailingRequests = Literal["most", "all"]
+Handover = Literal["expected", "possible"]
 
 
 class InstanceJson(TypedDict):
@@ -118,6 +119,9 @@ class InstanceJson(TypedDict):
     """Only with `failing`: whether a single caller's requests caused it."""
     failing_requests: NotRequired[FailingRequests]
     """Only while its requests fail: `all` if it is `failing` for that, or else `most`."""
+    handover: NotRequired[Handover]
+    """Only for an unexpired lease whose owner, on another host, has stopped (`expected`) or fallen
+    silent (`possible`)."""
     registered_at: Moment
     updated_at: Moment
     stamp: str

@@ -3,7 +3,7 @@
 A peer that restarts without others lists no service until its instances register again, and one
 that starts in a partition hears nothing of the services on the other side. If it sent that to its
 clients, all their calls would fail. So a client that returns keeps each service that it has, as
-long as `may_lack` says so.
+long as `may_lack` says so, unless this peer is degraded and saw its last instance removed.
 
 A table has all services: the list of clusters, or the route `gossamer`. A client gets a new one
 only when this peer knows which services are in its old one. One stream for all types shows them,
@@ -13,14 +13,23 @@ version of a table ends with a mark of its clusters, which shows when the client
 What a client says that it has changes no table but one with exactly these clusters.
 """
 
+import logging
 from collections.abc import Hashable, Iterable, Set as AbstractSet
+from contextlib import closing
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
 import trio
 
-from gossamer.peers.model import FAILOVER, RESTART_GRACE, may_lack, split_name
+from gossamer.peers.model import (
+    FAILOVER,
+    RESTART_GRACE,
+    HistoryEvent,
+    is_removal,
+    may_lack,
+    split_name,
+)
 from gossamer.peers.model.api import BoundedMap, Catalog
 from gossamer.peers.system.http import Pacer
 
@@ -34,6 +43,8 @@ _VERSIONS: Final = 65_536
 _NAMES: Final = 100_000
 _TABLES: Final = 256
 _NOTHING: Final = frozenset[str]()
+
+_log = logging.getLogger("gossamer.xds")
 
 
 def digest(text: str) -> int:
@@ -62,6 +73,9 @@ class RestartGrace:
         self._returned: dict[Hashable, _Returned] = {}
         self._names = 0
         self._tables = BoundedMap[str, AbstractSet[str]](_TABLES)
+        # By service: its index, and its last event at that index.
+        self._last_events = BoundedMap[str, tuple[int, HistoryEvent | None]](_NAMES)
+        self._logged = BoundedMap[str, None](_NAMES)
 
     def covers(self, service: str) -> bool:
         """Whether there may be instances of a service although this peer has none."""
@@ -70,11 +84,32 @@ class RestartGrace:
         catalog = self._catalog
         is_known = catalog.knows(service, region=FAILOVER)
         found = catalog.lookup(service, all=True, region=FAILOVER) if is_known else ()
-        return may_lack(
-            [each for each in found if each.ip],
-            is_early=trio.current_time() < self._early_until,
-            is_degraded=catalog.condition().degraded,
-        )
+        known = [instance for instance in found if instance.ip]
+        is_early = trio.current_time() < self._early_until
+        condition = catalog.condition()
+        if not may_lack(known, is_early=is_early, is_degraded=condition.degraded):
+            return False
+        # A client's endpoints are unknown; after a restart, they may be about to register again.
+        awaits_instances = is_early and (bool(known) or not condition.degraded)
+        event = None if awaits_instances else self._last_event(service)
+        if event is not None and is_removal(event, is_early=is_early):
+            return False
+        if service not in self._logged:
+            self._logged.keep(service, None)
+            why = condition.reasons[0].text if condition.reasons else "this peer has just started"
+            _log.info(
+                "xDS clients keep their endpoints of %r, though none is UP here: %s", service, why
+            )
+        return True
+
+    def _last_event(self, service: str) -> HistoryEvent | None:
+        index = self._catalog.index(service)
+        read_at, event = self._last_events.get(service, (None, None))
+        if read_at != index:
+            with closing(self._catalog.watch_events(service=service, last=1)) as history:
+                event = history.take()
+            self._last_events.keep(service, (index, event))
+        return event
 
     def is_sure(self) -> bool:
         """Whether a service without instances here has none."""
@@ -82,6 +117,8 @@ class RestartGrace:
             return False
         self._returned.clear()
         self._tables.clear()
+        self._last_events.clear()
+        self._logged.clear()
         self._names = 0
         return True
 

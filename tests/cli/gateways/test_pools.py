@@ -6,7 +6,7 @@ from unicodedata import normalize
 import pytest
 
 from gossamer.cli.gateways._pools import Pools, PoolUncertain, PoolUnknown
-from gossamer.peers.model import BadInput, Lookup, Reason
+from gossamer.peers.model import BadInput, HistoryEvent, Lookup, Reason
 from gossamer.testing import make_instance
 
 ONE, TWO = (make_instance(port=port, zone=zone) for port, zone in ((8081, "z1"), (8082, "z2")))
@@ -159,3 +159,47 @@ def test_plain_names_are_those_of_the_namespace() -> None:
     assert (
         list(pools.lookup("blue/bills")) == list(pools.lookup("bills", namespace="blue")) == [TWO]
     )
+
+
+def ending(instance, why):
+    """Return the event of an instance's end, a second after its registration."""
+    at = instance.registered_at + 1
+    return HistoryEvent(
+        id="1",
+        at=at,
+        kind="instance",
+        change="ended",
+        text="",
+        why=why,
+        service="orders",
+        member=instance.owner,
+        instance=instance.id,
+        address=instance.netloc,
+    )
+
+
+@pytest.mark.parametrize("reason", [CUT_OFF, NEWCOMER])
+def test_drains_and_removals_leave_a_kept_pool_one_by_one(reason):
+    pools = Pools()
+    pools.store_lookup(orders(ONE, TWO))
+    pools.lookup("orders")
+    pools.store_lookup(orders(replace(ONE, status="OUT_OF_SERVICE"), reason=reason))
+    assert list(pools.lookup("orders")) == [TWO]
+    assert list(pools.kept()) == ["orders"]
+    for why, left in [("peer-died", [TWO]), ("lease-over", [TWO]), ("deregistered", [])]:
+        pools.removals.note(ending(TWO, why))
+        pools.store_lookup(orders(reason=reason))
+        assert list(pools.lookup("orders")) == left
+    pools.store_lookup(orders())
+    assert not pools.in_doubt()
+
+
+def test_a_removal_of_many_covers_only_earlier_instances_of_that_owner():
+    later = replace(TWO, registered_at=TWO.registered_at + 2)
+    other = make_instance(port=8083, owner="other")
+    pools = Pools()
+    pools.store_lookup(orders(ONE, later, other))
+    pools.lookup("orders")
+    pools.removals.note(replace(ending(ONE, "deregistered"), instance=None, count=20))
+    pools.store_lookup(orders(reason=CUT_OFF))
+    assert list(pools.lookup("orders")) == [later, other]

@@ -10,7 +10,7 @@ import trio
 from trio.testing import MockClock
 from vendors.xds_streams import ENDPOINTS, ROUTE, discovering
 from virtual.http_wire import Reply, Wire, serve_lab
-from virtual.whole_peers import open_town
+from virtual.whole_peers import open_town, vanish
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount
@@ -163,3 +163,29 @@ async def test_a_node_that_requires_tls_gets_no_plain_cluster(
     metadata = {"tls": "required", "tls_folder": "/certs", "tls_domain": "mesh"}
     reply = await wire.ask("POST", "/v3/discovery:clusters", {"node": {"metadata": metadata}})
     assert "transportSocket" in reply.json["resources"][0]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("end", ["drain", "removal", "expiry"])
+async def test_a_degraded_peer_empties_a_kept_pool_only_for_a_known_end(
+    autojump_clock, caplog, end
+):
+    caplog.set_level("INFO", "gossamer.xds")
+    async with open_town() as town:
+        peer, other = await town.start_many(2)
+        async with serve_lab(HttpFront([XdsMount(peer.kv)]).server(peer)) as lab:
+            vanish(town.network, other)
+            await trio.sleep(70)
+            assert peer.condition().degraded
+            peer.register("orders", id="a", port=1, ttl=1 if end == "expiry" else None)
+            await trio.sleep(3)
+            if end == "drain":
+                peer.set_status("orders", "a", "OUT_OF_SERVICE")
+            elif end == "removal":
+                peer.deregister("orders", "a")
+            response = await ask(lab.connect(), "of-another-peer")
+    assert ("keep their endpoints of 'orders'" in caplog.text) == (end == "expiry")
+    if end == "expiry":
+        assert response.status == 304
+    else:
+        assert not response.json["resources"][0].get("endpoints")

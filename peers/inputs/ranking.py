@@ -5,6 +5,9 @@
 3. Failing: its owner reports that it is broken.
 4. Unverified: its owner is gone.
 
+A lease whose `handover` is `expected` is listed as unverified, but gets calls as a healthy one:
+only its peer has stopped. Otherwise the first lease to move to another peer would get all calls.
+
 Within each tier, instances of weight 0 come last. Calls go to the best rank that has an instance;
 region, zone and distance only decide among equals.
 
@@ -44,6 +47,8 @@ class Weighted(Marked, Protocol):
     def weight(self) -> int: ...
     @property
     def failing_requests(self) -> str | None: ...
+    @property
+    def handover(self) -> str | None: ...
 
 
 class JsonInstance:
@@ -54,6 +59,7 @@ class JsonInstance:
         self.suspect = bool(document.get("suspect"))
         self.failing = bool(document.get("failing"))
         self.failing_requests: str | None = document.get("failing_requests")
+        self.handover: str | None = document.get("handover")
         self.weight: int = document.get("weight", 1)
 
 
@@ -68,9 +74,16 @@ def _tier_of_owner(instance: Marked) -> int:
     return SUSPECT if instance.suspect else HEALTHY
 
 
+def call_tier_of(instance: Weighted) -> int:
+    """Return the tier that decides whether an instance gets calls."""
+    if not instance.verified:
+        return HEALTHY if instance.handover == "expected" else UNVERIFIED
+    return FAILING if instance.failing else _tier_of_owner(instance)
+
+
 def rank_of(instance: Weighted) -> int:
     """Return the rank of an instance that is `UP`."""
-    return tier_of(instance) + (not instance.weight)
+    return call_tier_of(instance) + (not instance.weight)
 
 
 def serving_tiers(instances: Sequence[Weighted]) -> list[int]:
@@ -78,7 +91,7 @@ def serving_tiers(instances: Sequence[Weighted]) -> list[int]:
 
     The first failing instances fill the gap, so all peers choose the same ones from a listing.
     """
-    tiers = [tier_of(instance) for instance in instances]
+    tiers = [call_tier_of(instance) for instance in instances]
     if FAILING not in tiers or (best := min(map(rank_of, instances))) >= FAILING:
         return tiers
     preferred = [instance for instance in instances if rank_of(instance) == best]

@@ -15,6 +15,7 @@ from ._documents import (
     CheckJson,
     DoubtJson,
     FailingRequests,
+    Handover,
     InstanceJson,
     OverrideJson,
     ReasonJson,
@@ -138,6 +139,9 @@ class Instance(Copyable):
     """The peer whose zone it has inherited, and follows; None if its zone was given."""
     failing_requests: FailingRequests | None = None
     """`all` if failed requests have made it `failing`; `most` if it keeps its rank despite them."""
+    handover: Handover | None = None
+    """Set while its lease outlasts its owner on another host, and so can move to another peer:
+    `expected` if the owner has stopped (it then keeps its calls), `possible` if it fell silent."""
 
     def __post_init__(self) -> None:
         """Set `ip` if the address is numeric."""
@@ -225,6 +229,7 @@ class Instance(Copyable):
             failing_reason=shown.get("failing_reason", ""),
             failing_tentative=shown.get("failing_tentative", False),
             failing_requests=shown.get("failing_requests"),
+            handover=shown.get("handover"),
             registered_at=read_moment(shown["registered_at"]),
             updated_at=read_moment(shown["updated_at"]),
             override=None if override is None else Override.from_json(override),
@@ -276,6 +281,8 @@ class Instance(Copyable):
         if self.failing_requests:
             shown["failing_requests"] = self.failing_requests
             shown["failing_reason"] = self.failing_reason
+        if self.handover:
+            shown["handover"] = self.handover
         if self.permanent:
             shown["permanent"] = True
         if self.region is not None:

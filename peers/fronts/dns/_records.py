@@ -8,7 +8,13 @@ from typing import NamedTuple
 import dns.name
 import dns.rdatatype
 
-from gossamer.peers.inputs.ranking import HEALTHY, keep_serving, rank_of, serving_ranks, tier_of
+from gossamer.peers.inputs.ranking import (
+    HEALTHY,
+    call_tier_of,
+    keep_serving,
+    rank_of,
+    serving_ranks,
+)
 from gossamer.peers.model import Instance, Lookup
 
 from ._consul import weight_of
@@ -123,6 +129,7 @@ class DnsOffer(NamedTuple):
     failing_requests: str | None
     texts: tuple[bytes, ...]
     """Its metadata, without pairs that are too long for DNS."""
+    handover: str | None
 
     @classmethod
     def read(cls, instance: Instance, port: int) -> "DnsOffer":
@@ -132,7 +139,7 @@ class DnsOffer(NamedTuple):
         pairs = (f"{key}={value}".encode() for key, value in instance.metadata.items())
         texts = tuple(each for each in pairs if len(each) <= _TEXT_BYTES)
         marks = instance.verified, instance.suspect, instance.failing, instance.failing_requests
-        return cls(address, name, port, weight_of(instance), *marks, texts)
+        return cls(address, name, port, weight_of(instance), *marks, texts, instance.handover)
 
 
 def addresses(offers: Sequence[DnsOffer], version: int, ttl: int) -> list[DnsRecord]:
@@ -171,7 +178,7 @@ def services(
     # Priority 1 is for healthy instances, and the other ranks follow without gaps.
     ranks = serving_ranks(offers)
     distinct_ranks = sorted(set(ranks))
-    first = 1 if HEALTHY in map(tier_of, offers) else 2
+    first = 1 if HEALTHY in map(call_tier_of, offers) else 2
     for offer, rank in zip(offers, ranks, strict=True):
         target, address = offer.name, b""
         if offer.address is not None:

@@ -15,6 +15,7 @@ from gossamer.peers.model import (
     Changed,
     CheckRunJson,
     FailingRequests,
+    Handover,
     IdTaken,
     Instance,
     InstanceJson,
@@ -66,6 +67,7 @@ class RegistrationJson(RegistrationFields, total=False):
     failing_reason: str
     failing_tentative: bool
     failing_requests: FailingRequests
+    handover: Handover
     source: str
     foreign: str | None
     registered_at: str
@@ -123,8 +125,9 @@ def read_registration(request: Request, present: Instance | None, catalog: Catal
         wishes["status"] = _own_status(body, present)
     if "owner" in body:
         _check_results(wishes.pop("checks", None))
+    may_have_moved = "handover" in body  # with a heartbeat, since the document was read
     if present is not None:
-        _check_unchanged(body, present)
+        _check_unchanged(body, present, may_have_moved=may_have_moved)
         if "owner" in body and body["port"] == present.port == 0:
             wishes["port"] = "none"
     if is_excluded(request, _stamp(present), "If-None-Match"):
@@ -178,8 +181,8 @@ def _read_source(body: Mapping[str, Any], present: Instance | None) -> str:
 
 
 # Reject edits of read-only fields; ignoring them would look like success.
-def _check_unchanged(body: Mapping[str, Any], present: Instance) -> None:
-    if body.get("owner", present.owner) != present.owner:
+def _check_unchanged(body: Mapping[str, Any], present: Instance, *, may_have_moved: bool) -> None:
+    if body.get("owner", present.owner) != present.owner and not may_have_moved:
         raise HttpError(
             400, "A registration cannot change the owner; register at that peer.", "owner"
         )

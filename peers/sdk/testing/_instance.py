@@ -3,7 +3,14 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, TypedDict, Unpack
 
-from gossamer.peers.model import CheckState, FailingRequests, Instance, InstanceStatus, Override
+from gossamer.peers.model import (
+    CheckState,
+    FailingRequests,
+    Handover,
+    Instance,
+    InstanceStatus,
+    Override,
+)
 
 # 2026-01-31T12:00:00Z
 _REGISTERED_AT: Final = 1_769_860_800.0
@@ -29,6 +36,7 @@ class InstanceFields(TypedDict, total=False):
     failing_reason: str
     failing_tentative: bool
     failing_requests: FailingRequests | None
+    handover: Handover | None
     registered_at: float
     updated_at: float
     override: Override | None

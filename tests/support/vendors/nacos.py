@@ -18,6 +18,12 @@ class Client:
 
     def __init__(self, lab: HttpLab, address: str) -> None:
         self.wire: Wire = lab.connect(address=address)
+        self._lab = lab
+        self._address = address
+
+    def reconnected(self) -> "Client":
+        """Return a client with a new connection; the peer closes idle ones."""
+        return Client(self._lab, self._address)
 
     async def ask(
         self, method: str, path: str, form: str | None = None, /, **fields: object

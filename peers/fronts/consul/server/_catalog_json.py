@@ -18,7 +18,7 @@ from zlib import crc32
 
 import trio
 
-from gossamer.peers.inputs.ranking import FAILING, keep_best_tier, tier_of
+from gossamer.peers.inputs.ranking import FAILING, call_tier_of, keep_best_tier
 from gossamer.peers.model import Instance, full_name, split_name
 from gossamer.peers.model.api import Reading
 from gossamer.peers.system.http import HttpError, ResponseCache, encode_json
@@ -389,8 +389,8 @@ class ListCache:
         self, instances: Iterable[Instance], question: ListQuery, fits: Predicate
     ) -> Iterator[ListItem | None]:
         matches: list[tuple[Instance, Sequence[ListItem]]] = []
-        for instance in sorted(instances, key=tier_of):
-            if matches and tier_of(instance) > max(FAILING, tier_of(matches[0][0])):
+        for instance in sorted(instances, key=call_tier_of):
+            if matches and call_tier_of(instance) > max(FAILING, call_tier_of(matches[0][0])):
                 break
             if items := self._show_or_set_aside(instance, question, fits):
                 matches.append((instance, items))

@@ -24,6 +24,7 @@ from gossamer.peers.model import (
     check_ip,
     clean_address,
 )
+from gossamer.peers.model.last_resorts import LAST_RESORT
 from gossamer.peers.system.http import HttpError, shorten
 
 Document = Mapping[str, Any]
@@ -245,6 +246,7 @@ def read_instance(document: Document, app: str) -> EurekaRegistration:
         "dataCenterInfo",
     )
     metadata = read_texts(document.get("metadata"))
+    was_last_resort = metadata.pop(LAST_RESORT, None) is not None
     is_secure = kept["securePort"]["@enabled"] == "true"
     called, usual = ("securePort", SECURE_PORT) if is_secure else ("port", PORT)
     address = _choose_address(host, kept["ipAddr"])
@@ -260,9 +262,7 @@ def read_instance(document: Document, app: str) -> EurekaRegistration:
         ip=_read_ip(kept["ipAddr"]),
         port=_read_port(document.get(called), usual),
         scheme="https" if is_secure else None,
-        status="UP"
-        if document.get("status") is None
-        else read_status(document["status"]) or "UNKNOWN",
+        status=_read_own_status(document.get("status"), was_last_resort=was_last_resort),
         metadata=metadata,
         zone=metadata.get("zone") or center.get("availability-zone"),
         ttl=_read_duration(document.get("leaseInfo")),
@@ -271,6 +271,11 @@ def read_instance(document: Document, app: str) -> EurekaRegistration:
     )
     override = read_known(document.get("overriddenStatus", document.get("overriddenstatus")))
     return EurekaRegistration(registration, int(kept.get("lastDirtyTimestamp", 0)), override)
+
+
+def _read_own_status(value: object, *, was_last_resort: bool) -> InstanceStatus:
+    status = "UP" if value is None else read_status(value) or "UNKNOWN"
+    return "UP" if was_last_resort and status == "DOWN" else status
 
 
 def _pack(kept: Document) -> str:

@@ -25,6 +25,9 @@ from gossamer.peers.fronts.eureka.codec import INT_MOST, is_listed, vip_addresse
 from gossamer.peers.fronts.eureka.codec.encodings import Action, Form
 from gossamer.peers.model import Instance, NotFound, Unavailable
 from gossamer.peers.model.api import Catalog, unguarded
+from gossamer.peers.model.last_resorts import LAST_RESORT
+
+from ._last_resorts import LastResorts
 
 # As on Eureka's server: six times the interval of the clients.
 RETENTION = 180.0
@@ -92,6 +95,7 @@ class Applications:
         self._work: Iterator[None] | None = None
         self._names: dict[str, set[str]] = {}
         self._aside: dict[str, dict[str, Instance]] = {}
+        self._last_resorts = LastResorts()
         self._statuses: Counter[str] = Counter()
         # Versions begin with another number at each peer, and after each restart.
         self._first = secrets.randbelow(INT_MOST)
@@ -189,6 +193,7 @@ class Applications:
         """As `find`, with the instance's last change."""
         instance = self.find(app, id)
         self.notice()
+        instance = self._last_resorts.show(app.upper(), instance)
         shown = self.by_name.get(app.upper(), {}).get(id)
         return shown if shown and shown.instance is instance else CachedInstance(instance, "ADDED")
 
@@ -258,7 +263,7 @@ class Applications:
             found |= {each.id: each for each in instances}
         if not names:
             del self._names[app]
-        return found
+        return self._last_resorts.rank(app, found)
 
     def _cache(self, instance: Instance, action: Action, ended_at: float = 0.0) -> CachedInstance:
         return CachedInstance(instance, action, ended_at)
@@ -310,7 +315,7 @@ def _registration_fields(instance: Instance) -> tuple[object, ...]:
         instance.ip,
         instance.port,
         instance.scheme,
-        instance.metadata,
+        {key: text for key, text in instance.metadata.items() if key != LAST_RESORT},
         instance.zone,
         instance.ttl,
         instance.registered_at,
@@ -319,4 +324,9 @@ def _registration_fields(instance: Instance) -> tuple[object, ...]:
 
 def _status_fields(instance: Instance) -> tuple[object, ...]:
     """Return the parts of a status that clients see."""
-    return instance.status, instance.override, instance.updated_at
+    return (
+        instance.status,
+        instance.override,
+        instance.updated_at,
+        instance.metadata.get(LAST_RESORT),
+    )

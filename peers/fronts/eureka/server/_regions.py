@@ -92,15 +92,17 @@ class WithRegions(Applications):
         names = sorted({service, *self._names.get(app, ())})
         found = super()._look_up(app, service)
         for region in self._regions:
+            abroad: dict[str, Instance] = {}
             for name in names:
                 for each in self._catalog.lookup(name, all=True, region=region):
                     self._names.setdefault(app, set()).add(name)
-                    shown = (
-                        each if each.id not in found else replace(each, id=f"{each.id}@{region}")
-                    )
+                    is_taken = each.id in found or each.id in abroad
+                    shown = replace(each, id=f"{each.id}@{region}") if is_taken else each
                     if not each.routed and each.status == "UP":
                         shown = replace(shown, status="OUT_OF_SERVICE", override=None)
-                    found.setdefault(shown.id, shown)
+                    if shown.id not in found:
+                        abroad.setdefault(shown.id, shown)
+            found |= self._last_resorts.rank(app, abroad, region)
         return found
 
     def _compare(self, old: CachedInstance | None, instance: Instance) -> Action | None:

@@ -23,6 +23,7 @@ from gossamer.peers.model import (
     split_name as split_namespace,
     zone_in,
 )
+from gossamer.peers.model.last_resorts import LAST_RESORT
 
 from ._names import DEFAULT_CLUSTER, as_flag, check_length, full_name, refused, split_name
 
@@ -94,14 +95,15 @@ def read_instance(
         raise BadInput("ip", "Param 'ip' is required.")
     if any(each.isspace() for each in ip):
         raise refused("ip")
-    metadata = read_metadata(fields.get("metadata"))
+    metadata = _read_pairs(fields.get("metadata"))
+    was_last_resort = metadata.pop(LAST_RESORT, None) is not None
     weight = _read_weight(fields.get("weight"))
     cluster = str(fields.get("clusterName") or fields.get("cluster") or DEFAULT_CLUSTER)
     if "," in check_length("cluster", cluster) or any(each.isspace() for each in cluster):
         raise refused("cluster")
     is_ephemeral = as_flag(fields.get("ephemeral"))
     enabled = as_flag(fields.get("enabled", fields.get("enable")))
-    healthy = as_flag(fields.get("healthy"))
+    healthy = as_flag(fields.get("healthy")) or was_last_resort
     kept: dict[str, object] = {}
     if (host := host_in(ip)) != ip:
         kept["ip"] = ip
@@ -200,6 +202,10 @@ def _whole(weight: float) -> int:
 
 def read_metadata(value: object) -> dict[str, str]:
     """Return metadata, which is a map, JSON, or a text such as `a=1,b=2`; raises `BadInput`."""
+    return {name: text for name, text in _read_pairs(value).items() if name != LAST_RESORT}
+
+
+def _read_pairs(value: object) -> dict[str, str]:
     if isinstance(value, str) and value.strip():
         check_length("metadata", value, JSON_LENGTH)
         try:

@@ -25,7 +25,7 @@ from gossamer.peers.model.api import Catalog, KeyValueAccess
 from gossamer.peers.system.http import Request, current_caller
 
 from ._cluster_checks import ClusterChecks
-from ._naming import Naming, Service
+from ._naming import Naming, Service, nacos_last_resorts
 from ._protect_thresholds import ProtectThresholds
 from ._requests import Fields, Steps, page_of, read_namespace, read_service
 
@@ -117,8 +117,12 @@ class CatalogRequests:
 
     def _count(self, service: Service) -> dict[str, object]:
         found = self._catalog.lookup(service.in_registry(), all=True, portless=True)
-        healthy = sum(map(is_healthy, found))
-        is_low = bool(found) and healthy / len(found) <= self._thresholds.protect_threshold(service)
+        last_resorts = nacos_last_resorts(found)
+        counted = [instance for instance in found if instance.id not in last_resorts]
+        healthy = sum(map(is_healthy, counted))
+        is_low = bool(counted) and healthy / len(counted) <= self._thresholds.protect_threshold(
+            service
+        )
         return {
             "name": service.name,
             "groupName": service.group,

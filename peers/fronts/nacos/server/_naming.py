@@ -3,7 +3,7 @@
 An instance lives with the connection of its client, or with its beats, or it is persistent.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NamedTuple
@@ -24,6 +24,7 @@ from gossamer.peers.fronts.nacos.codec import (
     silence_of,
     split_name,
 )
+from gossamer.peers.inputs.ranking import tier_of
 from gossamer.peers.model import (
     IMPORT,
     BadInput,
@@ -36,6 +37,7 @@ from gossamer.peers.model import (
     split_name as split_namespace,
 )
 from gossamer.peers.model.api import BoundedMap, Catalog, register_lasting
+from gossamer.peers.model.last_resorts import LAST_RESORT, last_resorts
 
 from ._change_callbacks import Subscribers
 from ._ephemeral_instances import EphemeralInstances, Store
@@ -77,6 +79,42 @@ class _Listed(NamedTuple):
     """The protect threshold."""
     time_ms: int
     """`lastRefTime` of this state."""
+    has_marks: bool
+    """Whether an instance is suspect, failing or unverified."""
+
+    def ranked(self, clusters: Collection[str] = ()) -> list[Mapping[str, Any]]:
+        """Return the hosts of some clusters, or of all; last resorts among them are unhealthy."""
+        selected = [
+            (instance, host)
+            for instance, host in zip(self.found, self.hosts, strict=True)
+            if host is not _HIDDEN and (not clusters or host["clusterName"] in clusters)
+        ]
+        if not self.has_marks:
+            return [host for _, host in selected]
+        reasons = nacos_last_resorts(instance for instance, _ in selected)
+        return [_with_rank(host, reasons.get(instance.id)) for instance, host in selected]
+
+
+def nacos_last_resorts(instances: Iterable[Instance]) -> dict[str, str]:
+    """As `last_resorts`; clients of Nacos never call an instance of weight 0."""
+    return last_resorts(instances, lambda instance: instance.weight > 0)
+
+
+def _with_rank(host: Mapping[str, Any], reason: str | None) -> Mapping[str, Any]:
+    if reason is None:
+        return host
+    return {**host, "healthy": False, "metadata": {**host["metadata"], LAST_RESORT: reason}}
+
+
+def _protected(hosts: list[Mapping[str, Any]], threshold: float) -> list[Mapping[str, Any]] | None:
+    """Return the hosts as healthy if too few are: calls to all harm less than overloading these.
+
+    Last resorts do not count and stay unhealthy; Nacos would have removed those of a vanished host.
+    """
+    health = [host["healthy"] for host in hosts if LAST_RESORT not in host["metadata"]]
+    if all(health) or sum(health) / len(health) > threshold:
+        return None
+    return [{**host, "healthy": LAST_RESORT not in host["metadata"]} for host in hosts]
 
 
 def store_instance(catalog: Catalog, wanted: Registration) -> Instance:
@@ -307,19 +345,13 @@ class Naming:
         """
         listed = self._list(service)
         wanted = {each.strip() for each in clusters.split(",")} - {""}
-        hosts = [
-            each
-            for each in listed.hosts
-            if each["enabled"] and (not wanted or each["clusterName"] in wanted)
-        ]
-        healthy = [each for each in hosts if each["healthy"]]
+        hosts = [host for host in listed.ranked(wanted) if host["enabled"]]
         is_protected = False
         if healthy_only:
-            hosts = healthy
-        elif listed.protect and len(healthy) < len(hosts):
-            # With few healthy ones left, calls to all harm less than too many calls to these.
-            is_protected = len(healthy) / len(hosts) <= listed.protect
-            hosts = [{**each, "healthy": True} for each in hosts] if is_protected else hosts
+            hosts = [host for host in hosts if host["healthy"]]
+        elif listed.protect and (protected := _protected(hosts, listed.protect)):
+            is_protected = True
+            hosts = protected
         return {
             "name": service.name,
             "groupName": service.group,
@@ -342,7 +374,7 @@ class Naming:
 
     def hosts(self, service: Service) -> Sequence[Mapping[str, Any]]:
         """Return all instances of a service, also the disabled ones."""
-        return [each for each in self._list(service).hosts if each is not _HIDDEN]
+        return self._list(service).ranked()
 
     def _list(self, service: Service) -> _Listed:
         name = service.in_registry()
@@ -362,7 +394,7 @@ class Naming:
                 time_ms = max(time_ms, round(each.updated_at * 1000) + 1)
                 host = self._show(each)
             hosts.append(host)
-        listed = _Listed(found, hosts, protect, time_ms)
+        listed = _Listed(found, hosts, protect, time_ms, any(map(tier_of, found)))
         self._listed.keep(name, listed)
         return listed
 

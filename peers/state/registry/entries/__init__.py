@@ -22,6 +22,7 @@ which they arrived, so all peers reach the same result:
 from ._conflict_resolution import (
     Remembered as Remembered,
     Resolution as Resolution,
+    handover_of as handover_of,
     rank as rank,
     resolve as resolve,
     shown_until as shown_until,

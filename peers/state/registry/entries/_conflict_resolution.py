@@ -18,7 +18,8 @@ from enum import Enum, auto
 from math import inf
 from typing import NamedTuple
 
-from gossamer.peers.state.records import Record, Standing
+from gossamer.peers.model import Handover, numeric
+from gossamer.peers.state.records import Record, Standing, read_tail
 
 from ._entry import Entry, Owner, OwnerStatus
 
@@ -128,6 +129,18 @@ def shown_until(owner: Owner, record: Record) -> float:
     if record.renewed_ms and owner.status is OwnerStatus.GONE:
         renewed_at = min(renewed_at, record.renewed_ms / 1000 - owner.unix_offset)
     return renewed_at + record.ttl_ms / 1000
+
+
+def handover_of(owner: Owner, record: Record, now: float) -> Handover | None:
+    """Return whether a lease may continue at another peer, because only its owner is gone."""
+    if owner.status is OwnerStatus.HERE or not record.leased or now >= shown_until(owner, record):
+        return None
+    ip = numeric(record.address) or record.ip_at(owner.name)
+    shares_fate = record.source == "process" or ip in (*owner.hosts, "127.0.0.1", "::1")
+    tail = read_tail(record.tail)
+    if shares_fate or (tail.failing_by == owner.name and tail.mark.is_failing):
+        return None
+    return "expected" if owner.has_stopped and owner.hosts and ip else "possible"
 
 
 def rank(owner: Owner, record: Record, editor: str = "") -> Rank:

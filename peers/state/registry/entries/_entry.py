@@ -46,6 +46,10 @@ class Owner:
     is_remembered: bool = False
     """Whether only this peer's disk says that the owner is here."""
     is_on_this_host: bool = True
+    hosts: tuple[str, ...] = ()
+    """The IP addresses of its host; empty if they are unknown."""
+    has_stopped: bool = False
+    """Whether it left, restarted or died on evidence, and so is not behind a partition."""
     nonce: int | None = None
     """The nonce of the process that writes the part, once the member table has it."""
     values: dict[str, bytes] = field(default_factory=dict)
@@ -63,7 +67,7 @@ class Owner:
 
     def update_status(self, member: Member | None, departed_at: float, now: float) -> bool:
         """Follow the member and the part's `departed_at`; return whether anything changed."""
-        before = self.status, self.gone_at, self.is_remembered
+        before = self.status, self.gone_at, self.is_remembered, self.has_stopped
         if isinstance(member, MemberFromDisk) and departed_at < member.since:
             member = None  # the mesh knows better than the disk
         self.is_remembered = isinstance(member, MemberFromDisk)
@@ -76,7 +80,15 @@ class Owner:
         elif self.gone_at == inf:  # the part is from this peer's disk
             judged = member is not None and not member.status.living and member.epoch == epoch
             self.gone_at = min(member.since, now) if member is not None and judged else now
-        return before != (self.status, self.gone_at, self.is_remembered)
+        self._follow_process(member)
+        return before != (self.status, self.gone_at, self.is_remembered, self.has_stopped)
+
+    def _follow_process(self, member: Member | None) -> None:
+        if member is None:
+            return
+        self.has_stopped = self.status is OwnerStatus.GONE or member.definite
+        if member.epoch <= self.epoch:  # a later life may run on another host
+            self.hosts = tuple(at[0] for at in (member.told, member.about.second) if at)
 
     def grace_for(self, source: str) -> float:
         """Return the restart grace of the instances from a source, or 0."""

@@ -11,6 +11,7 @@ from gossamer.peers.model import (
     MOMENT_MOST,
     NO_PORTS,
     BadInput,
+    Handover,
     Instance,
     Maintenance,
     Override,
@@ -46,6 +47,7 @@ def show(
     decision: Decision,
     verified: bool,
     region: str | None = None,
+    handover: Handover | None = None,
 ) -> Instance:
     """Return the instance that lookups show for a record, with its latest report and decision."""
     tail, override = read_tail(record.tail), decision.override
@@ -91,6 +93,7 @@ def show(
         failing_reason=tail.failing_reason if is_marked else "",
         failing_tentative=failing and tail.failing_tentative,
         failing_requests=(tail.failing_requests or None) if is_marked else None,
+        handover=handover,
     )
 
 

@@ -202,7 +202,7 @@ class DegradedAnswers(Mapping[str, Snapshot]):
     def _degrade(self, snapshot: Snapshot) -> Snapshot:
         every: Sequence[Instance] = snapshot.every
         if not self._verified:
-            every = [replace(each, verified=False) for each in every]
+            every = [replace(each, verified=False, handover=None) for each in every]
         up = [each for each in every if each.status == "UP"]
         return Snapshot(
             snapshot.every.service,

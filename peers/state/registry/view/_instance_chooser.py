@@ -30,6 +30,7 @@ from gossamer.peers.state.registry.entries import (
     Owner,
     OwnerStatus,
     Remembered,
+    handover_of,
     show,
 )
 from gossamer.peers.state.registry.lookups import LookupIndex
@@ -107,7 +108,10 @@ class InstanceChooser:
         report = self._tombstones.later_report(subject, entry, record, now)
         if report is None and alone is None:
             report = entry.report(record.place, record)
-        shown = show(subject, winner.owner, record, report, decision, winner.verified, region)
+        handover = handover_of(self._owners[winner.owner], record, now)
+        shown = show(
+            subject, winner.owner, record, report, decision, winner.verified, region, handover
+        )
         return shown, min(winner.valid_until, expires_at, grace_ends)
 
     def has_history(self, subject: InstanceKey) -> bool:

@@ -1,0 +1,64 @@
+"""The addresses that each interface of a peer offers to the callers of a service."""
+
+from contextlib import asynccontextmanager
+
+from vendors import consul, eureka, nacos
+
+from gossamer.cli.gateways._pools import Pools
+from gossamer.peers.model import Lookup
+from gossamer.peers.runtime.peer import http_front
+from virtual.http_wire import serve_lab
+from virtual.resolvers import open_resolver
+
+STATUS_ONLY = ("eureka", "nacos")
+
+
+class Interfaces:
+    """Clients of one peer, whose fronts keep their caches between requests."""
+
+    def __init__(self, peer, lab, nacos_client, consul_client):
+        self.peer = peer
+        self.nacos = nacos_client
+        self._consul = consul_client
+        self._lab = lab
+        self._resolver = open_resolver(peer)
+
+    @property
+    def eureka(self):
+        return eureka.Client(self._lab.connect())
+
+    async def offers(self, service):
+        """Return the IP addresses that get calls, by interface."""
+        passing = await self._consul.another().read(f"health/service/{service}?passing")
+        documents = (await self.eureka.instances(f"/vips/{service}")).values()
+        hosts = await self.nacos.reconnected().hosts(service)
+        message = await self._resolver.ask(f"{service}.service.gossamer", host=None)
+        listed = self.peer.lookup(service, all=True)
+        gateway = Pools(trusting=True)
+        gateway.store_lookup(Lookup.from_json(listed.to_json()))
+        calls = self.peer.lookup(service)
+        return {
+            "choose": {self.peer.choose(service, policy="round-robin").ip for _ in calls},
+            "dns": {str(record) for records in message.answer for record in records},
+            "consul": {entry["Service"]["Address"] for entry in passing},
+            "gateway": {instance.ip for instance in gateway.lookup(service)},
+            "eureka": {document["ipAddr"] for document in documents if document["status"] == "UP"},
+            "nacos": {ip for ip, host in hosts.items() if host["healthy"]},
+        }
+
+    async def assert_offer(self, service, expected):
+        """Check that all interfaces offer exactly these addresses."""
+        offers = await self.offers(service)
+        wrong = {name: ips for name, ips in offers.items() if ips != set(expected)}
+        assert not wrong, f"{service} at {self.peer.name}: {wrong}, not {set(expected)}"
+
+
+@asynccontextmanager
+async def open_interfaces(peer):
+    """Serve the HTTP interfaces of a peer, and yield their clients."""
+    async with (
+        serve_lab(http_front(peer).server(peer)) as lab,
+        nacos.open_client(peer) as nacos_client,
+        consul.open_client(peer) as consul_client,
+    ):
+        yield Interfaces(peer, lab, nacos_client, consul_client)

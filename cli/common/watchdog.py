@@ -3,6 +3,7 @@
 Both are signal handlers of Python, which run in the main thread between any two instructions.
 """
 
+import atexit
 import os
 import signal
 import sys
@@ -13,6 +14,8 @@ from contextlib import contextmanager, suppress
 from types import FrameType
 
 import trio
+
+from gossamer.peers.inputs.stop_signals import RepeatFilter
 
 from .failures import INTERRUPTED
 from .standard_streams import finish_streams
@@ -28,13 +31,26 @@ _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 def stop_on_signal(stop: Callable[[], object]) -> Iterator[None]:
     """Call `stop` on the loop at SIGINT or SIGTERM, and exit immediately at a second one."""
     token = trio.lowlevel.current_trio_token()
+    handlers = {number: signal.getsignal(number) for number in _STOP_SIGNALS}
+    repeats = RepeatFilter()
 
-    def request_stop(_number: int, _frame: FrameType | None) -> None:
+    def exit_now(received: int, _frame: FrameType | None) -> None:
+        if not repeats.is_repeat(received):
+            os._exit(INTERRUPTED)
+
+    def request_stop(received: int, _frame: FrameType | None) -> None:
+        if repeats.is_repeat(received):
+            return
         for number in _STOP_SIGNALS:
-            signal.signal(number, lambda *_: os._exit(INTERRUPTED))
+            signal.signal(number, exit_now)
+        if received == signal.SIGTERM:
+            # A copy may arrive after the block, and Python resets its handlers as it exits.
+            handlers[signal.SIGTERM] = exit_now
+            atexit.register(signal.signal, signal.SIGTERM, signal.SIG_IGN)
         token.run_sync_soon(stop)
 
-    handlers = {number: signal.signal(number, request_stop) for number in _STOP_SIGNALS}
+    for number in _STOP_SIGNALS:
+        signal.signal(number, request_stop)
     try:
         yield
     finally:

@@ -43,6 +43,7 @@ from gossamer.cli.common.failures import (
 )
 from gossamer.cli.common.output import note
 from gossamer.cli.common.standard_streams import finish_streams
+from gossamer.peers.inputs.stop_signals import RepeatFilter
 from gossamer.peers.model import NORMAL_EXIT_CODES
 
 from ._companion import JsonLines, accompany, write
@@ -169,6 +170,7 @@ class Notifications:
 _IGNORED_BY_PYTHON = [signal.SIGPIPE, signal.SIGXFSZ]
 # The exit code of a child that could not start the command; the pipe has the reason.
 _NOT_STARTED = 127
+_PR_SET_PDEATHSIG = 1  # <linux/prctl.h>
 
 
 def start(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
@@ -191,10 +193,22 @@ def start(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
     return pid
 
 
+def _die_with(supervisor: int) -> None:
+    """Let Linux forward the one signal that the supervisor cannot: SIGKILL."""
+    if sys.platform == "linux":
+        with suppress(ImportError, OSError):  # Python was built without ctypes, or statically
+            import ctypes
+
+            ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
+    if os.getppid() != supervisor:  # it was killed before that call
+        os._exit(_NOT_STARTED)
+
+
 def _become(
     command: tuple[str, ...], environment: dict[str, str], supervisor: int, failures: int
 ) -> NoReturn:
     try:
+        _die_with(supervisor)
         hand_over(environment, supervisor)
         for number in _IGNORED_BY_PYTHON:
             signal.signal(number, signal.SIG_DFL)
@@ -273,6 +287,7 @@ class _CommandSupervisor:
         self._companion: int | None = pid
         self._passed = passed
         self._is_stopping = False
+        self._repeats = RepeatFilter()
         self._notifications = Notifications()
 
     def run(self) -> int:
@@ -430,7 +445,7 @@ class _CommandSupervisor:
             got = wait_for_signal(BLOCKED, ends_at)
             if got is None:
                 return _Late()
-            if got.number != signal.SIGCHLD:
+            if got.number != signal.SIGCHLD and not self._repeats.is_repeat(got.number):
                 return got
 
     def _look(self) -> None:

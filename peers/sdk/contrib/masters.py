@@ -241,7 +241,8 @@ def is_exiting() -> bool:
     if not threading.main_thread().is_alive() or isinstance(sys.exception(), SystemExit):
         return True
     handlers = map(signal.getsignal, (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT))
-    codes = [getattr(each, "__code__", None) for each in handlers]
+    functions = [call for handler in handlers for call in (handler, type(handler).__call__)]
+    codes = [getattr(function, "__code__", None) for function in functions]
     return any(frame.f_code in codes for _, frame in _callers())
 
 

@@ -7,6 +7,7 @@ import shlex
 import signal
 import socket
 import subprocess
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,6 +15,8 @@ import pytest
 from real.command_line import LIMIT, gossamer, spawn
 from real.needed import needs, outside_ci
 from real.processes import GOSSAMER, Peers, eventually, peers_in
+
+from gossamer.peers.inputs.stop_signals import REPEAT_WINDOW
 
 pytestmark = pytest.mark.processes
 
@@ -95,8 +98,18 @@ def test_a_second_signal_stops_at_once(peers: Peers) -> None:
     first.signal(signal.SIGSTOP)
     second.signal(signal.SIGTERM)
     eventually(lambda: "leaving" in second.log.read_text(), LIMIT)
-    second.signal(signal.SIGTERM)
+    second.signal(signal.SIGINT)
     assert second.wait() == 130
+
+
+def test_a_repeated_sigterm_counts_once(peers: Peers) -> None:
+    """`uv run` forwards a copy, which may arrive at any moment of the stop."""
+    (peer,) = peers.mesh(1)
+    deadline = time.monotonic() + REPEAT_WINDOW / 2
+    while time.monotonic() < deadline:
+        peer.signal(signal.SIGTERM)
+        time.sleep(0.002)
+    assert peer.wait() == 0
 
 
 @needs("setsid")

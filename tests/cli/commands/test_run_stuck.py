@@ -32,8 +32,10 @@ def block():
     print("blocked", flush=True)
     while signal.getsignal(signal.SIGTERM) is handler:
         time.sleep(0.01)
+    time.sleep(0.5)  # an earlier SIGTERM would be a copy
     print("signalled", flush=True)
-    time.sleep(600)
+    for _ in range(6000):  # Python handles a signal that came just before a sleep only after it
+        time.sleep(0.1)
 
 def fail_ticks():
     Registry.deadline, Registry.tick = 0.0, lambda *_: 1 / 0

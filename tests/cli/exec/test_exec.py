@@ -18,6 +18,9 @@ from real.needed import outside_ci
 from real.ports import free_port
 from real.processes import GOSSAMER, GOSSAMER_ON_MACOS, RunningPeer, eventually, peers_in
 
+from gossamer.peers.inputs.stop_signals import REPEAT_WINDOW
+from gossamer.peers.sdk.contrib.masters import Process
+
 pytestmark = pytest.mark.processes
 
 LIMIT = 60.0
@@ -163,7 +166,7 @@ def test_the_exit_code_is_that_of_a_shell(
 def test_a_second_signal_hurries(
     seed: RunningPeer, start: Callable[..., subprocess.Popen[str]], tmp_path: Path
 ) -> None:
-    """A second SIGTERM skips the wait for callers; here the peer never answers."""
+    """A later SIGTERM skips the wait for callers, but no copy does; the peer never answers."""
     diary, port = tmp_path / "diary", free_port()
     command = service(diary, seed, port)
     process = start(RUNNING, "--port", str(port), "--grace", "1000", "--", *command)
@@ -172,8 +175,12 @@ def test_a_second_signal_hurries(
     os.kill(companion, signal.SIGSTOP)
 
     process.send_signal(signal.SIGTERM)
+    time.sleep(0.05)  # or the kernel would merge the two
+    process.send_signal(signal.SIGTERM)
+    time.sleep(0.05)
     process.send_signal(signal.SIGUSR1)
     eventually(lambda: len(entries(diary)) > 1, LIMIT)
+    time.sleep(REPEAT_WINDOW)
     process.send_signal(signal.SIGTERM)
 
     eventually(lambda: len(entries(diary)) > 2, LIMIT)
@@ -233,13 +240,17 @@ def test_the_command_inherits_only_variables_that_peers_can_share(
 def test_an_instance_goes_with_the_process_that_the_user_started(
     seed: RunningPeer, start: Callable[..., subprocess.Popen[str]], tmp_path: Path
 ) -> None:
-    """Even if `exec` is killed and leaves the command behind, the instance is deregistered."""
+    """If `exec` is killed, the instance is deregistered, and on Linux the command ends."""
     diary, port = tmp_path / "diary", free_port()
     process = start(OWN, "--port", str(port), "--", *service(diary, seed, port))
     eventually(lambda: seed.lookup("orders") and entries(diary), LIMIT)
     process.kill()
     eventually(lambda: not seed.lookup("orders"), LIMIT)
-    os.kill(entries(diary)[0]["pid"], signal.SIGKILL)
+    command = entries(diary)[0]["pid"]
+    if sys.platform == "linux":
+        eventually(lambda: Process.find(command) is None, LIMIT)
+    else:
+        os.kill(command, signal.SIGKILL)
 
 
 @pytest.mark.parametrize(

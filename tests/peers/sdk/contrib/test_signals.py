@@ -6,6 +6,8 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from itertools import product
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -14,6 +16,7 @@ from real.processes import eventually
 
 from gossamer import ThreadedPeer
 from gossamer.contrib.django import register
+from gossamer.peers.inputs import stop_signals
 from gossamer.peers.sdk.contrib.signals import SignalDelay
 
 
@@ -24,6 +27,14 @@ def received() -> Iterator[list[int]]:
     before = signal.signal(signal.SIGTERM, lambda number, _: found.append(number))
     yield found
     signal.signal(signal.SIGTERM, before)
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    """The clock by which a signal is a copy; it stands still until the test sets `now`."""
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(stop_signals, "time", clock)
+    return clock
 
 
 def stop() -> None:
@@ -61,12 +72,16 @@ def test_a_server_may_set_its_handlers_late(peer: ThreadedPeer, received: list[i
     assert (instances, received) == ([0], [])
 
 
-def test_a_second_signal_is_not_delayed(received: list[int]) -> None:
+def test_a_second_signal_is_not_delayed(received: list[int], clock) -> None:
     """The server receives it immediately, and nothing more at the end of the preparation."""
     ready: list[Callable[[], None]] = []
     delay = SignalDelay(lambda pass_on, _: ready.append(pass_on))
     delay.install_handlers()
     stop()
+    clock.now = 0.49
+    stop()
+    assert received == []
+    clock.now = 0.5
     stop()
     assert received == [signal.SIGTERM]
     ready[0]()
@@ -74,13 +89,65 @@ def test_a_second_signal_is_not_delayed(received: list[int]) -> None:
     delay.end()
 
 
-def test_a_worker_waits_also_at_a_second_sigterm(received: list[int]) -> None:
+def test_a_second_ctrl_c_is_never_a_copy(received, clock):
+    before = signal.signal(signal.SIGINT, lambda number, _: received.append(number))
+    delay = SignalDelay(lambda *_: None)
+    delay.install_handlers()
+    signal.raise_signal(signal.SIGINT)
+    signal.raise_signal(signal.SIGINT)
+    delay.end()
+    signal.signal(signal.SIGINT, before)
+    assert received == [signal.SIGINT]
+
+
+def stop_after(steps):
+    """Set handlers in this order, send a signal with copies, and return what has run."""
+    events = []
+    delays = []
+    waiting = []
+
+    def chain(name):
+        previous = signal.getsignal(signal.SIGTERM)
+        signal.signal(signal.SIGTERM, lambda *args: (events.append(name), previous(*args)))
+
+    signal.signal(signal.SIGTERM, lambda *_: events.append("server"))
+    for index, step in enumerate(steps):
+        if step == "handler":
+            chain(index)
+        elif step == "helper":
+            delays.append(SignalDelay(lambda pass_on, _: waiting.append(pass_on)))
+            delays[-1].install_handlers()
+        else:
+            for delay in delays:
+                delay.install_handlers()
+    stop()
+    while waiting:
+        stop()
+        events.append("drained")
+        waiting.pop()()
+    stop()
+    for delay in delays:
+        delay.end()
+    return events
+
+
+def test_each_handler_runs_once_in_any_order_of_helpers_and_handlers(received, clock):
+    for steps in product(["helper", "handler", "reinstall"], repeat=5):
+        if "helper" in steps:
+            events = stop_after(steps)
+            handlers = [index for index, step in enumerate(steps) if step == "handler"]
+            assert [event for event in events[:-1] if event != "drained"] == handlers[::-1], steps
+            assert (events.count("drained"), events[-1]) == (steps.count("helper"), "server"), steps
+
+
+def test_a_worker_waits_also_at_a_second_sigterm(received: list[int], clock) -> None:
     """systemd signals all processes, and then the master signals its workers."""
     ready: list[Callable[[], None]] = []
     delay = SignalDelay(lambda pass_on, _: ready.append(pass_on))
     delay.is_worker = True
     delay.install_handlers()
     stop()
+    clock.now = 1
     stop()
     assert (len(ready), received) == (1, [])
     ready[0]()

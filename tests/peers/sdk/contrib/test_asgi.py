@@ -6,7 +6,7 @@ import signal
 import threading
 from collections import Counter
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
 
 import pytest
@@ -168,3 +168,39 @@ def test_a_grace_that_cannot_be_meant_is_refused_at_once() -> None:
     """A negative grace period is refused at the start, not when the process stops."""
     with pytest.raises(BadInput, match="grace"):
         lifespan(PeerConfig(), "orders", port=1, grace=-1)
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize("place", ["alone", "inner", "entered", "around-default", "router"])
+def test_event_handlers_run_as_without_the_helper(peer, place):
+    fastapi = pytest.importorskip("fastapi")
+
+    def no_helper(inner=None):
+        return inner
+
+    def helper(inner=None):
+        return lifespan(peer, "events", port=1, inner=inner)
+
+    async def events_with(wrap):
+        events = []
+
+        @asynccontextmanager
+        async def own(app):
+            async with (wrap() if place == "entered" and wrap is helper else nullcontext)(app):
+                events.append("own lifespan")
+                yield
+
+        app = fastapi.FastAPI(
+            lifespan={"alone": wrap(), "inner": wrap(own), "entered": own}.get(place),
+            on_startup=[lambda: events.append(list(peer.lookup("events", all=True)))],
+            on_shutdown=[lambda: events.append("shutdown")],
+        )
+        app.include_router(fastapi.APIRouter(lifespan=wrap() if place == "router" else None))
+        app.include_router(fastapi.APIRouter(on_startup=[lambda: events.append("router")]))
+        if place == "around-default":
+            app.router.lifespan_context = wrap(app.router.lifespan_context)
+        async with app.router.lifespan_context(app):
+            events.append("serving")
+        return events
+
+    assert asyncio.run(events_with(helper)) == asyncio.run(events_with(no_helper))

@@ -326,6 +326,9 @@ class ResponseCounter:
         path = request.path
         if path.startswith(self._options.ignore_paths) or _PROBE_PATHS.search(path):
             return True
+        # Under WSGI a WebSocket is a request without a status, which may end with an exception.
+        if request.header("upgrade").lower() == "websocket":
+            return True
         # Browsers' preflights and HAProxy's default check, which frameworks handle themselves.
         return request.method == "OPTIONS" or bool(
             _PROBE_AGENTS.match(request.header("user-agent"))

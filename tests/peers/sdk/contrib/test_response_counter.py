@@ -257,3 +257,13 @@ def test_a_wrong_option_is_refused(wrong):
     with pytest.raises(BadInput) as refused:
         make_counter(**wrong)
     assert {refused.value.field} == wrong.keys()
+
+
+def test_a_websocket_under_wsgi_does_not_count():
+    def end_as_flask_sock(environ, start_response):
+        raise StopIteration
+
+    counter = make_counter()
+    with pytest.raises(StopIteration):
+        counter.wrap_wsgi(end_as_flask_sock)({"HTTP_UPGRADE": "WebSocket"}, None)
+    assert results(counter) == []

@@ -14,6 +14,7 @@ have a reason of their own to doubt their answers, which stays for a while.
 """
 
 import os
+import threading
 import time
 from collections.abc import Callable
 from functools import partial
@@ -35,6 +36,12 @@ TOLERANCE_VARIABLE = "_GOSSAMER_LAG_TOLERANCE"
 _READ_AFTER = 0.01
 # The most unread reports for one peer; further lags are only in the histogram.
 _QUEUE = 16
+# The share of a core from which other threads count as busy; on a loaded host they get little.
+_BUSY = 0.1
+# The same for a loop in the main thread, where a task of the program is the likelier cause.
+_BUSY_BESIDE_MAIN = 0.5
+# In seconds, between two readings of the CPU time of other threads.
+_THREADS_INTERVAL = 0.25
 
 
 @slotted
@@ -60,12 +67,47 @@ class LoopLag:
     """The seconds that this task took."""
     computed: float
     """The processor time of this thread; for the rest it was blocked or suspended."""
+    starved_by: float | None = None
+    """If other threads are the likely cause: the share of a core that they used."""
 
     def __str__(self) -> str:
+        if self.starved_by is not None:
+            return (
+                f"this peer's event loop was late by {self.seconds:.2f} s, while other threads of"
+                f" this process used {self.starved_by:.0%} of a core; threads that hold the GIL"
+                " starve an embedded peer: run fewer of them, or use gossamer.client.attach"
+            )
         return (
             f"this peer's event loop was blocked for {self.seconds:.2f} s, {self.longest:.2f} s of"
             f" it in {self.cause}; it used {self.computed:.2f} s of CPU time"
         )
+
+
+class OtherThreads:
+    """Tells whether the process's other threads explain a lag; use it in the loop's thread.
+
+    After each system call, the loop waits about 5 ms for every thread that wants the GIL.
+    """
+
+    def __init__(self, cpu_time: Callable[[], float], busy_share: float = _BUSY) -> None:
+        self._cpu_time = cpu_time
+        self._busy_share = busy_share
+        self._read_at = -inf
+        self._reading = 0.0
+
+    def sample(self, now: float) -> None:
+        """Read their CPU time before the loop sleeps, unless the last reading is recent."""
+        if now - self._read_at > _THREADS_INTERVAL:
+            self._read_at = now
+            self._reading = self._cpu_time()
+
+    def explain(self, lag: LoopLag, now: float) -> LoopLag:
+        """Return the lag, with these threads as its cause if they ran far more than the loop."""
+        share = (self._cpu_time() - self._reading) / max(now - self._read_at, lag.seconds)
+        if share < self._busy_share or share * lag.seconds < 2 * lag.computed:
+            return lag
+        # The log's rate limit applies to each cause.
+        return LoopLag(lag.seconds, "other threads", lag.longest, lag.computed, share)
 
 
 class LagWatch(trio.abc.Instrument):
@@ -77,12 +119,14 @@ class LagWatch(trio.abc.Instrument):
         processor: Callable[[], float],
         wall: Callable[[], float] | None = None,
         tolerance: float = NOTICED,
+        other_threads: OtherThreads | None = None,
     ) -> None:
         """Without `wall`, the pulse is never overdue; that is right for virtual clocks."""
         self._now = now
         self._processor = processor
         self._wall = wall
         self._tolerance = tolerance
+        self._other_threads = other_threads
         self.pulse = LoopHeartbeat()
         # The smallest patience of all listeners.
         self._patience = inf
@@ -157,6 +201,8 @@ class LagWatch(trio.abc.Instrument):
         self._asleep = now = self._now()
         if self._began is not None:
             self._end_pass(self._began, now)
+        if self._other_threads is not None:
+            self._other_threads.sample(now)
         self._beat(timeout)
 
     def _beat(self, sleeps: float) -> None:
@@ -179,6 +225,8 @@ class LagWatch(trio.abc.Instrument):
             self._notice(LoopLag(lag, _describe(slowest), longest, computed))
 
     def _notice(self, lag: LoopLag) -> None:
+        if self._other_threads is not None:
+            lag = self._other_threads.explain(lag, self._now())
         if lag.seconds > self._patience:
             self._unaware.update(self._listeners)
         # The loop may be about to sleep, and would not run a task that is woken here.
@@ -209,6 +257,12 @@ def _clock() -> Callable[[], float]:
     return partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
+def _other_threads() -> OtherThreads:
+    is_main = threading.current_thread() is threading.main_thread()
+    busy_share = _BUSY_BESIDE_MAIN if is_main else _BUSY
+    return OtherThreads(lambda: time.process_time() - time.thread_time(), busy_share)
+
+
 _present = trio.lowlevel.RunVar[LagWatch]("gossamer_lags")
 
 
@@ -220,7 +274,7 @@ def watch_lags() -> LagWatch:
         clock = trio.lowlevel.current_clock()
         if clock.deadline_to_sleep_time(clock.current_time() + 1) < 2:
             tolerance = float(os.environ.get(TOLERANCE_VARIABLE, NOTICED))
-            watch = LagWatch(_clock(), time.thread_time, time.time, tolerance)
+            watch = LagWatch(_clock(), time.thread_time, time.time, tolerance, _other_threads())
         else:  # a virtual clock, which stands still while tasks run
             watch = LagWatch(clock.current_time, time.thread_time)
         _present.set(watch)

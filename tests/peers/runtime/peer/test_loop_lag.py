@@ -10,7 +10,14 @@ from virtual.whole_peers import Town, open_town, until
 
 from gossamer.gossip import Distribution
 from gossamer.peers import Peer
-from gossamer.peers.runtime.peer._loop_lag import NOTICED, LagWatch, LoopLag, _present, watch_lags
+from gossamer.peers.runtime.peer._loop_lag import (
+    NOTICED,
+    LagWatch,
+    LoopLag,
+    OtherThreads,
+    _present,
+    watch_lags,
+)
 
 
 @pytest.fixture
@@ -143,3 +150,22 @@ async def test_the_lag_is_a_metric(town: Town, autojump_clock: MockClock) -> Non
 
 def reasons(peer: Peer) -> list[str]:
     return [each.code for each in peer.condition().reasons]
+
+
+@pytest.mark.parametrize(
+    ("own_share", "others_share", "warnings"), [(0.01, 0.9, 1), (0.5, 0.5, 0), (0.0, 0.02, 0)]
+)
+async def test_threads_that_starve_the_peer_are_named_once(
+    town, autojump_clock, caplog, own_share, others_share, warnings
+):
+    now = autojump_clock.current_time
+    threads = OtherThreads(lambda: others_share * now())
+    _present.set(LagWatch(now, lambda: own_share * now(), other_threads=threads))
+    peer = await town.start(1)
+    await trio.sleep(5)
+    for seconds in range(1, 6):
+        await compute(autojump_clock, seconds)
+        await trio.sleep(0.1)
+    assert caplog.text.count("or use gossamer.client.attach") == warnings
+    assert ("was blocked" in caplog.text) == (warnings == 0)
+    assert reasons(peer) == ["overloaded"]

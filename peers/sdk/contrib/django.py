@@ -55,6 +55,7 @@ def register(
     options = read_options(grace, linger, mark_failing, is_failure, ignore_paths)
     served = ServedApplication(peer, service, options, fields)
     end_search(served.peers)
+    served.share_with_equal()
     project_handle._peers = served.peers
     served.start_when_serving()
     return served.wrap(application)  # type: ignore[return-value]  # it is called in the same way

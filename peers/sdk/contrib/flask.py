@@ -46,12 +46,15 @@ def register(
     whose path begins with one of `ignore_paths` do not count.
     Returns a handle of the peer, which works at module level and in every worker. In a request,
     the peer is also `request.environ["gossamer.peer"]`.
-    Commands such as `flask shell` register nothing, and start a peer only if they use the handle.
+    Calls with equal arguments, as in an application factory, share one peer and one instance.
+    Task workers and commands such as `flask shell` register nothing, and start a peer only if they
+    use the handle.
     With `app.run(debug=True)`, only the process that serves requests has a peer.
     Raises `GossamerError` if the peer cannot start, or a field is invalid.
     """
     options = read_options(grace, linger, mark_failing, is_failure, ignore_paths)
     served = ServedApplication(peer, service, options, fields)
+    served.share_with_equal()
     app.wsgi_app = served.wrap(app.wsgi_app)  # type: ignore[method-assign]
     if _is_served():
         served.start_when_serving()

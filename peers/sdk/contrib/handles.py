@@ -115,10 +115,9 @@ def start_own_peer(config: PeerConfig, role: Role) -> "ThreadedPeer":
     config = config.beside_others()
     lock = None
     # A default name is a subclass of `str`, and unique anyway.
-    if type(config.name) is str and config.data_dir is None:
-        if role.master is not None:
-            lock = _lock_name(config.name, role.master)
-        if not role.may_serve or (role.master is not None and lock is None):
+    if type(config.name) is str and config.data_dir is None and role.master is not None:
+        lock = _lock_name(config.name, role.master)
+        if lock is None:
             config = config.merge(name=f"{config.name}-{os.getpid()}")
     deadline = time.monotonic() + min(_PORT_HANDOVER, role.time_to_wait())
     while True:

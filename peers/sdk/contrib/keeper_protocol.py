@@ -114,16 +114,24 @@ def keeper_settings(config: PeerConfig) -> dict[str, Any]:
     """Return the settings of a keeper, given those of a worker; raises `NoKeeper`."""
     if config.advertise is not None and parse_advertise(config.advertise)[2]:
         raise NoKeeper("advertise has a port, which leads to one peer only")
-    settings = {name: getattr(config, name) for name in _SHARED}
     if not config.takes_any_port:
         host, ports = parse_bind(config.bind)
-        settings["bind"] = config.bind
-        if len(ports) == 1 and ports[0] != 0:
-            # A firewall may let only this port pass.
-            if host != "localhost" and not is_loopback(host):
-                raise NoKeeper("bind has one port, and a keeper needs another: give a range")
-            settings["bind"] = format_address((host, 0))
-    return plain(settings)
+        is_local = host == "localhost" or is_loopback(host)
+        # A firewall may let only this port pass.
+        if len(ports) == 1 and ports[0] != 0 and not is_local:
+            raise NoKeeper("bind has one port, and a keeper needs another: give a range")
+    return plain(guest_settings(config))
+
+
+def guest_settings(config: PeerConfig) -> dict[str, Any]:
+    """Return the settings of a peer that leaves a server's ports and directory to the server."""
+    settings = {name: getattr(config, name) for name in _SHARED}
+    if config.advertise is not None and parse_advertise(config.advertise)[2]:
+        settings["advertise"] = config.advertise.rpartition(":")[0] or None
+    if not config.takes_any_port:
+        host, ports = parse_bind(config.bind)
+        settings["bind"] = format_address((host, 0)) if len(ports) == 1 else config.bind
+    return settings
 
 
 def plain(values: Mapping[str, object]) -> dict[str, Any]:

@@ -227,3 +227,55 @@ def test_sigterm_waits_for_a_peer_that_is_leaving(seed, meanwhile):
     """A `Pool` tells its workers to exit, and terminates them at the same moment."""
     assert "status 200" in shell(_SLOW_LEAVE.format(meanwhile))
     assert final_statuses(seed) == ["left"]
+
+
+_FACTORY = """
+import os, threading
+from flask import Flask
+from gossamer import PeerConfig
+from gossamer.contrib.flask import register
+
+def create_app(service="shop", **settings):
+    app = Flask(__name__)
+    config = PeerConfig(join=[os.environ["SEED"]], **{"bind": "127.0.0.1:0"} | settings)
+    return register(app, config, service, port=1, check=lambda: bool(app))
+
+def threads():
+    names = [thread.name for thread in threading.enumerate()]
+    return sum(name.startswith(("gossamer watches", "gossamer counts")) for name in names)
+"""
+
+
+@pytest.mark.parametrize("first", ["", "import gossamer.testing"], ids=["started", "held"])
+def test_equal_calls_of_a_factory_share_one_peer(seed, first):
+    program = """
+names = {create_app(data_dir="state").name for _ in range(70)}
+print(len(names), "peer,", threads(), "threads")
+print("another service:", create_app("admin").name in names)
+create_app(data_dir="state").close()
+print("after close:", create_app(data_dir="state").is_running)
+"""
+    output = python("-c", first + _FACTORY + program)
+    for line in ("1 peer, 2 threads", "another service: False", "after close: True"):
+        assert line in output.splitlines(), output
+
+
+def test_only_a_server_takes_the_ports_and_the_directory(seed):
+    address = f"127.0.0.1:{free_port()}"
+    http = f"127.0.0.1:{free_port()}"
+    settings = {"bind": address, "advertise": address, "http": http, "data_dir": "state"}
+    program = f"""
+from celery import Celery
+
+def work():
+    handles = [create_app(**{settings}) for _ in range(3)]
+    print("before use:", threads())
+    print("instances:", [len(peer.wait_for("orders", timeout=60)) for peer in handles], threads())
+
+Celery().task(work).apply(throw=True)
+create_app(**{settings})
+"""
+    with run_in_thread(PeerConfig(**settings)):
+        output = python("-c", _FACTORY + program)
+    assert "before use: 0\ninstances: [1, 1, 1] 1\n" in output
+    assert "and not the server, set GOSSAMER_OFFLINE=1" in output

@@ -66,6 +66,8 @@ class Resolved(NamedTuple):
     lines: Lines = ()
     is_discovered: bool = False
     """Whether peers announce these addresses themselves, as by mDNS."""
+    port_hint: str = ""
+    """The remedy for a closed port, if the operator gave no port."""
 
 
 Given = Mapping[str, Resolved]
@@ -105,7 +107,7 @@ class _SeedState:
     # Whether the mesh at this address stays separate from this peer's.
     is_apart: bool = False
     is_optional: bool = False
-    # Whether it is optional, and refused the last connection.
+    # Whether it is optional, and the last attempt found no peer that this one could join.
     is_vacant: bool = False
     # Why the last attempt failed, as the end of a sentence.
     failure: str = ""
@@ -370,12 +372,21 @@ class Seeds(Component):
         seed.retry = min(2 * seed.retry, _RETRY_LAST)
         self._wait(seed, wait, now)
 
-    def note_refusal(self, address: Address, *, is_refused: bool) -> bool:
-        """Note whether an attempt found a seed's port closed; return whether that matters."""
+    def is_vacant(self, address: Address) -> bool:
+        """Whether an address is only a port to try, and has no other peer that matters."""
+        seed = self._seeds.get(address)
+        return seed is not None and seed.is_optional and (seed.is_vacant or seed.is_self)
+
+    def has_failed_with(self, address: Address, why: str) -> bool:
+        """Whether the last attempt with a seed failed for this reason."""
+        return address in self._seeds and self._seeds[address].failure == why
+
+    def note_vacancy(self, address: Address, *, is_vacant: bool) -> bool:
+        """Note whether an attempt found nobody to join at a seed; return whether that matters."""
         seed = self._seeds.get(address)
         if seed is None or not seed.is_optional:
             return False
-        seed.is_vacant = is_refused
+        seed.is_vacant = is_vacant
         return True
 
     def met_self(self, address: Address, now: float) -> None:

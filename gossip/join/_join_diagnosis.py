@@ -3,6 +3,8 @@
 The first line of the log comes soon, and each later one after twice the time.
 Before a line, the seeds that do not answer over TCP are pinged: a firewall may drop only TCP.
 So are those that wait for their turn behind silent ones; one that answers is tried at once.
+Each kind of problem has a remedy.
+Ports that are only scanned, and have nobody to join, are left out.
 
 One seed is enough for a join, but each seed of a bridge may be its only way to a region.
 So a driver can also have the other seeds tried, and ask what is wrong with them.
@@ -11,7 +13,8 @@ So a driver can also have the other seeds tried, and ask what is wrong with them
 from collections.abc import Iterator
 
 from gossamer.gossip.admission import Seeds
-from gossamer.gossip.context import Component, Context
+from gossamer.gossip.context import REFUSAL, Component, Context
+from gossamer.gossip.envelope import PLAIN, ForeignKey
 from gossamer.gossip.state import Address, ConditionChanged, NobodyMet, Reason
 from gossamer.gossip.sync import SILENCE, ContactPings, Exchanges, SyncExchange, explain
 
@@ -21,6 +24,8 @@ from ._joining import Joining
 _FIRST_LINE = 2.0
 _RAREST_LINE = 3600.0
 _PING_BEFORE = 1.0
+# One of the seeds has to start first, so for this long it is normal that the others do not run.
+_STARTING_TIME = 10.0
 _PINGED_AT_ONCE = 16
 _TRIED_AT_ONCE = 4
 # A reason is part of every lookup, so it lists few seeds; a line of the log lists more.
@@ -28,6 +33,7 @@ _IN_REASON = 3
 _IN_LINE = 16
 _UNTRIED = "was not tried yet"
 _AWAITED = "responds, but has not sent its registry yet"
+_NOBODY = "it has found no other peer"
 _NO_SEEDS = "it has no seeds, and no member of its earlier mesh has contacted it"
 
 
@@ -56,6 +62,8 @@ class JoinDiagnosis(Component):
         self._pinged: dict[Address, bool] = {}
         # The problem with each seed that `try_unmet` tried last; empty if it has none.
         self._unmet: dict[Address, str] = {}
+        # Why the last attempt with each seed failed, as the driver or the exchange names it.
+        self._causes: dict[Address, str] = {}
         # Whether a seed was busy, and has told this peer when to retry.
         self._was_deferred = False
         context.signals.contact_answered.listen(self._ping_answered)
@@ -64,6 +72,7 @@ class JoinDiagnosis(Component):
 
     def start_reporting(self, now: float) -> None:
         """Start to report, if there is a reason, after the seeds have changed."""
+        self._causes = {at: cause for at, cause in self._causes.items() if at in self._seeds}
         if self._began_at is None and not self._joining.exchanged and self._is_awaited:
             self._began_at = now
             self._wait = _FIRST_LINE
@@ -136,13 +145,30 @@ class JoinDiagnosis(Component):
                     self._sentences(_IN_LINE),
                     None if begins_at is None else begins_at - now,
                     alone=self._joining.joined,
+                    remedies=self._remedies(),
+                    is_expected=self._is_expected(now - self._began_at),
                 )
             )
             self._wait = min(2 * self._wait, _RAREST_LINE)
         self._plan(now)
 
+    def _is_expected(self, waited: float) -> bool:
+        """Whether a correct set-up explains that this peer has met no other one."""
+        seeds = self._seeds
+        if any(not seed.addresses for seed in seeds.configured.values()) or not seeds.are_certain:
+            return False
+        others = [address for address in seeds.others if not seeds.is_vacant(address)]
+        if not others:
+            return bool(seeds)
+        is_seed = len(seeds.others) < len(seeds.addresses)
+        are_closed = all(self._causes.get(address) == REFUSAL for address in others)
+        return is_seed and are_closed and waited < _STARTING_TIME
+
     def _exchange_ended(self, exchange: SyncExchange, reason: str | None, _now: float) -> None:
         self._was_deferred |= exchange.retry_after is not None
+        if exchange.address in self._seeds:
+            is_plain = isinstance(exchange.refused, ForeignKey) and exchange.refused.key_id == PLAIN
+            self._causes[exchange.address] = "plain text" if is_plain else reason or ""
         if exchange.address in self._unmet:
             is_fine = reason is None or exchange.retry_after is not None
             self._unmet[exchange.address] = "" if is_fine else explain(exchange, reason or "")
@@ -169,7 +195,7 @@ class JoinDiagnosis(Component):
         joining, seeds = self._joining, self._seeds
         if joining.exchanged and not joining.may_miss_mesh:
             return None
-        why = "; ".join(self._sentences(_IN_REASON))
+        why = "; ".join((*self._sentences(_IN_REASON), *self._remedies()))
         if not joining.joined:
             return Reason("not-joined", f"this peer has not joined the mesh yet: {why}")
         if joining.exchanged:
@@ -206,12 +232,40 @@ class JoinDiagnosis(Component):
         ]
         if len(failures) > limit:
             found.append(f"and {len(failures) - limit} more")
-        return tuple(found) or (_NO_SEEDS,)
+        return tuple(found) or (_NOBODY if self._seeds else _NO_SEEDS,)
+
+    def _remedies(self) -> tuple[str, ...]:
+        """Return the remedies for the problems of the seeds, each once."""
+        if self.seeds_respond:
+            return ()
+        others = set(self._seeds.others)
+        remedies = [
+            self._remedy(address, why)
+            for _, address, why in self._failures()
+            if address is not None and address in others
+        ]
+        return tuple(dict.fromkeys(filter(None, remedies)))[:_IN_REASON]
+
+    def _remedy(self, address: Address, why: str) -> str:
+        cause = self._causes.get(address)
+        is_silent = why == SILENCE and (cause is not None or address in self._pinged)
+        if is_silent or cause == "unreachable":
+            return f"check the address, and open port {address[1]} for TCP and UDP"
+        if cause == REFUSAL:
+            seeds = (seed for seed in self._seeds.given.values() if address in seed.addresses)
+            return next(seeds).port_hint or "check that a peer runs at the seed's port"
+        if cause == "plain text":
+            return "start that peer with the mesh's key file"
+        if cause in ("key", "key refused"):
+            return "give this peer the mesh's key file"
+        return ""
 
     def _failures(self) -> Iterator[tuple[str, Address | None, str]]:
         """Yield each seed, its address, and the problem with it."""
         under_way = self._exchanges.under_way
         for seed, address, why in self._seeds.failures():
+            if address is not None and self._seeds.is_vacant(address):
+                continue
             exchange = None if address is None else under_way.get(address)
             unknown = _UNTRIED if exchange is None else _AWAITED if exchange.answered else SILENCE
             yield seed, address, why or unknown

@@ -184,12 +184,22 @@ class Joining(Component):
                 self.enter(now, lost if self._lost is None else min(lost, self._lost))
         elif exchange.purpose == "join" and reason is not None:
             why = explain(exchange, reason)
+            is_vacant = reason == REFUSAL or self._is_unrelated(exchange, reason, why)
             self._seeds.failed(exchange.address, why, exchange.retry_after, now)
-            if self._seeds.note_refusal(exchange.address, is_refused=reason == REFUSAL):
+            if self._seeds.note_vacancy(exchange.address, is_vacant=is_vacant):
                 self._look_whether_first(now)
             self._forget_if_meant_elsewhere(now)
         self.near_member.exchange_ended(exchange, now)
         self._join_more(now)
+
+    def _is_unrelated(self, exchange: SyncExchange, reason: str, why: str) -> bool:
+        """Whether a port has a peer of another project, which has not announced itself as ours."""
+        if not self._seeds.is_configured(exchange.address):
+            return False
+        if isinstance(exchange.refusal, Denied) and exchange.refusal.denial == Denial.LOOPBACK:
+            # After its first refusal, a peer that is alone follows this one to loopback.
+            return self._seeds.has_failed_with(exchange.address, why)
+        return reason == "cluster"
 
     def _forget_if_meant_elsewhere(self, now: float) -> None:
         """Drop the earlier mesh if no seed belongs to it, but one answers."""

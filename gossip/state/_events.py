@@ -293,6 +293,9 @@ class NobodyMet:
     """The number of seconds until it begins a mesh, if nothing changes."""
     alone: bool
     """Whether it has already begun a mesh."""
+    remedies: tuple[str, ...] = ()
+    is_expected: bool = False
+    """Whether this is normal so far, as for the first of several seeds to start."""
 
 
 @slotted

@@ -44,6 +44,7 @@ from gossamer.gossip.messages import (
     Another,
     Ask,
     Busy,
+    Denial,
     Denied,
     Done,
     EpochRefused,
@@ -284,6 +285,8 @@ class SyncExchange(Exchange):
     def _reject(self, refusal: Refusal | Busy, now: float) -> None:
         """Send the reason why the other side is not admitted, and end the exchange."""
         self._put(refusal)
+        if isinstance(refusal, Denied) and refusal.denial == Denial.LOOPBACK:
+            self.refusal = refusal  # the other side would refuse this one for the same reason
         self.fail(UNWELCOME, now)
 
     def _on_refusal(self, frame: Refusal, now: float) -> None:

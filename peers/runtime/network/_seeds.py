@@ -13,7 +13,14 @@ import trio
 
 from gossamer.gossip import Absence, Address, BoundedMap, Resolved
 from gossamer.peers.model import BadInput, BadText, decode_text, numeric
-from gossamer.peers.runtime.settings import LOCAL_SEEDS, SEED_LIMIT, Seed, SeedKind, parse_seed
+from gossamer.peers.runtime.settings import (
+    FURTHER_PORTS,
+    LOCAL_SEEDS,
+    SEED_LIMIT,
+    Seed,
+    SeedKind,
+    parse_seed,
+)
 from gossamer.peers.system.files import read_file
 from gossamer.peers.system.log import Log, logger
 from gossamer.peers.system.process import none_left
@@ -65,7 +72,7 @@ class SeedAddresses:
     @property
     def resolved(self) -> dict[str, Resolved]:
         """The addresses of each seed, by the text that the operator gave."""
-        resolved = {seed.text: found for seed, found in self._found.items()}
+        resolved = {seed.text: _with_port_hint(seed, found) for seed, found in self._found.items()}
         # Most ports of `PeerConfig.local` are closed, and its first peer must not wait for them.
         if all(text in resolved for text in LOCAL_SEEDS):
             resolved |= {text: resolved[text]._replace(is_optional=True) for text in LOCAL_SEEDS}
@@ -254,6 +261,16 @@ class SeedAddresses:
         # A sign that there may be a peer counts more than a sign that there is none.
         first = max(found, key=lambda each: list(Absence).index(each.absence), default=_EMPTY)
         return Resolved((), complaint or first.why, first.absence)
+
+
+def _with_port_hint(seed: Seed, resolved: Resolved) -> Resolved:
+    if seed.kind is not SeedKind.ADDRESS or seed.text.endswith(f":{seed.port}"):
+        return resolved
+    hint = (
+        f"a seed without a port means {seed.port}, but web helpers listen from"
+        f" {FURTHER_PORTS[0]}: add the port"
+    )
+    return resolved._replace(port_hint=hint)
 
 
 def read_seed_file(path: Path) -> tuple[Seed, ...]:

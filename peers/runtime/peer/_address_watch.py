@@ -234,7 +234,12 @@ class AddressWatch:
             )
         else:
             problem = f"the peer at {where} advertises {told}, which is loopback: give that peer"
-        self._log.warning(
+        # `PeerConfig.local` scans ports, and rightly stays apart from a mesh of several hosts.
+        # If a peer on loopback was told to join, it warns itself.
+        given = (seed for seed in self._seeds.resolved.values() if not seed.is_optional)
+        is_seed = any(met.address in seed.addresses for seed in given)
+        log = self._log.warning if is_seed or not is_loopback(met.address[0]) else self._log.debug
+        log(
             "%s an address of its host with the setting bind or the setting advertise",
             problem,
             extra={"peer": self._gossip.name, "about": met.address[0]},

@@ -57,6 +57,9 @@ from ._driver import Driver, PauseSwitch
 
 _SETTINGS = {"bind": "bridge", "advertise": "bridge_advertise"}
 _WORDS = {
+    "if both are of one mesh, ": "",
+    "give this peer the mesh's key file": "give all bridges the same setting bridge_key_file",
+    "; check that a peer runs at the seed's port": "",
     "this peer": "this bridge",
     "belongs to another cluster": (
         "is an ordinary gossip port: give the address that a bridge has in the setting bridge"

@@ -261,11 +261,12 @@ def _mesh_sentence(event: Event) -> tuple[int, str] | None:
                 logging.INFO,
                 "started a mesh as its first member: no other peer has appeared yet",
             )
-        case NobodyMet(seconds, failures, begins_in, alone):
+        case NobodyMet(seconds, failures, begins_in, alone, remedies, is_expected):
             state = "is alone in its mesh" if alone else "has not joined"
-            why = "; ".join(failures)
+            why = "; ".join((*failures, *remedies))
             then = "" if begins_in is None else _beginning(begins_in)
-            return logging.WARNING, f"this peer {state} after {_time(seconds)}: {why}{then}"
+            level = logging.INFO if is_expected else logging.WARNING
+            return level, f"this peer {state} after {_time(seconds)}: {why}{then}"
         case MeshesMerged(address):
             other = "another mesh" if address is None else f"the mesh of {format_address(address)}"
             sentence = (
@@ -307,4 +308,6 @@ def _foreign_key(where: str, key_id: int, held: bool) -> str:
     sentence = f"refused: {where} {describe_key(key_id, held=held)}"
     if key_id == PLAIN:
         return f"{sentence}: start that peer with the mesh's key file"
-    return f"{sentence}: one of the two peers has the wrong key file" if held else sentence
+    if held:
+        return f"{sentence}: one of the two peers has the wrong key file"
+    return f"{sentence}: if both are of one mesh, give this peer the mesh's key file"

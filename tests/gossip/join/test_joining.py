@@ -321,7 +321,8 @@ def test_a_seed_with_another_key_has_one_reason(
     newcomer.join([seed.address], NOW)
     converse(last_call(newcomer), seed.accept(newcomer.address, NOW), NOW)
     [reason] = newcomer.reasons
-    assert reason.text.endswith(f" {said}")
+    assert f" {said}; " in reason.text
+    assert reason.text.endswith("the mesh's key file")
     [refused] = [
         event for event in newcomer.take_output(NOW).events if isinstance(event, KeyRefused)
     ]

@@ -12,7 +12,9 @@ from gossamer import ConfigError, PeerConfig
 
 async def start(town, number, **overrides):
     config = PeerConfig.local(**overrides)
-    settings = {name: getattr(config, name) for name in ("bind", "join", "bootstrap_wait")}
+    settings = {
+        name: getattr(config, name) for name in ("bind", "join", "bootstrap_wait", *overrides)
+    }
     return await town.start(number, ip="127.0.0.1", **settings)
 
 
@@ -61,3 +63,18 @@ def test_it_keeps_the_default_profile_and_takes_other_settings():
     assert (config.zone, config.profile) == ("a", PeerConfig().profile)
     with pytest.raises(ConfigError, match="zone"):
         PeerConfig.local(zones="a")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("other", [{"cluster": "shop"}, {"advertise": "10.0.0.7", "join": ()}])
+async def test_another_project_on_the_machine_causes_no_warning(autojump_clock, caplog, other):
+    async with open_town() as town:
+        first = await start(town, 1, **other)
+        first.register("orders", port=1)
+        second = await start(town, 2)
+        await until(lambda: second.condition().joined, 2)
+        await trio.sleep(40)
+        assert not second.lookup("orders")
+        assert not first.condition().reasons
+        assert not second.condition().reasons
+    assert not [record for record in caplog.records if record.levelname == "WARNING"]

@@ -21,6 +21,7 @@ from gossamer.peers.balancing.policies import (
     name_of,
     name_slip,
     read_policy,
+    with_statuses,
 )
 from gossamer.peers.inputs.ranking import HEALTHY
 from gossamer.peers.model import (
@@ -297,6 +298,9 @@ class Balancer:
         knows = getattr(self._peer, "knows", None)
         if knows is None:
             return error
+        region = {} if self._region is None else {"region": self._region}
+        look_up = partial(self._peer.lookup, **region)
+        error = with_statuses(error, lookup, self._rules.filter, look_up)
         # An attached program would begin to follow each name that is tried.
         knows = getattr(self._peer, "_knows_already", knows)
         return name_slip(error, lookup, self._rules.filter, knows)

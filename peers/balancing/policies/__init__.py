@@ -2,11 +2,13 @@
 
 from gossamer.gossip import set_module
 
+from ._absence import explain_timeout as explain_timeout
 from ._chooser import (
     Chooser as Chooser,
     distances_of as distances_of,
     home_of as home_of,
     name_slip as name_slip,
+    with_statuses as with_statuses,
 )
 from ._ejection import Ejection as Ejection, ServiceHealth as ServiceHealth, Unknown as Unknown
 from ._picker import Target as Target, name_of as name_of

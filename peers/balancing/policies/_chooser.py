@@ -10,15 +10,15 @@ from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
     UNFILTERED,
-    Effect,
     Filter,
+    GossamerError,
     Instance,
     Lookup,
     NoInstanceError,
     read_region,
-    with_effect,
 )
 
+from ._absence import explain_absence
 from ._picker import Target
 from ._policies import Policy, PolicyName, read_policy
 
@@ -98,7 +98,7 @@ def home_of(peer: object, region: str | None) -> str | None:
     return getattr(peer, "region", None) if region in (None, ALL_REGIONS, FAILOVER) else region
 
 
-def nothing(found: Lookup, wished: Filter) -> NoInstanceError:
+def nothing(found: Lookup, wished: Filter, unusable: Sequence[Instance] = ()) -> NoInstanceError:
     """Return the error for an answer in which no instance fits a filter."""
     wanted = f" {wished}" if any(wished) else ""
     remedy = "check the name, or wait for one to be UP"
@@ -106,13 +106,24 @@ def nothing(found: Lookup, wished: Filter) -> NoInstanceError:
         remedy = forked[0].text
     elif found and not any(instance.routed for instance in found):
         remedy = "none is routed; give them a region address, or their bridges --routed"
-    elif unjoined := with_effect(found.reasons, Effect.NOT_JOINED | Effect.ALONE):
-        remedy = unjoined[0].text
-    elif found.meant is not None:
-        remedy = f"did you mean {found.meant}?"
+    elif cause := explain_absence(found, unusable):
+        remedy = cause
     return NoInstanceError(
         f"no instance of {found.service!r}{wanted} can be chosen: {remedy}", field="service"
     )
+
+
+def with_statuses(
+    error: NoInstanceError, lookup: Lookup, wished: Filter, look_up: Callable[..., Lookup]
+) -> NoInstanceError:
+    """Return the error with the instances that fit, but are not `UP`; `look_up` is the peer's."""
+    if wished.select(tuple(lookup)):
+        return error
+    try:
+        unusable = wished.select(tuple(look_up(lookup.service, all=True)))
+    except (GossamerError, TypeError):  # a user's test double may lack `all`
+        return error
+    return nothing(lookup, wished, unusable) if unusable else error
 
 
 # The number of lookups that are prepared for one policy.

@@ -350,10 +350,13 @@ class Lookups(Reading):
         try:
             return self._chooser.choose(found, policy, region)
         except NoInstanceError as error:
-            from gossamer.peers.balancing.policies import name_slip
+            from gossamer.peers.balancing.policies import name_slip, with_statuses
 
+            detailed = with_statuses(
+                error, found, found.filter, partial(self.lookup, region=region)
+            )
             raise name_slip(
-                error, found, found.filter, partial(self.knows, region=region)
+                detailed, found, found.filter, partial(self.knows, region=region)
             ) from None
 
     def watch(

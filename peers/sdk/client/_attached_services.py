@@ -215,7 +215,10 @@ class AttachedServices:
         except NoInstanceError as error:
             doubt = next((reason for reason in found.reasons if reason.code == "detached"), None)
             if doubt is None or doubt.text in str(error):
-                raise
+                from gossamer.peers.balancing.policies import with_statuses
+
+                look_up = partial(self.lookup, region=region)
+                raise with_statuses(error, found, found.filter, look_up) from None
             raise NoInstanceError(f"{error}; {doubt.text}", field=error.field) from None
 
     def knows(
@@ -267,7 +270,14 @@ class AttachedServices:
             topic = self._topic(name, region, wait=False)
             return topic.is_known and len(self._replica.lookup(topic, name, all=False)) >= count
 
-        return Wait(is_enough, partial(self.lookup, name, region=region), too_few(name, count))
+        def remedy() -> str:
+            from gossamer.peers.balancing.policies import explain_timeout
+
+            topic = self._topic(name, region, wait=False)
+            return explain_timeout(self._replica.lookup(topic, name, all=True))
+
+        result = partial(self.lookup, name, region=region)
+        return Wait(is_enough, result, too_few(name, count), remedy)
 
     def _differs(self, service: str | None, index: int, region: str | None) -> Wait[int]:
         result = partial(self.index, service, region=region)

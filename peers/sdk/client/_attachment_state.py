@@ -56,6 +56,7 @@ class Wait(NamedTuple, Generic[Found]):
     result: Callable[[], Found]
     missing: str
     """The beginning of the error after a timeout."""
+    remedy: Callable[[], str] = lambda: "wait longer"
 
 
 class Attachment:
@@ -221,22 +222,22 @@ class Attachment:
 
     def block_for(self, wait: Wait[Found], limit: float | None) -> Found:
         """Return the result of a waiting call; raises `WaitTimeout` or `Unavailable`."""
-        self._check_wait(self.wait(wait.is_done, seconds(limit)), limit, wait.missing)
+        self._check_wait(self.wait(wait.is_done, seconds(limit)), limit, wait)
         return wait.result()
 
     async def await_for(self, wait: Wait[Found], limit: float | None) -> Found:
         """As `block_for`, on asyncio or trio."""
-        self._check_wait(await self.wait_async(wait.is_done, seconds(limit)), limit, wait.missing)
+        self._check_wait(await self.wait_async(wait.is_done, seconds(limit)), limit, wait)
         return wait.result()
 
-    def _check_wait(self, is_in_time: bool, timeout: float | None, late: str) -> None:
-        """Raise if a wait has ended by `close`, or by its timeout; `late` says what is missing."""
+    def _check_wait(self, is_in_time: bool, timeout: float | None, wait: Wait[Found]) -> None:
+        """Raise if a wait has ended by `close`, or by its timeout."""
         if self.is_closed:
             raise stopped()
         if not is_in_time:
             doubt = self.replica.doubt
-            remedy = "wait longer" if doubt is None else doubt.text
-            raise WaitTimeout(f"{late} after {timeout:g} s: {remedy}")
+            remedy = wait.remedy() if doubt is None else doubt.text
+            raise WaitTimeout(f"{wait.missing} after {timeout:g} s: {remedy}")
 
     # Requests
 

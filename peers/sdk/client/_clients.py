@@ -5,6 +5,7 @@ import random
 import ssl
 import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator
+from contextlib import suppress
 from functools import cached_property, partial, update_wrapper
 from operator import itemgetter
 from os import PathLike
@@ -27,7 +28,7 @@ import httpx
 
 from gossamer.gossip import Backoff, set_module
 from gossamer.peers.api_client import ApiRequest, Failure, Reply
-from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName
+from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName, explain_timeout
 from gossamer.peers.inputs import Credentials, Json, Server, clean_token, routes
 from gossamer.peers.model import (
     FAILOVER,
@@ -36,6 +37,7 @@ from gossamer.peers.model import (
     EventFilter,
     Filter,
     FilterFields,
+    GossamerError,
     HistoryEvent,
     Instance,
     KeyValue,
@@ -298,11 +300,14 @@ class _Methods:
             raise BadInput("ca", str(error)) from None
 
 
-def _poll_pauses(service: str, count: int, timeout: float) -> Iterator[float]:
+def _poll_pauses(timeout: float) -> Iterator[float]:
     deadline, backoff = time.monotonic() + timeout, Backoff(0.01, 0.5)
     while (left := deadline - time.monotonic()) > 0:
         yield min(backoff.next_delay(), left)
-    raise WaitTimeout(f"{too_few(service, count)} after {timeout:g} s: wait longer")
+
+
+def _wait_timeout(service: str, count: int, timeout: float, lookup: Lookup) -> WaitTimeout:
+    return WaitTimeout(f"{too_few(service, count)} after {timeout:g} s: {explain_timeout(lookup)}")
 
 
 def _lookups(service: str | None, namespace: str | None, region: str | None) -> WatchSource[Lookup]:
@@ -377,9 +382,14 @@ class Client(_Methods, Handle):
     ) -> Lookup:
         """Poll a service until it has that many instances `UP`; raises `WaitTimeout`."""
         service = full_name(service, namespace)
-        pauses = _poll_pauses(service, check_whole("count", count, 0, 2**63), seconds(timeout))
+        check_whole("count", count, 0, 2**63)
+        pauses = _poll_pauses(seconds(timeout))
         while len(lookup := self._lookup_for_caller(service, region)) < count:
-            time.sleep(next(pauses))
+            if (pause := next(pauses, None)) is None:
+                with suppress(GossamerError):
+                    lookup = self._lookup_for_caller(service, region, all=True)
+                raise _wait_timeout(service, count, seconds(timeout), lookup)
+            time.sleep(pause)
         return lookup
 
     @spelled_out(Filter.read)
@@ -503,9 +513,14 @@ class AsyncClient(_Methods, AsyncHandle):
     ) -> Lookup:
         """Poll a service until it has that many instances `UP`; raises `WaitTimeout`."""
         service = full_name(service, namespace)
-        pauses = _poll_pauses(service, check_whole("count", count, 0, 2**63), seconds(timeout))
+        check_whole("count", count, 0, 2**63)
+        pauses = _poll_pauses(seconds(timeout))
         while len(lookup := await self._lookup_for_caller(service, region)) < count:
-            await sleep(next(pauses))
+            if (pause := next(pauses, None)) is None:
+                with suppress(GossamerError):
+                    lookup = await self._lookup_for_caller(service, region, all=True)
+                raise _wait_timeout(service, count, seconds(timeout), lookup)
+            await sleep(pause)
         return lookup
 
     @spelled_out(Filter.read)

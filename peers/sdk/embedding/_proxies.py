@@ -35,7 +35,7 @@ from typing import (
 
 import trio
 
-from gossamer.peers.model import BadInput, WaitTimeout, hide_self
+from gossamer.peers.model import FAILOVER, BadInput, Effect, WaitTimeout, hide_self, with_effect
 from gossamer.peers.model.api import Operation, Operations, Runs
 from gossamer.peers.runtime.peer import runs_trio
 from gossamer.peers.sdk.delegation import DELEGATED, Delegation
@@ -282,7 +282,8 @@ class ProxiedAsyncMethod(Generic[Target, Given, Result]):
                     given.apply_defaults()
                     late = self._row.late
                     failure = (late.format if isinstance(late, str) else late)(**given.arguments)
-                    raise WaitTimeout(f"{failure} after {limit:g} s: wait longer") from None
+                    remedy = _remedy(self._name, target, given.arguments)
+                    raise WaitTimeout(f"{failure} after {limit:g} s: {remedy}") from None
 
             is_watch = self._name == "wait" and timeout is None
             return wait(lambda: bridge.start(bounded, _at_end(self._row), is_watch=is_watch))
@@ -326,6 +327,19 @@ class ProxiedAsyncMethod(Generic[Target, Given, Result]):
             parameters=sorted([*shown.parameters.values(), timeout], key=attrgetter("kind"))
         )
         return described
+
+
+def _remedy(method: str, target: Any, arguments: Mapping[str, Any]) -> str:
+    """Return the end of the error of a method that has timed out, with the cause if it is known."""
+    if method == "wait_for":
+        from gossamer.peers.balancing.policies import explain_timeout
+
+        scope = {"namespace": arguments["namespace"], "region": arguments["region"] or FAILOVER}
+        return explain_timeout(target.lookup(arguments["service"], all=True, **scope))
+    if method in {"joined", "settled"}:
+        reasons = with_effect(target.condition().reasons, Effect.NOT_JOINED)
+        return reasons[0].text if reasons else "wait longer"
+    return "wait longer"
 
 
 def _seconds(timeout: object) -> float:

@@ -1,0 +1,87 @@
+"""The first error of a caller names the cause and the remedy."""
+
+import pytest
+import trio
+from real.ports import free_address
+from virtual.whole_peers import open_town
+
+from gossamer import NoInstanceError, PeerConfig, WaitTimeout, run_in_thread
+from gossamer.balance import Balancer
+from gossamer.client import Client, attach
+
+
+@pytest.mark.long
+@pytest.mark.sockets
+@pytest.mark.extras
+def test_each_handle_names_an_instance_that_is_starting():
+    http = free_address()
+    expected = r"1 instance is STARTING at 10\.0\.0\.7:8000; .*--host 0\.0\.0\.0"
+    with run_in_thread(PeerConfig(bind="127.0.0.1:0", http=http)) as peer:
+        peer.register("orders", address="10.0.0.7", port=8000, status="STARTING")
+        with attach(http) as attached, Client(http) as client:
+            for handle in (peer, attached):
+                with pytest.raises(NoInstanceError, match=expected):
+                    handle.choose("orders")
+                with (
+                    pytest.raises(NoInstanceError, match=expected),
+                    Balancer(handle, "orders").call(),
+                ):
+                    pass
+            attached.lookup("orders", region="@failover")
+            for handle in (peer, attached, client):
+                with pytest.raises(WaitTimeout, match=expected):
+                    handle.wait_for("orders", timeout=0.1)
+                with pytest.raises(WaitTimeout, match="wait longer"):
+                    handle.wait_for("payments", timeout=0.01)
+
+
+@pytest.mark.long
+@pytest.mark.sockets
+def test_a_wait_says_why_the_peer_has_not_joined():
+    seed = free_address()
+    with run_in_thread(PeerConfig(bind="127.0.0.1:0", join=[seed])) as peer:
+        with pytest.raises(WaitTimeout, match=f"not joined the mesh yet: seed {seed}"):
+            peer.wait_for("orders", timeout=0.05)
+        with pytest.raises(WaitTimeout, match=f"seed {seed}"):
+            peer.joined(timeout=0.01)
+
+
+async def test_an_error_counts_the_statuses_of_the_instances_that_fit(autojump_clock):
+    async with open_town() as town:
+        peer = await town.start(1)
+        for port, status in enumerate(["STARTING", "DOWN", "DOWN"], 1):
+            peer.register("orders", port=port, status=status, tags=["v2"])
+        peer.register("orders", port=4)
+        with pytest.raises(NoInstanceError, match=r"2 instances are DOWN, .*:2, and 1 STARTING"):
+            peer.choose("orders", tag="v2")
+        with pytest.raises(NoInstanceError, match="check the name"):
+            peer.choose("orders", tag="v3")
+
+
+@pytest.mark.parametrize(
+    ("seed", "remedy"),
+    [
+        ("10.0.0.1", "web helpers listen from 7941"),
+        ("10.0.0.1:7950", "check that a peer runs at the seed's port"),
+        ("10.0.0.9:7941", "open port 7941 for TCP and UDP"),
+    ],
+)
+async def test_a_seed_that_fails_has_a_remedy(autojump_clock, caplog, seed, remedy):
+    async with open_town() as town:
+        await town.start(1, bind="0.0.0.0:7941")
+        town.network.cut(["10.0.0.2"], ["10.0.0.9"])
+        peer = await town.start(2, join=[seed])
+        await trio.sleep(2.5)
+        with pytest.raises(NoInstanceError, match=remedy):
+            peer.choose("orders")
+        assert remedy in caplog.text
+
+
+async def test_the_first_seed_to_start_warns_only_if_the_other_stays_away(autojump_clock, caplog):
+    caplog.set_level("WARNING", "gossamer")
+    async with open_town() as town:
+        await town.start(1, join=["10.0.0.1:7940", "10.0.0.1:7941"])
+        await trio.sleep(13)
+        assert not caplog.text
+        await trio.sleep(2)
+        assert "refused the connection" in caplog.text

@@ -161,6 +161,11 @@ class Seeds(Component):
         return {text: seed for text, seed in self._given.items() if not seed.is_discovered}
 
     @property
+    def are_discovered(self) -> bool:
+        """Whether there are seeds, and all of them are discovered."""
+        return bool(self._given) and not self.configured
+
+    @property
     def given(self) -> Given:
         """The seeds with their current addresses."""
         return self._given

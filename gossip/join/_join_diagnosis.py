@@ -204,6 +204,8 @@ class JoinDiagnosis(Component):
             )
         if seeds.lead_nowhere and not joining.may_miss_mesh:
             return None
+        if seeds.are_discovered and seeds.are_certain:
+            return None  # a peer that announces itself later, and cannot join, reports that itself
         return Reason("alone", f"this peer is alone in its mesh: {why}")
 
     @property

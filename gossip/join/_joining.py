@@ -238,8 +238,8 @@ class Joining(Component):
     @property
     def _bootstrap_wait(self) -> float:
         wait = self._config.bootstrap_wait
-        only_discovers = bool(self._seeds) and not self._seeds.configured
-        return _DISCOVERY_WAIT if only_discovers and wait == DEFAULT_BOOTSTRAP_WAIT else wait
+        is_default = wait == DEFAULT_BOOTSTRAP_WAIT
+        return _DISCOVERY_WAIT if is_default and self._seeds.are_discovered else wait
 
     def _found_mesh_if_first(self, now: float) -> None:
         self._look_whether_first(now)

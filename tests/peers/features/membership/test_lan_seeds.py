@@ -117,6 +117,10 @@ async def test_the_first_peer_is_ready_soon_and_has_no_alarm(lan, caplog, autoju
         await trio.sleep(30)
         assert not reasons(peer)
         assert not peer.info().seeds_unresolved
+        lan.stale = {("10.0.0.2", PORT)}
+        lan.cut(town, 2)  # it is silent, like a peer that is still starting
+        await trio.sleep(5)
+        assert not reasons(peer)
     assert not [record for record in caplog.records if record.levelno >= logging.WARNING]
     assert not lan.announcers
 

@@ -52,7 +52,8 @@ class PeerConfig:
 
     bind: str = DefaultBind("0.0.0.0:7940")
     """Gossip address, for UDP and TCP. Port 0 or a range picks a free port; `[::]` is dual-stack.
-    By default, `gossamer run` takes 7940, and `PeerConfig` the first free one to 7960, or any."""
+    `gossamer run` uses port 7940. An embedded peer tries the ports up to 7960. If all are in use,
+    the system picks one, which your firewall may block."""
 
     advertise: str | None = None
     """Address that other peers use: an IP address, a host name or `interface:NAME`. Port 0 means
@@ -230,7 +231,8 @@ class PeerConfig:
 
         Each peer takes the first free port from 7940 to 7999 on loopback, and looks for the others
         at the ports up to 7960; if it finds none, it founds the mesh.
-        `overrides` that are not None win, as in `local(zone="a")`.
+        `overrides` that are not None win, as in `local(cluster="shop")`, which keeps a project
+        apart from others on this machine.
         """
         return cls(bind=LOCAL_BIND, join=LOCAL_SEEDS, bootstrap_wait=0.5).merge(**overrides)
 

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 import trio
 
-from gossamer.gossip import EarlierMesh, Follower, Gossip, Observer, Quarantine
+from gossamer.gossip import EarlierMesh, Follower, Gossip, Observer, Quarantine, format_address
 from gossamer.peers.model import ConfigError, RegistryConfig
 from gossamer.peers.runtime.network import (
     Endpoint,
@@ -336,6 +336,8 @@ def _begin_life(
     earlier_mesh: EarlierMesh | None = None
     if storage is not None and earlier is not None:
         earlier_mesh = earlier.saved.earlier_mesh(config.name, storage)
+        if stored_address := earlier.saved.kept.members.get(config.name):
+            storage.note_stored_address(format_address(stored_address))
         epoch = storage.begin_epoch(epoch)
     nonce = rng.getrandbits(_NONCE_BITS)
     gossip = Gossip(

@@ -110,7 +110,7 @@ class DataDirectory(StoredIdentity):
         path = Path(directory)
         try:
             if (path / REFUSED).exists():
-                raise ConfigError("data_dir", _describe_copy(path, name))
+                raise ConfigError("data_dir", _describe_copy(path, kept_name(path) or name))
             path.mkdir(parents=True, exist_ok=True)
             had_lock = (path / LOCK).exists()
             lock = _open_lock(path / LOCK)
@@ -184,9 +184,14 @@ class DataDirectory(StoredIdentity):
             with suppress(OSError):
                 self._write()
 
+    def note_stored_address(self, address: str) -> None:
+        """Use the address in the registry's file if this one has none, as before 0.15.0."""
+        if self._earlier_address is None:
+            self._earlier_address = address
+
     def refuse_if_copy(self, address: str, rival: str) -> bool:
         """Handle a peer that found its name taken at its start; return whether it is a copy."""
-        if self._earlier_address in ("", address):
+        if self._earlier_address in (None, "", address):
             return False
         _log.error("%s", _describe_copy(self._directory, self.name), extra=self.extra)
         text = f"The peer at {address} found the name {self.name} taken by the one at {rival}.\n"

@@ -78,3 +78,24 @@ async def test_the_original_and_a_new_directory_may_retry(autojump_clock, hosts)
     assert [await hosts.is_admitted(number) for number in (2, 4, 4)] == [False] * 3
     await clone.leave()
     assert [await hosts.is_admitted(number) for number in (2, 4)] == [True] * 2
+
+
+async def test_an_original_of_an_earlier_release_may_retry(autojump_clock, hosts, tmp_path):
+    await hosts.original.leave()
+    await trio.sleep(1)
+    state = json.loads((tmp_path / "2" / "peer.json").read_text())
+    del state["address"]
+    (tmp_path / "2" / "peer.json").write_text(json.dumps(state))
+    rival = await hosts.start(4)
+    await rival.settled()
+    await trio.sleep(5)
+
+    assert [await hosts.is_admitted(2) for _ in range(2)] == [False, False]
+    await rival.leave()
+    assert await hosts.is_admitted(2)
+
+
+async def test_a_refusal_names_the_peer_of_the_directory(autojump_clock, hosts, tmp_path):
+    assert not await hosts.is_admitted(3)
+    with pytest.raises(ConfigError, match="peer 'web' ran elsewhere"):
+        await hosts.town.start(3, name="new", data_dir=tmp_path / "3")

@@ -297,6 +297,9 @@ class KeyValueMount:
         if value is None and not catalog.condition().answers:
             why = "This peer has not joined its mesh yet, and may lack the key: ask again."
             raise HttpError(404, why, "key", headers)
+        if value is None and region is None and has_effect(reasons, Effect.KEYS_INCOMPLETE):
+            why = "This peer has not received all keys yet, and may lack this one: ask again."
+            raise HttpError(404, why, "key", headers)
         if value is None:
             raise (
                 _missing(path, headers) if region is None else _missing_in(region, reasons, headers)

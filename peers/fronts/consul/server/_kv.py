@@ -23,7 +23,9 @@ from gossamer.peers.model import (
     RULE_KEYS,
     TEXT_TYPE,
     Changed,
+    Effect,
     KeyValue,
+    has_effect,
     names_drains,
     one_name,
 )
@@ -150,7 +152,7 @@ class KvHandlers:
     def _show_one(self, found: _Values, query: Query, index: int) -> Response:
         headers = show_index(index)
         if not found.values:
-            return _missing(headers)
+            return _missing(self._catalog, headers)
         if read_flag(query, "raw"):
             return Response(200, found.values[0].value, TEXT_TYPE.encode(), (*headers, *_INERT))
         return json_response([self._show(found.values[0])], headers=headers)
@@ -184,7 +186,7 @@ class KvHandlers:
         )
         headers = show_index(index)
         if not found.values:
-            return _missing(headers)
+            return _missing(self._catalog, headers)
         if read_flag(query, "keys"):
             names = [shown_key(each.key) for each in found.values]
             folded = _fold(names, prefix, query.get("separator", ""))
@@ -308,7 +310,10 @@ def _is_below(name: str, prefix: str) -> bool:
     return name == shown_key(name) or one_name(shown_key(name)).startswith(one_name(prefix))
 
 
-def _missing(headers: Headers) -> Response:
+def _missing(catalog: Catalog, headers: Headers) -> Response:
+    # Consul's clients see no marks, and would take a 404 for a deletion.
+    if has_effect(catalog.reasons_of(None), Effect.KEYS_INCOMPLETE):
+        raise HttpError(500, "No cluster leader: this peer has not received all keys yet")
     return Response(404, b"", b"text/plain; charset=utf-8", headers)
 
 

@@ -7,9 +7,13 @@ import pytest
 import trio
 from real.needed import outside_ci
 from trio.testing import MockClock
+from vendors.consul import open_client
+from virtual.http_wire import serve_lab
 from virtual.whole_peers import PORT, Town, alive, open_town, until
 
 from gossamer.peers import Peer
+from gossamer.peers.fronts.kv import KeyValueMount
+from gossamer.peers.system.http import HttpFront
 
 HOUR = 3600.0
 DAY = 24 * HOUR
@@ -178,3 +182,25 @@ async def test_a_peer_says_that_its_keys_wait(autojump_clock: MockClock, tmp_pat
         assert (values(one), [each.code for each in one.kv.reasons]) == ({}, ["from-disk"])
         await trio.sleep(31)
         assert (values(one), one.kv.reasons) == ({"key": b"value"}, ())
+
+
+@pytest.mark.long
+async def test_a_key_that_may_be_on_a_disk_is_not_denied(autojump_clock, tmp_path):
+    async with open_town() as town:
+        await write_and_crash(town, tmp_path, is_copied=True)
+        rmtree(tmp_path / "2")
+        await trio.sleep(900)
+        await start(town, tmp_path, 1)
+        empty = await start(town, tmp_path, 2)
+        await empty.joined()
+        server = HttpFront([KeyValueMount(empty.kv)]).server(empty)
+        async with open_client(empty) as consul, serve_lab(server) as lab:
+
+            async def responses():
+                native = await lab.connect().ask("GET", "/v1/kv/absent")
+                replies = [await consul.get(f"kv/absent{query}") for query in ("", "?recurse")]
+                return "ask again" in native.json["error"], [reply.status for reply in replies]
+
+            assert await responses() == (True, [500, 500])
+            await until(lambda: not empty.kv.degraded, 90)
+            assert await responses() == (False, [404, 404])

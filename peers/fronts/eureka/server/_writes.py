@@ -53,7 +53,8 @@ class WriteHandlers:
             with refusing():
                 return self._store(document, app)
         except HttpError as error:
-            error.subject = f"{shorten(str(document.get('instanceId')))} of {shorten(app)}"
+            name = document.get("instanceId") or document.get("hostName") or "an instance"
+            error.subject = f"{shorten(str(name))} of {shorten(app)}"
             raise
 
     def _store(self, document: Document, app: str) -> Response:

@@ -82,3 +82,10 @@ async def test_probes_of_a_eureka_server_find_a_peer_healthy(
         await town.start(1)
         await peer.joined()
         assert await ask("") == await ask("/") == await ask("/readiness") == (200, "UP")
+
+
+@pytest.mark.parametrize(("fields", "name"), [({}, "an instance"), ({"hostName": "web"}, "web")])
+async def test_the_log_names_a_refused_instance_without_an_id(client, caplog, fields, name):
+    with caplog.at_level(logging.WARNING, "gossamer.http"):
+        await client.ask("POST", "/apps/ORDERS", {"instance": fields})
+    assert caplog.messages[0].startswith(f"refused {name} of ORDERS from ")

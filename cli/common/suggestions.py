@@ -19,9 +19,10 @@ from .click_classes import CONNECTION
 from .failures import harmless
 
 # What a peer suggests for itself; it suggests `keys list` and `regions` for other peers too.
+# The word before it tells a suggestion from a name that the text quotes.
 _FROM_PEERS = re.compile(
-    r"(?<=[' ])gossamer (accept-loss|forget|info|join|keys add|keys remove|members|ready"
-    r"|snapshot restore)(?=[' ])"
+    r"\b((?:run|see|use|when|with) '?)gossamer"
+    r" (accept-loss|forget|info|join|keys add|keys remove|members|ready|snapshot restore)(?=[' ])"
 )
 
 
@@ -48,7 +49,9 @@ def retarget(text: str, **options: object) -> str:
 
     A peer cannot know how its caller reaches it, and released peers have no field for a command.
     """
-    return _FROM_PEERS.sub(lambda match: suggest(match[1], namespace=None, **options), text)
+    return _FROM_PEERS.sub(
+        lambda match: match[1] + suggest(match[2], namespace=None, **options), text
+    )
 
 
 def _inherited_options(command: str) -> dict[str, object]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
@@ -12,6 +11,7 @@ from typing import Final, NamedTuple
 
 from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.output import natural, number
+from gossamer.cli.common.suggestions import suggest
 from gossamer.simulations.report import listed
 from gossamer.simulations.scenario import (
     BRIDGE_LIMIT,
@@ -166,8 +166,8 @@ def _heading(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
         yield "#   gossamer simulate region-loss --mesh mine.toml"
     elif len(names) > 1:
         yield "# What happens if a zone goes away?"
-        change = shlex.quote(f"zone={next(iter(names.values()))}")
-        yield f"#   gossamer simulate zone-loss --mesh mine.toml --set {change}"
+        change = f"zone={next(iter(names.values()))}"
+        yield f"#   {suggest('simulate', 'zone-loss', mesh='mine.toml', set=change)}"
     else:
         yield "# What happens if a tenth of the peers crash?"
         yield "#   gossamer simulate crash --mesh mine.toml"

@@ -53,13 +53,13 @@ def validate(file: str, data_dir: str | None, as_json: bool) -> None:
     try:
         config, _ = read_settings(file, {"data_dir": data_dir})
     except ConfigError as error:
-        errors = [error]
+        errors = [str(error)]  # it has the line
     else:
         warnings += export_warnings(config)
         warnings += overridden_values(config, file, {"data_dir": data_dir})
         with _collecting(warnings):
-            errors = trio.run(_find_errors, config)
-    messages = list(dict.fromkeys(_with_line(error, file) for error in errors))
+            errors = [_with_line(error, file) for error in trio.run(_find_errors, config)]
+    messages = list(dict.fromkeys(errors))
     if as_json:
         print_json({"valid": not errors, "errors": messages, "warnings": warnings})
     else:
@@ -130,13 +130,11 @@ def _peer_owner(config: PeerConfig) -> os.stat_result | None:
 
 
 def _with_line(error: ConfigError, file: str) -> str:
-    """Return the message; unless it has a line, with that of the setting."""
+    """Return the message about another file, after the line of the setting that names it."""
     from gossamer.peers.runtime.settings import place_of
 
-    message, line = str(error), place_of(file, error.field)
-    if " line " in message or not line:
-        return message
-    return f"{file}: {message.removeprefix(f'{file}: ')}{line}"
+    line = place_of(file, error.field)
+    return f"{file}{line}: {error}" if line else str(error)
 
 
 def _fail_with(messages: Sequence[str]) -> None:

@@ -281,7 +281,7 @@ class PeerClient:
             self._stranger()
         said = retarget(said)
         if status == 401 and self._access.token is None:
-            said = f"{said.partition(';')[0]}; set GOSSAMER_TOKEN, or give --token-file FILE."
+            said = f"{said} For this command, set GOSSAMER_TOKEN, or give --token-file FILE."
         if error_kind(status, document) in _NEGATIVE:
             raise NegativeAnswer(said, document)
         if status >= 500:

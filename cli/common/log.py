@@ -40,6 +40,7 @@ class LogSettings(NamedTuple):
         Raises `ConfigError`.
         """
         from gossamer.peers import ConfigError
+        from gossamer.peers.runtime.settings import place_of
 
         found: dict[str, Any] = {}
         for name, choices in (("log_format", FORMATS), ("log_level", LEVELS)):
@@ -48,9 +49,10 @@ class LogSettings(NamedTuple):
                 continue
             chosen = value.lower() if name == "log_level" else value
             if chosen not in choices:
-                where = "" if given.get(name) else f"{file}: "
-                known = ", ".join(choices)
-                raise ConfigError(name, f"{where}{name} must be one of {known}, not {value!r}")
+                problem = f"{name} must be one of {', '.join(choices)}, not {value!r}"
+                if file is not None and not given.get(name):
+                    problem = f"{file}: {problem}{place_of(file, name)}"
+                raise ConfigError(name, problem)
             found[name.removeprefix("log_")] = chosen
         return cls(**found)
 

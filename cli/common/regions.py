@@ -49,15 +49,18 @@ def find_regions(client: PeerClient, region: str | None) -> list[Json]:
     if region is None:
         return []
     try:
-        known: list[Json] = ask_regions(client)["regions"]
+        document = ask_regions(client)
     except UserError:  # a token for keys alone may not list them; the peer checks the name too
         return []
+    known: list[Json] = document["regions"]
     names = [each["name"] for each in known]
     if region in {ALL, FAILOVER, *names}:
         return known
     remedy = f"it knows none; see '{suggest('regions')}'."
-    if names and (given_up := _given_up(client, region)):
-        remedy = f"{given_up}; see '{suggest('regions')}'."
+    if names and _is_given_up(client, document, region):
+        remedy = (
+            f"it was lost and given up; it returns if its bridges do. See '{suggest('regions')}'."
+        )
     elif names:
         meant = nearest(region, names)
         remedy = f"it knows {', '.join(names)}" + (
@@ -66,10 +69,12 @@ def find_regions(client: PeerClient, region: str | None) -> list[Json]:
     raise NegativeAnswer(f"This peer knows no region {region!r}; {remedy}", {"field": "region"})
 
 
-def _given_up(client: PeerClient, region: str) -> str | None:
-    """Return what the peer says about a region that an operator has given up."""
+def _is_given_up(client: PeerClient, regions: Json, region: str) -> bool:
+    if "given_up" in regions:
+        return region in regions["given_up"]
+    # Peers before 0.16.0 say it only in a sentence.
     with suppress(NegativeAnswer, UserError):  # it cannot be the name of a region
-        for each in client.ask(routes.services(region=region)).get("reasons", ()):
-            if each["code"] == "region-unknown" and "given up" in each["text"]:
-                return str(each["text"].partition(": ")[2])
-    return None
+        for reason in client.ask(routes.services(region=region)).get("reasons", ()):
+            if reason["code"] == "region-unknown":
+                return "given up" in reason["text"]
+    return False

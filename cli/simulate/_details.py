@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from gossamer.cli.common.output import Column, Row, console, say, show, terminal
 from gossamer.simulations.report import (
+    Duration,
     Durations,
     EventTotals,
     FalseAccusations,
@@ -176,11 +177,12 @@ def _times(report: SimulationReport) -> None:
         show(TIMES, rows)
 
 
+def _time_cell(time: Duration | None) -> str:
+    return f">{duration(time.seconds)}" if time is not None and time.censored else bounded(time)
+
+
 def _waits(what: str, times: Durations) -> dict[str, str]:
-    cells = {
-        name: bounded(getattr(times, name)).replace("more than ", ">")
-        for name in ("p50", "p99", "max")
-    }
+    cells = {name: _time_cell(getattr(times, name)) for name in ("p50", "p99", "max")}
     return {"what": what, "count": f"{times.count:,}", **cells}
 
 

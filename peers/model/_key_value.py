@@ -135,16 +135,16 @@ def check_key(key: object) -> str:
     return text
 
 
-def check_value(value: object) -> bytes:
+def check_value(value: object, field: str = "value") -> bytes:
     """Return the bytes of a value, which may be text."""
     if isinstance(value, str):
         try:
             return value.encode()
         except UnicodeEncodeError:
-            raise BadInput("value", "value has characters that UTF-8 cannot encode") from None
+            raise BadInput(field, f"{field} has characters that UTF-8 cannot encode") from None
     if isinstance(value, bytes | bytearray | memoryview):
         return bytes(value)
-    raise BadInput("value", f"value must be bytes or a string, not {type(value).__name__}")
+    raise BadInput(field, f"{field} must be bytes or a string, not {type(value).__name__}")
 
 
 def check_instance(value: object) -> tuple[str, str]:

@@ -73,10 +73,7 @@ def check_broadcast_name(name: object) -> str:
 
 def check_payload(value: object, most: int = PAYLOAD_BYTES, field: str = "payload") -> bytes:
     """Return bytes, or a text as UTF-8; raises `BadInput` or `TooLarge`."""
-    try:
-        data = check_value(value)
-    except BadInput as error:
-        raise BadInput(field, str(error).replace("value", field, 1)) from None
+    data = check_value(value, field)
     if len(data) > most:
         remedy = "write it to a key, and send the key's name"
         raise TooLarge(

@@ -290,8 +290,11 @@ def _say_one(event: HistoryEvent) -> Iterator[PartJson]:
     rest = event.text
     if (event.change, event.why) == ("degraded", "overloaded"):
         rest = "this peer is too busy, or was paused: its responses may be out of date"
-    elif event.kind == "peer":
-        rest = rest.partition("; see the field ")[0]  # a hint for programmers
+    elif (event.change, event.why) == ("degraded", "unverified"):
+        rest = (
+            "responses may be out of date: some instances may be gone, since their peers do not"
+            " respond"
+        )
     elif event.why == "replaced" and "status" in event.changed:
         rest += f"; it is {event.status}"
     if event.service is not None:

@@ -4,7 +4,7 @@ Every handler checks its whole input before it calls the peer. The registry chec
 an instance, so that every interface has the same rules.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import cached_property
 from typing import Any
 
@@ -69,10 +69,12 @@ class NativeMount:
         *,
         settings: Settings | None = None,
         kv: KeyValueAccess | None = None,
+        given_up_regions: Callable[[], list[str]] = list,
     ) -> None:
         """`settings` adds the routes for reloads, and the unguarded `kv` those for drains."""
         self._settings = settings
         self._kv = kv
+        self._given_up_regions = given_up_regions
         self._operator = operator
         self._limits = limits
         self._description = ApiDescription()
@@ -82,7 +84,7 @@ class NativeMount:
         operator = self._operator
         routes = [
             *self._description.routes(),
-            *ReadRoutes(catalog, operator, self._limits).routes(),
+            *ReadRoutes(catalog, operator, self._limits, self._given_up_regions).routes(),
             *DistanceRoutes(catalog).routes(),
             *SearchRoutes(catalog, self._limits).routes(),
             *EventRoutes(catalog, self._limits).routes(),

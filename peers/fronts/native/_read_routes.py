@@ -107,6 +107,8 @@ class RegionsJson(TypedDict):
     """All regions that the peer knows, its own first; none if that has no name."""
 
     regions: list[RegionJson]
+    given_up: list[str]
+    """The lost regions that an operator has dropped."""
 
 
 class ServicesJson(DoubtJson):
@@ -134,7 +136,14 @@ class EncodedList:
 class ReadRoutes:
     """The routes that only read."""
 
-    def __init__(self, catalog: Catalog, operator: Operator, limits: NativeLimits) -> None:
+    def __init__(
+        self,
+        catalog: Catalog,
+        operator: Operator,
+        limits: NativeLimits,
+        given_up_regions: Callable[[], list[str]] = list,
+    ) -> None:
+        self._given_up_regions = given_up_regions
         self._catalog = catalog
         self._operator = operator
         # The lookup before each use has checked the caller.
@@ -222,7 +231,8 @@ class ReadRoutes:
 
     def _regions(self, _: Request) -> Response:
         """Return each region with its state."""
-        return json_response({"regions": [each.to_json() for each in self._catalog.regions()]})
+        regions = [region.to_json() for region in self._catalog.regions()]
+        return json_response({"regions": regions, "given_up": self._given_up_regions()})
 
     def _set_aside(self, what: Instance | MemberInfo, error: Exception) -> None:
         self._catalog.set_aside(what, error, by="http")

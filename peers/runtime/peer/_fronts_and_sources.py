@@ -61,7 +61,12 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
 
     access = _access(peer)
     mounts: list[Mount] = [
-        NativeMount(access.guard_operator(peer), settings=peer._fronts.settings, kv=peer.kv),
+        NativeMount(
+            access.guard_operator(peer),
+            settings=peer._fronts.settings,
+            kv=peer.kv,
+            given_up_regions=partial(_given_up_regions, peer),
+        ),
         KeyValueMount(access.guard_keys(peer.kv)),
         FollowMount(
             peer.name,
@@ -95,6 +100,11 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
         supervisor=peer.supervisor,
         group_commit=peer._life.group_commit,
     )
+
+
+def _given_up_regions(peer: Peer) -> list[str]:
+    directory = peer._regions.started
+    return [] if directory is None else directory.given_up()
 
 
 def _restorer(peer: Peer) -> "Restorer":

@@ -85,6 +85,13 @@ _ENDS = {
     "peer-left": "was removed with its peer {owner}, which left",
     "peer-restarted": "was removed: its peer {owner} restarted without it",
 }
+_ENDS_OF_SEVERAL = {
+    "failed": "have failed, and were removed",
+    "lease-over": "have expired: their service sent no heartbeat in time",
+    "peer-died": "were removed with their peer {owner}, which was declared dead",
+    "peer-left": "were removed with their peer {owner}, which left",
+    "peer-restarted": "were removed: their peer {owner} restarted without them",
+}
 _CHANGES = {
     "cleared": "is {status}: its override was cleared",
     "expired": "is {status}: its override has expired",
@@ -167,8 +174,7 @@ def _sentence(change: InstanceChange, shown: Instance) -> str:
     if change.after is None:
         if why == "deregistered":
             return f"{'was' if is_one else 'were'} deregistered at {change.by}"
-        line = _ENDS[str(why)].format(owner=shown.owner)
-        return line if is_one else _in_plural(line)
+        return (_ENDS if is_one else _ENDS_OF_SEVERAL)[str(why)].format(owner=shown.owner)
     if why == "overridden" and shown.override is not None:
         return f"was set to {shown.status} by {_decision(shown.override)}"
     if why == "reported":
@@ -184,10 +190,6 @@ def _sentence(change: InstanceChange, shown: Instance) -> str:
         names = ", ".join(name.replace("_", " ") for name in change.fields)
         return f"was registered again with other values: {names}"
     return _CHANGES[str(why)].format(owner=shown.owner, status=shown.status)
-
-
-def _in_plural(line: str) -> str:
-    return line.replace("has", "have", 1).replace("its", "their").replace(", and was", ", and were")
 
 
 def _decision(override: Override) -> str:
@@ -370,6 +372,10 @@ _RECOVERED = {
     "unverified": "no instance is unverified any more",
     "not-joined": "this peer has joined the mesh, and has read its data",
     "catching-up": "this peer has caught up with its backlog of changes",
+    "stalled": "this peer runs again after a pause",
+    "disk": "this peer can write to its disk again",
+    "keys-on-disk": "this peer no longer waits for keys from another peer's disk",
+    "missing-part": "this peer no longer waits for records of other members",
     "alone": "this peer is no longer alone",
     "from-disk": "responses no longer come from this peer's disk",
 }
@@ -491,11 +497,9 @@ class HistoryRecorder:
             if code not in before:
                 text = f"responses may be out of date: {reason.text}"
                 yield _describe_reason("degraded", code, text, level="warning")
-        for code, reason in before.items():
+        for code in before:
             if code not in reasons:
-                # The text without the remedy.
-                cause = reason.text.partition(": ")[0].partition("; ")[0]
-                text = _RECOVERED.get(code, f"a fault is resolved (it was: {cause})")
+                text = _RECOVERED.get(code, f"a fault is resolved (it was: {code})")
                 yield _describe_reason("recovered", code, text, level="info")
 
     def note_region(

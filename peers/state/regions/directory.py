@@ -230,10 +230,15 @@ class Directory:
                 return region
         names = ", ".join(filter(None, [self.name, *(region.name for region in others)]))
         hint = f"it knows {names}" if others else "no bridge has told it of another one"
-        if (known := self._known.get(name)) and known.lost:
+        if name in self.given_up():
             hint = "it was lost and given up, and returns if its bridges do"
         unknown = Reason("region-unknown", f"this peer knows no region {name}: {hint}")
         return OtherRegion(name, (*self._doubts, unknown), self._unknown_index)
+
+    def given_up(self) -> list[str]:
+        """Return the lost regions that an operator has dropped."""
+        listed = {region.name for region in self.others}
+        return [name for name, known in self._known.items() if known.lost and name not in listed]
 
     def distance(self, name: str) -> float:
         """Return the milliseconds by which `others` orders a region."""

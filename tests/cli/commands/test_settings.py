@@ -46,6 +46,7 @@ def ops(peer, command, token=OPS):
         ("a.toml", '\nzoen = "a"', ["did you mean zone", "line 2"]),
         ("a.toml", '\nlog-level = "loud"', ["'loud'", "line 2"]),
         ("a.toml", '\nkey-file = "no.key"', ["no.key does not exist", "line 2"]),
+        ("a.toml", '\nkey-file = "on line key"', ["does not exist", "line 2"]),
         ("a.toml", 'join = ["file:seeds"]\naudit-log = "no/log"', ["line 1", "line 2"]),
         ("a.toml", 'data-dir = "mesh.key/data"', ["not a writable directory"]),
         ("a.toml", 'http-cert = "a.toml"\nhttp-key = "a.toml"', ["no usable certificate"]),

@@ -5,12 +5,14 @@ import sys
 
 import pytest
 import trio
+from virtual.http_wire import serve_lab
 from virtual.whole_peers import open_town, until
 from virtual.whole_regions import open_regions
 
 from gossamer import PeerConfig, run_in_thread
 from gossamer.peers import BadInput, Conflict, NoInstanceError, NotFound
 from gossamer.peers.model.api import within
+from gossamer.peers.runtime.peer._fronts_and_sources import http_front
 
 
 def places(found):
@@ -142,6 +144,8 @@ async def test_a_region_that_was_given_up_is_called_so(autojump_clock):
         await until(lambda: len(peer.regions()) == 1, 5)
         assert "given up" in peer.lookup("orders", region="us").reasons[-1].text
         assert "given up" not in peer.lookup("orders", region="ap").reasons[-1].text
+        async with serve_lab(http_front(peer).server(peer)) as lab:
+            assert (await lab.connect().get("/v1/regions")).json["given_up"] == ["us"]
 
 
 async def test_keys_of_another_region_are_read_apart_from_the_own_ones(autojump_clock):

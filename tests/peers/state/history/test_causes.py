@@ -212,3 +212,20 @@ async def test_an_instance_that_is_preserved_after_its_end_is_not_new(
                     ("ended", "peer-died", "p6"),
                     ("found", "unverified", None),
                 ]
+
+
+@pytest.mark.long
+async def test_the_plural_leaves_a_name_alone(autojump_clock):
+    async with open_town() as town:
+        observer = await town.start(1)
+        owner = await town.start(2, name="credits-hash")
+        for port in range(1, 21):
+            owner.register("orders", port=port)
+        await until(lambda: len(observer.lookup("orders")) == 20, 30)
+        owner.abort()
+        await until(lambda: not observer.lookup("orders"), 3600)
+        await trio.sleep(1)
+        assert observer.events(kind="instance")[-1].text == (
+            "20 instances of orders were removed with their peer credits-hash, which was declared"
+            " dead"
+        )

@@ -278,8 +278,7 @@ class KeyValueMount:
     def _answer(
         self, catalog: Catalog, path: str, flags: Mapping[str, bool], region: str | None = None
     ) -> Response | Pending:
-        reasons = catalog.reasons_of(region)
-        doubt = _doubt(reasons)
+        doubt = _doubt(catalog.reasons_of(region))
         headers = (*_index(self._kv.index, region), *doubt)
         if flags["history"]:
             return _list(self._kv.history(path), headers)
@@ -294,16 +293,8 @@ class KeyValueMount:
         value = self._kv.get(path, region=region)
         if flags["details"]:
             return _list([] if value is None else [value], headers)
-        if value is None and not catalog.condition().answers:
-            why = "This peer has not joined its mesh yet, and may lack the key: ask again."
-            raise HttpError(404, why, "key", headers)
-        if value is None and region is None and has_effect(reasons, Effect.KEYS_INCOMPLETE):
-            why = "This peer has not received all keys yet, and may lack this one: ask again."
-            raise HttpError(404, why, "key", headers)
         if value is None:
-            raise (
-                _missing(path, headers) if region is None else _missing_in(region, reasons, headers)
-            )
+            raise _not_found(catalog, path, region, headers)
         headers = (*headers, *_stamp(value), *_INERT)
         return Response(200, value.value, value.content_type.encode("ascii"), headers)
 
@@ -515,6 +506,19 @@ def _doubt(reasons: Sequence[Reason]) -> Headers:
 
 def _stamp(value: KeyValue) -> Headers:
     return ((b"ETag", b'"%b"' % value.stamp.encode()),)
+
+
+def _not_found(catalog: Catalog, key: str, region: str | None, headers: Headers) -> HttpError:
+    reasons = catalog.reasons_of(region)
+    if not catalog.condition().answers:
+        why = "This peer has not joined its mesh yet, and may lack the key: ask again."
+    elif region is not None:
+        return _missing_in(region, reasons, headers)
+    elif has_effect(reasons, Effect.KEYS_INCOMPLETE):
+        why = "This peer has not received all keys yet, and may lack this one: ask again."
+    else:
+        return _missing(key, headers)
+    return HttpError(404, why, "key", headers)
 
 
 def _missing(

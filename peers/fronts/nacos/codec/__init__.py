@@ -26,6 +26,7 @@ from ._names import (
     DEFAULT_CLUSTER as DEFAULT_CLUSTER,
     DEFAULT_GROUP as DEFAULT_GROUP,
     PUBLIC as PUBLIC,
+    BadParam as BadParam,
     as_flag as as_flag,
     check_length as check_length,
     check_word as check_word,

@@ -25,7 +25,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.last_resorts import LAST_RESORT
 
-from ._names import DEFAULT_CLUSTER, as_flag, check_length, full_name, refused, split_name
+from ._names import DEFAULT_CLUSTER, BadParam, as_flag, check_length, full_name, refused, split_name
 
 JSON_LENGTH = 128 * 1024
 """The longest metadata or beat in a parameter, far above what the registry stores."""
@@ -92,7 +92,7 @@ def read_instance(
     namespace, name = split_namespace(service)
     ip, port = check_length("ip", str(fields.get("ip") or "")), _read_port(fields.get("port"))
     if not ip:
-        raise BadInput("ip", "Param 'ip' is required.")
+        raise BadParam("ip", "Param 'ip' is required.")
     if any(each.isspace() for each in ip):
         raise refused("ip")
     metadata = _read_pairs(fields.get("metadata"))
@@ -176,10 +176,10 @@ def _pack(kept: Mapping[str, object]) -> str:
 
 def _read_port(value: object) -> int:
     if value is None or value == "":
-        raise BadInput("port", "Param 'port' is required.")
+        raise BadParam("port", "Param 'port' is required.")
     text = str(value)
     if not (text.isascii() and text.isdigit() and len(text) < 10 and int(text) <= 65_535):
-        raise BadInput("port", "Param 'port' is illegal, the value should be between 0 and 65535.")
+        raise BadParam("port", "Param 'port' is illegal, the value should be between 0 and 65535.")
     return int(text)
 
 

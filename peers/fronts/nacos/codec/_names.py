@@ -48,10 +48,14 @@ def check_word(field: str, value: str) -> str:
     return value
 
 
+class BadParam(BadInput):
+    """A refusal by one of Nacos' checks of parameters, in its words."""
+
+
 def check_length(field: str, value: str, most: int = NAME_LENGTH) -> str:
     """Return a text of a client; raises `BadInput` with Nacos' sentence if it is too long."""
     if len(value) > most:
-        raise BadInput(
+        raise BadParam(
             field, f"Param '{field}' is illegal, the param length should not exceed {most}."
         )
     return value
@@ -59,7 +63,7 @@ def check_length(field: str, value: str, most: int = NAME_LENGTH) -> str:
 
 def refused(field: str) -> BadInput:
     """Return Nacos' error for a name with characters that it does not allow."""
-    return BadInput(
+    return BadParam(
         field,
         f"Param '{field}' is illegal, illegal characters should not appear in the param.",
     )

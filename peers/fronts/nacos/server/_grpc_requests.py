@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
-from gossamer.peers.fronts.nacos.codec import DEFAULT_GROUP, refused, setting_key
+from gossamer.peers.fronts.nacos.codec import DEFAULT_GROUP, BadParam, refused, setting_key
 from gossamer.peers.model import BadInput, GossamerError, TooLarge
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.grpc import GrpcCall
@@ -114,10 +114,10 @@ class Requests:
             return write_payload("ErrorResponse", _error(301, str(error)))
         except HttpError as error:
             return refuse(403, str(error))
+        except BadParam as error:
+            return refuse(400, f"Param check invalid:{error}")
         except (BadInput, TooLarge) as error:
-            sentence = str(error)
-            is_check = sentence.startswith("Param '")
-            return refuse(400, f"Param check invalid:{sentence}" if is_check else sentence)
+            return refuse(400, str(error))
         except GossamerError as error:
             if error.field is not None:  # such as a limit that the peer has reached
                 return refuse(500, str(error))
@@ -299,7 +299,7 @@ def _text(fields: Fields, name: str) -> str:
     """Return a text; clients also write null for an empty one."""
     value = fields.get(name)
     if isinstance(value, list | dict):
-        raise BadInput(name, f"Param '{name}' is illegal, it should be a string.")
+        raise BadParam(name, f"Param '{name}' is illegal, it should be a string.")
     return "" if value is None else str(value)
 
 
@@ -313,7 +313,7 @@ def _namespace(fields: Fields, outer: str = "") -> str:
 def _number(fields: Fields, name: str) -> int:
     value = fields.get(name)
     if not isinstance(value, int) or value < 0:
-        raise BadInput(name, f"Param '{name}' is illegal, it should be a number.")
+        raise BadParam(name, f"Param '{name}' is illegal, it should be a number.")
     return value
 
 

@@ -8,6 +8,7 @@ from urllib.parse import unquote_to_bytes
 from gossamer.peers.fronts.nacos.codec import (
     DEFAULT_GROUP,
     PUBLIC,
+    BadParam,
     check_length,
     check_word,
     refused,
@@ -151,7 +152,7 @@ def need(fields: Fields, name: str) -> str:
     """Return a parameter; raise `BadInput` if it is missing or empty."""
     value = fields.get(name, "").strip()
     if not value:
-        raise BadInput(name, f"Param '{name}' is required.")
+        raise BadParam(name, f"Param '{name}' is required.")
     return value
 
 
@@ -194,7 +195,7 @@ def read_service(fields: Fields) -> Service:
         group, name = split_name(name)
     check_length("serviceName", name)
     if not group or not name:
-        raise BadInput("serviceName", "Param 'serviceName' is illegal, groupName can't be empty")
+        raise BadParam("serviceName", "Param 'serviceName' is illegal, groupName can't be empty")
     if any(each.isspace() for each in name):
         raise refused("serviceName")
     return Service(read_namespace(fields), check_word("groupName", group), name)

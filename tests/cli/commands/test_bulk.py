@@ -10,6 +10,7 @@ from real.command_line import LIMIT, gossamer
 from real.processes import GOSSAMER, RunningPeer, eventually, peers_in
 from releases.versions import earlier_version
 
+from gossamer.cli import main
 from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.failures import NoPeer
 from gossamer.peers.api_client.blocking import Connection
@@ -119,6 +120,21 @@ def test_an_import_and_its_dry_run_take_few_requests_on_one_connection(peer, tmp
     result = gossamer("kv", "import", save(tmp_path, items), "--dry-run", http=peer.http)
     assert "(1 changed, 10 new, 189 unchanged)" in result.out
     assert len(requests) == 5
+
+
+@pytest.mark.parametrize("is_terminal", [False, True])
+def test_only_a_terminal_shows_progress(peer, tmp_path, monkeypatch, capsys, is_terminal):
+    monkeypatch.setattr("gossamer.cli.common.progress.PATIENCE", 0)
+    monkeypatch.setattr("gossamer.cli.common.progress.DRAWN_EVERY", 0)
+    monkeypatch.setattr("sys.stderr.isatty", lambda: is_terminal)
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setenv("COLUMNS", "80")
+
+    words = ["kv", "import", save(tmp_path, texts("bar/", 70)), "--http", peer.http]
+    main(words, standalone_mode=False)
+
+    stderr = capsys.readouterr().err
+    assert "64 of 70 keys" in stderr if is_terminal else stderr == ""
 
 
 def test_refused_keys_are_named_and_the_others_written(peer, tmp_path):

@@ -5,20 +5,32 @@ import re
 import shlex
 import subprocess
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
+import trio
 from real.command_line import LIMIT, gossamer
 from real.processes import GOSSAMER, eventually, peers_in
+from virtual.canned_peer import canned_peer
 
 from gossamer.cli import main
+from gossamer.cli.common.client import PeerClient, read_peer
 from gossamer.cli.common.suggestions import retarget, suggest
 from gossamer.cli.entry_point import COMMANDS
+from gossamer.cli.importing._key_copies import ForeignValue, KeyCopies
+from gossamer.peers.runtime.peer._info import _other_mesh
+from gossamer.peers.runtime.storage._unmerged import _describe as describe_unmerged
+
+
+def running(line):
+    """Return the context of a command, without running it."""
+    name, *words = line.split()
+    root = main.make_context("gossamer", [])
+    return main.get_command(root, name).make_context(name, words, root)
 
 
 def suggested_by(line, *arguments, **options):
-    name, *words = line.split()
-    root = main.make_context("gossamer", [])
-    with main.get_command(root, name).make_context(name, words, root):
+    with running(line):
         return suggest(*arguments, **options)
 
 
@@ -144,3 +156,46 @@ def test_pasted_commands_register_accept_a_loss_and_forget_in_their_own_mesh(pee
     eventually(lambda: peer.members("dead"), LIMIT)
     paste(suggestion("reachability"))
     assert not peer.members("dead")
+
+
+@pytest.mark.processes
+@pytest.mark.sockets
+def test_pasted_commands_change_the_keys_of_their_own_mesh(peers, tmp_path):
+    key_file = tmp_path / "mesh.key"
+    gossamer("keygen", str(key_file))
+    key_file.write_text(key_file.read_text().replace("plain = false", "plain = true"))
+    peer = peers.start("a", "--key-file", str(key_file))
+
+    paste(re.search(r"'(gossamer .*)'", gossamer("keys", "list", http=peer.http).err)[1])
+    assert "plain = false" in key_file.read_text()
+
+    events = []
+    copies = KeyCopies(PeerClient(read_peer(peer.http, {})), events.append)
+    read = AsyncMock(return_value=ForeignValue(b"1", "text/plain"))
+    with running(f"import consul://127.0.0.1:1 --http {peer.http}"):
+        for versions in ({"-r": 1, "-rest": 1}, {"-rest": 1}):
+            trio.run(copies.update, versions, read, AsyncMock(return_value=False))
+    paste(re.search(r"'(gossamer .*)'", events[-1].said)[1])
+    assert values(peer) == {"-rest": "1"}
+
+
+@pytest.mark.processes
+@pytest.mark.sockets
+def test_pasted_commands_that_a_peer_suggests_reach_that_peer(peers, tmp_path, monkeypatch):
+    peer = peers.start("a")
+    other = peers.start("b", "--data-dir", str(tmp_path / "b"))
+    assert gossamer("kv", "put", "mode", "blue", "--durable", http=other.http).code == 0
+    gossamer("snapshot", "save", str(tmp_path / "snap"), "--data-dir", str(tmp_path / "b"))
+    host, _, port = other.gossip.partition(":")
+    problems = {
+        "failing": [{"name": "restore", "reason": describe_unmerged(tmp_path / "snap")}],
+        "other_meshes": [_other_mesh((host, int(port)))],
+    }
+    canned_peer(monkeypatch, {"/v1/info": peer.info() | problems, "/v1/services": {}})
+
+    restore, join = re.findall(r"run '(gossamer .*)'", gossamer("info", http=peer.http).out)
+
+    paste(restore)
+    assert values(peer) == {"mode": "blue"}
+    paste(join)
+    eventually(lambda: "b" in peer.members("alive"), LIMIT)

@@ -55,6 +55,12 @@ def test_histories_with_clock_faults_that_once_broke_a_promise(seed):
     assert main([*options_of(seed), "--no-shrink"]) == 0
 
 
+@pytest.mark.long
+@pytest.mark.outside_ci
+def test_an_earlier_edit_does_not_beat_a_repeated_registration_after_a_restart():
+    assert main([*options_of(63360), "--no-shrink"]) == 0
+
+
 def test_these_seeds_bring_every_fault_and_every_client():
     plans = [make_plan(seed, read_options(options_of(seed))) for seed in SEEDS]
     assert {kind for plan in plans for _, kind in plan.rounds} == {*KINDS, *CLOCK_KINDS}

@@ -265,11 +265,11 @@ class OwnRecords:
             if (mine := self.get(subject)) is None:
                 continue
             remaining = self.leases.remaining(subject, now)
-            if mine.ttl_ms is None or remaining is None:
-                record = with_accepted_stamp(mine, self.accepted_stamp(subject, mine))
-            else:
+            record = mine
+            if mine.ttl_ms is not None and remaining is not None:
                 silence_ms = max(mine.ttl_ms - round(remaining * 1000), 0)
                 record = renewed(mine, max(time_ms - silence_ms, 1))
+            record = with_accepted_stamp(record, self.accepted_stamp(subject, mine))
             if record is not mine:
                 changed[subject] = encode_instance(subject, record)
         self._write_all(changed, now)

@@ -195,6 +195,25 @@ def test_a_leaving_peer_publishes_its_last_heartbeats_and_repeats():
     assert bench.mine().renewed_ms == 0
 
 
+@pytest.mark.parametrize("ttl", [None, TTL])
+@pytest.mark.parametrize(("edited_at", "weight"), [(2, 1), (4, 7)])
+def test_a_repeat_keeps_its_order_and_its_lease_across_a_restart(ttl, edited_at, weight):
+    bench, restarted = RegistryBench(), RegistryBench()
+    for pause in (3, 2):
+        bench.register(ttl=ttl, source="http", weight=1)
+        bench.run(pause)
+    bench.registry.prepare_leave(bench.now)
+    restarted.run(5)
+    restarted.resume(bench.mine())
+    edit = record(edited_at, ttl=ttl, source="http", weight=7)
+    restarted.put("a", edit)
+    assert restarted.shown().weight == weight
+    if ttl:
+        restarted.withdraw("a", edit)
+        restarted.run(TTL - 2 + 0.5)
+        assert restarted.shown() is None
+
+
 def test_a_repeat_from_the_earlier_life_wins_over_an_earlier_removal():
     bench = RegistryBench()
     bench.resume(record(source="http", accepted=(stamp(-100), stamp(-20))))

@@ -18,8 +18,8 @@ DRAIN = Selector.read("host", "192.0.2.1").key
 BOTH = ["key", DRAIN]
 
 
-def start(count, seed=1):
-    site = SimulatedSite(seed, [None] * count)
+def start(count, seed=1, releases=()):
+    site = SimulatedSite(seed, releases or [None] * count)
     site.history.rounds.append(Round(0))
     for host in site.hosts:
         host.start()
@@ -159,6 +159,31 @@ def test_a_pause_changes_no_lifetime_and_keys_written_after_it_keep_their_ttl(se
     assert not shown(site.hosts, ["before", *BOTH])
     [step] = [event for event in steps if isinstance(event, TimeStepped)]
     assert (step.cause, round(step.seconds)) == ("pause", 49)
+
+
+_DENIES_CORRECTIONS = pytest.mark.xfail(
+    raises=AssertionError,
+    reason="Peers up to 0.13.0 do not say that their clock was set, which misdates the pause.",
+)
+
+
+@pytest.mark.processes  # git
+@pytest.mark.parametrize("release", [None, pytest.param("7790b951", marks=_DENIES_CORRECTIONS)])
+def test_a_key_written_after_a_pause_of_most_machines_outlives_their_correction(release):
+    site = start(3, releases=[None, release, None])
+    writer, corrected, _ = site.hosts
+    for host in (writer, corrected):
+        host.send(signal.SIGSTOP)
+    site.sleep(120)
+    for host in (writer, corrected):
+        host.stop_clocks(120)
+        host.send(signal.SIGCONT)
+    site.sleep(20)
+    put(writer, ["key"], ttl=100)
+    site.sleep(20)
+    corrected.move_clocks(ahead=120)
+    site.sleep(40)
+    assert shown([writer], ["key"])
 
 
 def test_a_slow_host_that_reboots_while_all_clocks_are_set_is_not_taken_for_a_pause():

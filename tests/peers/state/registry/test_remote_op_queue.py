@@ -274,6 +274,26 @@ def test_a_deregistration_does_not_turn_an_override_into_a_clear():
     assert bench.remote_op() is None
 
 
+@pytest.mark.xfail(
+    raises=AssertionError,
+    reason="The writer only withdraws its override, so this peer cannot tell that it has ended.",
+)
+def test_an_override_stays_ended_at_a_peer_that_missed_the_deregistration_and_the_owner():
+    writer, third = _bench(), _bench()
+    writer.resume(OPS["override"])
+    writer.put("a", record(**overridden(-40)))
+    writer.put("b", removal(-30, "a"))
+    third.put("b", OPS["override"])
+    if update := writer.remote_op():
+        third.put("b", update)
+    third.withdraw("b", OPS["override"])
+    third.fail("a")
+    third.run(5)
+    third.put("c", record(-20))  # registered again, at a peer that missed both too
+    third.run(5)
+    assert third.shown().status == "UP"
+
+
 def test_a_peer_that_hears_only_the_writer_does_not_pass_on_a_cleared_override():
     writer, third = _bench(), _bench()
     writer.resume(OPS["override"])

@@ -8,6 +8,9 @@ peer must know. A peer must know
 - what it has acknowledged itself, and what it has shown before, in this life,
 - and, when the peers have come to rest, all acknowledged writes that no fault could destroy.
 
+A live owner must also show a lease that it has just renewed, even in a degraded answer, unless the
+instance may be deregistered. test_sensitivity.py measures what the excuses below let pass.
+
 An edit writes values and no lifetime, and a drain is a deregistration. Only the rules for the end
 of a TTL depend on how fast peers are. What the manual does not promise is excused:
 
@@ -75,6 +78,7 @@ ENDS_WITH_LEASE = "An instance with a lease ends unless its service renews it in
 NEW_ADDRESS = "A heartbeat does not keep an outdated address alive."
 KEY_EXPIRES = "A key or a drain ends when its TTL is over."
 LEASE_STAYS = "An instance with a lease stays in all lookups while its service sends heartbeats."
+OWNER_SHOWS = "A live owner shows a lease that it has just renewed."
 PERMANENT_STAYS = "A permanent instance stays until it is deregistered."
 FRESH = "A fresh peer shows the same as one that has run all along."
 ONE_WRITER = "Of all writers with one stamp, exactly one succeeds, whichever peers they ask."
@@ -148,6 +152,8 @@ def judge(history: History, number: int, *, only_final: bool = False) -> list[Br
         for field in ("value",) if subject.kind == "key" else ("value", "override", "status"):
             for breach in case.check(field, during, final):
                 found.setdefault((breach.promise, subject.name), breach)
+        for breach in case.check_owners(during):
+            found.setdefault((breach.promise, subject.name), breach)
     return [*found.values(), *([] if only_final else _judge_swaps(history, this))]
 
 
@@ -243,6 +249,39 @@ class _Case:
                 yield self._breach(promise, field, answer)
             elif sources and all(x.is_safe for x in sources) and not (value and may_go_back):
                 passed.update(x for x in writes if all(x.is_before(each) for each in sources))
+
+    def check_owners(self, during: Sequence[Answer]) -> Iterator[Breach]:
+        """Return the answers in which an owner lacks a lease that it has just renewed."""
+        if self._subject.kind != "leased":
+            return
+        renewals = [
+            request
+            for request in self._requests
+            if request.outcome == "acknowledged"
+            if request.action == "register" or request.at_owner
+        ]
+        for answer in filter(self._is_native, during):
+            if self._subject.name in answer.shown:
+                continue
+            is_renewed = any(self._covers(renewal, answer) for renewal in renewals)
+            if is_renewed and not self._may_be_deregistered(answer):
+                yield self._breach(OWNER_SHOWS, "value", answer)
+
+    def _covers(self, renewal: Request, answer: Answer) -> bool:
+        """Whether an answer is from the peer that took a renewal, before that lease can end."""
+        if renewal.life != answer.life or renewal.end > answer.start:
+            return False
+        return self._history.elapsed(renewal.start, answer.end) < self._subject.ttl - SKEW
+
+    def _may_be_deregistered(self, answer: Answer) -> bool:
+        """Whether a deregistration may be the latest decision that a peer knows."""
+        agreed_at, _, agreed = self._agreed[-1]
+        own = [write for write in self._registrations if _must_know(write, answer, False, False)]
+        return any(
+            not any(removal.is_before(registration) for registration in own)
+            for removal in self._removals
+            if removal.start <= answer.end and (removal.end >= agreed_at or not agreed)
+        )
 
     # The writes
 

@@ -67,6 +67,8 @@ class Request:
     """The stamp that a compare-and-set expected."""
     address: str | None = None
     """The address of a service that may change it."""
+    at_owner: bool = False
+    """Whether the peer is known to have owned the instance after a heartbeat."""
 
 
 @dataclass(frozen=True)

@@ -363,3 +363,26 @@ def test_two_writers_with_one_stamp_may_succeed_only_in_a_partition(second, cut_
     story.ask(20, "a", "write", "v2", cas="1f")
     story.ask(20, "b", "write", "v3", cas="1f", outcome=second)
     assert story.broken_if_it_ends_with("v2") == broken
+
+
+@pytest.mark.parametrize(
+    ("at_owner", "reader", "read_at", "removed_at", "is_broken"),
+    [
+        (True, "a", 25, None, True),
+        (True, "a", 25, 26, True),
+        (True, "a", 25, 15, False),
+        (True, "a", 30, None, False),
+        (True, "b", 25, None, False),
+        (False, "a", 25, None, False),
+    ],
+)
+def test_even_in_a_partition_an_owner_shows_a_lease_that_it_has_just_renewed(
+    at_owner, reader, read_at, removed_at, is_broken
+):
+    story = Story("leased", ttl=10)
+    story.round.cut = True
+    story.ask(20, "a", "heartbeat", at_owner=at_owner)
+    if removed_at:
+        story.ask(removed_at, "b", "deregister")
+    story.shows(read_at, reader, None, ["isolated"])
+    assert story.broken() == [checker.OWNER_SHOWS] * is_broken

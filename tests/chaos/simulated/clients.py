@@ -64,6 +64,11 @@ def _key(name: str) -> str:
     return f"{DRAIN_KEYS}host/{_DRAINED_HOST}" if name == "host" else name
 
 
+def _is_owner(host: SimulatedHost, name: str) -> bool:
+    """Whether a peer has a record of an instance, whatever its lookups show."""
+    return host.registry._view.is_registered((SERVICE, name), host.name)
+
+
 def read(site: SimulatedSite, host: SimulatedHost) -> list[Answer]:
     """Return the instances and the keys that a peer shows."""
     lookup, now = host.registry.lookup(SERVICE, all=True), site.history.now()
@@ -157,7 +162,8 @@ class _Simulated:
         history, life = self._clients.history, host.peer.life.name
         now = history.now()
         asked = now, now, life, self._subject.name, action, value, outcome
-        history.requests.append(Request(*asked, address=self._address))
+        at_owner = action == "heartbeat" and _is_owner(host, self._subject.name)
+        history.requests.append(Request(*asked, address=self._address, at_owner=at_owner))
         return status
 
 

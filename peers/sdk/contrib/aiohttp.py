@@ -152,29 +152,42 @@ class _Connector(aiohttp.TCPConnector):
             if connection.protocol in self._socket_limits:  # the URL has an instance's address
                 self._limit_of(connection).set(None)
             return connection
-        req.update_proxy(None, None, None)
+        if req.proxy is not None:
+            req.update_proxy(None, None, None)
+        if timeout.connect is None:  # the usual case, and faster
+            return await self._connect_to_any(attempts, req, traces, timeout)
         # aiohttp limits each connection; its users expect a limit for all attempts together.
         async with asyncio.timeout(timeout.connect) as limit:
-            while True:
-                queueing = _Queueing(attempts)
-                try:
-                    return await self._connect_to(queueing, req, traces, timeout)
-                except (
-                    aiohttp.ClientConnectorError,
-                    aiohttp.ClientSSLError,
-                    TimeoutError,
-                ) as error:
-                    kind = FailureKind.CALLER if queueing.is_queued else FailureKind.UNSENT
-                    timed_out = isinstance(error, TimeoutError) and not queueing.is_queued
-                    if not attempts.retry(kind, error, timed_out=timed_out):
-                        raise
-                except BaseException as error:
-                    if limit.expired() or _has_timed_out(_timer_of(req)):
-                        queueing.end_by_deadline()
-                    else:
-                        timed_out = is_cancellation(error) and not queueing.is_queued
-                        attempts.end(FailureKind.CALLER, error, timed_out=timed_out)
+            return await self._connect_to_any(attempts, req, traces, timeout, limit)
+
+    async def _connect_to_any(
+        self,
+        attempts: Attempts,
+        req: aiohttp.ClientRequest,
+        traces: list[Trace],
+        limits: aiohttp.ClientTimeout,
+        limit: asyncio.Timeout | None = None,
+    ) -> Connection:
+        while True:
+            queueing = _Queueing(attempts)
+            try:
+                return await self._connect_to(queueing, req, traces, limits)
+            except (
+                aiohttp.ClientConnectorError,
+                aiohttp.ClientSSLError,
+                TimeoutError,
+            ) as error:
+                kind = FailureKind.CALLER if queueing.is_queued else FailureKind.UNSENT
+                timed_out = isinstance(error, TimeoutError) and not queueing.is_queued
+                if not attempts.retry(kind, error, timed_out=timed_out):
                     raise
+            except BaseException as error:
+                if (limit is not None and limit.expired()) or _has_timed_out(_timer_of(req)):
+                    queueing.end_by_deadline()
+                else:
+                    timed_out = is_cancellation(error) and not queueing.is_queued
+                    attempts.end(FailureKind.CALLER, error, timed_out=timed_out)
+                raise
 
     async def _wait_for_available_connection(self, *args: Any, **kwargs: Any) -> None:
         queueing = _queueing.get()

@@ -5,11 +5,11 @@ needs more. So each connection here is one of the library's transports, which se
 a time, and is found by its origin. The other limits are the library's, for the whole client.
 """
 
+import queue
 from collections import OrderedDict, deque
 from collections.abc import AsyncIterator, Callable, Hashable, Iterator
 from functools import cache, partial
 from math import inf
-from queue import Empty, SimpleQueue
 from threading import Lock
 from time import monotonic
 from typing import Any
@@ -149,7 +149,7 @@ class SyncPool(_Pool):
         super().__init__(library, new_transport)
         self._stream_class = _stream_class(_SyncStream, library.SyncByteStream)
         # Unlike a semaphore, it is reentrant for the garbage collector.
-        self._slots: SimpleQueue[None] = SimpleQueue()
+        self._slots: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._free_slot = partial(self._slots.put, None)
         for _ in range(_MAX_REQUESTS):
             self._free_slot()
@@ -158,7 +158,7 @@ class SyncPool(_Pool):
         """Send a request, as soon as the client has fewer than the limit in flight."""
         try:
             self._slots.get(timeout=_pool_timeout(request))
-        except Empty:
+        except queue.Empty:
             raise self._library.PoolTimeout(_POOL_IS_FULL) from None
         transport, release = self._lend(request.url)
         try:

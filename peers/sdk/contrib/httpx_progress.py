@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
+from time import monotonic
 from typing import Any
 
 from gossamer.peers.balancing.policies import FailureKind
@@ -28,6 +29,7 @@ class Progress:
     has_connection = False
     """Whether the attempt has left the queue of the connection pool, which traces nothing."""
     _new_socket: SocketLimit | None = None
+    _sent_at = 0.0
 
     def __init__(self, request: Any, attempts: Attempts, kind_of_break: FailureKind) -> None:
         self._attempts = attempts
@@ -76,6 +78,7 @@ class Progress:
             self._watch.on_handshake(self._new_socket)
 
     def _on_request(self, _: Any) -> None:
+        self._sent_at = monotonic()
         _before_write.set(
             partial(self._watch.on_request, is_safe=self._is_safe, is_small=self._is_small)
         )
@@ -90,6 +93,8 @@ class Progress:
         _before_write.set(None)
         if isinstance(error := info.get("exception"), Exception):
             self._watch.on_error(error)
+            if _has_lost_its_cause(error.__cause__):
+                self._watch.on_unexplained_break(monotonic() - self._sent_at)
 
 
 _STEPS = (
@@ -109,6 +114,13 @@ _HANDLERS: dict[str, Callable[[Progress, Any], None]] = {
     **{f"http11.{step}.failed": Progress._on_error for step in _STEPS},
     **{f"http2.{step}.failed": Progress._on_error for step in _STEPS},
 }
+
+
+def _has_lost_its_cause(error: BaseException | None) -> bool:
+    """Return whether anyio has dropped the kernel's error, as 4.10 does under asyncio."""
+    if error is None or error.__cause__ is not None:
+        return False
+    return type(error).__name__ == "BrokenResourceError" and error.__suppress_context__
 
 
 def _write(limit: ConnectionLimit, write: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:

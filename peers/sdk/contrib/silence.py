@@ -54,6 +54,9 @@ _MIN_RTO = 1000
 _MAX_RTO = 120_000
 # It gives up after about this many such pauses (net.ipv4.tcp_retries2, less the first short ones).
 _RETRANSMISSIONS = 14
+# In milliseconds. `TCP_USER_TIMEOUT` counts only from then, which is after a tail loss probe.
+_FIRST_RETRANSMISSION = 500
+_MAX_PROBES = 127
 _STATE_CLOSED = 7
 
 
@@ -137,8 +140,9 @@ class SocketLimit:
         return has_given_up or has_errno(error, _SILENT_ERRNOS)
 
     def unanswered_probes(self) -> int:
-        """Return the kernel's count, on Linux."""
-        return 0 if self.seconds is None else self._tcp_info()[3]
+        """Return the kernel's count on Linux, including retransmissions."""
+        _, _, retransmits, probes = self._tcp_info()
+        return 0 if self.seconds is None else retransmits + probes
 
     def _tcp_info(self) -> bytes:
         """Return the first fields of Linux's `struct tcp_info`, or zeros."""
@@ -159,8 +163,11 @@ def _option_values(platform: str, seconds: int | None, is_small: bool) -> dict[_
     values = {"unacked": 0, "max_rto": _MAX_RTO}
     if seconds is not None:
         values |= ProbeSchedule.for_limit(seconds)._asdict()
-        if is_small:
-            values["unacked"] = seconds * 1000 if platform == "linux" else seconds
+        if is_small and platform == "linux":
+            values["unacked"] = seconds * 1000 - _FIRST_RETRANSMISSION
+            values["probes"] = _MAX_PROBES  # `unacked` overrides it, so it need not change
+        elif is_small:
+            values["unacked"] = seconds
         else:
             values["max_rto"] = min(max(seconds * 1000 // _RETRANSMISSIONS, _MIN_RTO), _MAX_RTO)
     numbers = _TCP_OPTIONS[platform]
@@ -238,6 +245,11 @@ class SilenceWatch:
         # A host that vanishes late in the wait lets the user's read timeout come first.
         if self._has_short_limit and self._timeout == self._users_timeout:
             self.is_silent |= connection.unanswered_probes() >= SILENT_PROBES
+
+    def on_unexplained_break(self, seconds_waited: float) -> None:
+        """Take a break for silence if the short limit was due; the kernel's error is lost."""
+        if self._has_short_limit and self._connection and (limit := self._connection.seconds):
+            self.is_silent |= seconds_waited >= limit - _FIRST_RETRANSMISSION / 1000
 
     def left_early(self, failure: FailureKind, *, timed_out: bool) -> bool:
         """Return whether the short limit has caused this failure."""

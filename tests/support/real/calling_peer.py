@@ -19,8 +19,11 @@ from typing import Any, Literal, TypedDict, cast
 
 import trio
 
-from gossamer import Instance, NoInstanceError, Peer, PeerConfig, open_peer
-from gossamer.balance import Balancer, PolicyName
+from gossamer import NoInstanceError, Peer, PeerConfig, open_peer
+from gossamer.balance import PolicyName
+from gossamer.peers.balancing.policies import FailureKind
+from gossamer.peers.sdk.contrib.service_calls import Attempts, Request, ServiceCalls
+from gossamer.peers.sdk.contrib.silence import SocketLimit
 from gossamer.simulations.scenario import ServiceCaller
 
 Outcome = Literal["first", "retried", "unreached"]
@@ -69,7 +72,9 @@ class Calls:
         self._peer = peer
         self._caller = caller
         policy = cast("PolicyName", caller.policy)
-        self._balancer = Balancer(peer, caller.service, policy=policy, zone=zone)
+        self._services = ServiceCalls(
+            peer, suffix=None, retries=caller.retries, policy=policy, zone=zone
+        )
         self.made: list[Made] = []
         self.doubted: list[float] = []
 
@@ -85,27 +90,27 @@ class Calls:
         """Make one call, with its retries."""
         made = Made(time.monotonic())
         self.made.append(made)
-        tried: list[Instance] = []
-        while True:
-            found = self._peer.lookup(self._caller.service)
-            if found.degraded or not found:
-                self.doubted.append(time.monotonic())
-            try:
-                with self._balancer.call(exclude=tried) as instance:
-                    tried.append(instance)
-                    await fetch(instance, self._caller.timeout)
-                is_first = len(tried) == 1 and time.monotonic() < made.began + TCP_REPEATS
+        seconds = self._caller.timeout
+        request = Request(timeouts=(seconds, seconds), users_timeout=seconds)
+        self._note_doubt()
+        with suppress(NoInstanceError):
+            attempts = self._services.choose_instance(self._caller.service, None, request)
+            assert attempts is not None
+            while failure := await fetch(attempts, seconds):
+                self._note_doubt()
+                kind, timed_out = failure
+                if not attempts.retry(kind, timed_out=timed_out):
+                    break
+            else:
+                attempts.end()
+                is_first = not attempts.failed and time.monotonic() < made.began + TCP_REPEATS
                 made.outcome = "first" if is_first else "retried"
-                break
-            except (NoInstanceError, trio.TooSlowError):
-                break
-            except NotConnected:
-                if len(tried) > self._caller.retries:
-                    break
-            except (OSError, trio.BrokenResourceError):
-                if len(tried) > self._caller.retries or not self._balancer.may_retry():
-                    break
         made.ended = time.monotonic()
+
+    def _note_doubt(self) -> None:
+        lookup = self._peer.lookup(self._caller.service)
+        if lookup.degraded or not lookup:
+            self.doubted.append(time.monotonic())
 
     def records(self) -> Records:
         """Return the records of all calls."""
@@ -116,21 +121,23 @@ class Calls:
         }
 
 
-class NotConnected(ConnectionError):
-    """The request was not sent, so a retry needs no budget."""
-
-
-async def fetch(instance: Instance, seconds: float) -> None:
-    """Connect to an instance, and wait for its response; each may take `seconds`."""
+async def fetch(attempts: Attempts, seconds: float) -> tuple[FailureKind, bool] | None:
+    """Connect, and wait for the response; return any failure, and whether it is a timeout."""
+    watch = attempts.silence
     try:
-        with trio.fail_after(seconds):
-            stream = await trio.open_tcp_stream(instance.address, instance.port)
+        with trio.fail_after(watch.connect_timeout(seconds) or seconds):
+            stream = await trio.open_tcp_stream(attempts.instance.address, attempts.instance.port)
     except (OSError, trio.TooSlowError) as error:
-        raise NotConnected from error
+        return FailureKind.UNSENT, isinstance(error, trio.TooSlowError)
     async with stream:
-        with trio.fail_after(seconds):
-            if await stream.receive_some(1) != b"!":
-                raise ConnectionError("the instance sent no response")
+        watch.on_request(SocketLimit(stream.socket), is_safe=True, is_small=True)
+        try:
+            with trio.fail_after(seconds):
+                return None if await stream.receive_some(1) else (FailureKind.BROKEN, False)
+        except (trio.BrokenResourceError, trio.TooSlowError) as error:
+            watch.on_error(error)
+            is_late = isinstance(error, trio.TooSlowError) and not watch.is_silent
+            return FailureKind.FINAL if is_late else FailureKind.BROKEN, is_late
 
 
 def start_instance(host: str) -> int:

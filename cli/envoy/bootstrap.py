@@ -46,6 +46,8 @@ def configure_envoy(
 
     With `inbound` it also receives requests at an address, for the program at a port of this host.
     """
+    from gossamer.peers.model import is_loopback
+
     sections = [
         Section(clusters=[cluster_of_peers(peers, tls)]),
         outbound_section(outbound, outside or Outside()),
@@ -66,6 +68,8 @@ def configure_envoy(
     if token is not None:
         service["initial_metadata"] = [{"key": "authorization", "value": f"Bearer {token}"}]
     features = [*metadata.get("features", ()), FEATURE]
+    if all(host == "localhost" or is_loopback(host) for host, _ in peers):
+        features.append("same-kernel")
     found = {
         "node": {**node, "metadata": {**metadata, "features": features}},
         "bootstrap_extensions": [INTERNAL_LISTENERS],

@@ -11,7 +11,9 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import ExitStack, closing, suppress
+from functools import partial
 from pathlib import Path
 from queue import SimpleQueue
 from typing import Any
@@ -22,12 +24,14 @@ import pytest
 from real.needed import only_all
 from real.ports import free_port
 from real.processes import Peers, eventually
+from real.silent_hosts import Server, can_vanish
 from vendors.eureka_programs import CLIENTS, Program, ends
 from vendors.xds_programs import ENVOY, bootstrap
 from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, Request, TextMessage
 
 from gossamer.cli.envoy.inbound import inbound_section
+from gossamer.peers.fronts.xds._clusters import has_max_rto
 
 LIMIT = 60.0
 MARK = "x-gossamer-silent"
@@ -278,3 +282,26 @@ def test_an_envoy_that_asks_by_rest_gets_the_transports(site: Site) -> None:
     text = json.dumps(site.peer.ask("POST", "/v3/discovery:clusters", asked))
     assert "transportSocketMatches" in text
     assert "useDownstreamProtocolConfig" in text
+
+
+@pytest.mark.skipif(not has_max_rto(), reason="needs Linux 6.15")
+def test_an_upload_waits_for_a_slow_reader(site: Site) -> None:
+    with ThreadPoolExecutor() as threads, closing(Server("read")) as server:
+        site.add("slow", server.port)
+        server.holds = "upload"
+        post = partial(httpx.post, headers={"host": "slow"}, timeout=LIMIT, trust_env=False)
+        upload = threads.submit(post, f"http://{HOME}:{site.outbound}", content=bytes(12_000_000))
+        server.wait_until_held()
+        wait([upload], 40)
+        server.resume.set()
+        assert upload.result().text == "read"
+
+
+@pytest.mark.skipif(not can_vanish(), reason="needs the right to filter TCP sockets")
+def test_a_request_on_an_idle_connection_to_a_dead_host_ends(site: Site) -> None:
+    with closing(Server("dead")) as server:
+        site.add("dead", server.port)
+        server.vanish()
+        began = time.monotonic()
+        assert site.call("dead").status_code == 503
+        assert time.monotonic() - began < 25

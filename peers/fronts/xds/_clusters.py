@@ -5,6 +5,7 @@ arrive before the settings that it needs. Each endpoint chooses its transport by
 A bootstrap lists its features in its node, as `"metadata": {"features": ["http2"]}`.
 """
 
+import socket
 import sys
 from collections.abc import Mapping
 from functools import cache
@@ -22,7 +23,9 @@ HTTP2: Final = "http2"
 """The feature of a bootstrap that routes only gRPC as HTTP/2, and all else as HTTP/1.1."""
 _METRICS: Final = "metrics"
 """The feature of a sidecar, which turns `//dot/` in its metrics back into a dot."""
-_FEATURES: Final = frozenset({HTTP2, _METRICS})
+_SAME_KERNEL: Final = "same-kernel"
+"""The feature of an Envoy that has the socket options of its peer; an unknown one is fatal."""
+_FEATURES: Final = frozenset({HTTP2, _METRICS, _SAME_KERNEL})
 PLAIN_TCP: Final = "tcp"
 """The feature that the peer adds for the cluster of an `--upstream`."""
 TRANSPORT: Final = "envoy.transport_socket_match"
@@ -69,7 +72,21 @@ _GRPC_OUTLIERS: Final = {
     "maxEjectionPercent": 33,
 }
 # Linux has TCP_USER_TIMEOUT. Without it, a request to a dead host is sent again for 15 minutes.
+# It also ends an upload whose server reads nothing for that long, as a busy one may.
 _GIVE_UP: Final = {"level": 6, "name": 18, "intValue": 10_000, "state": "STATE_PREBIND"}
+# TCP_RTO_MAX_MS spares such a server, and uses up the retransmissions to a dead host in 15 s.
+_TCP_RTO_MAX_MS: Final = 44
+_MAX_RTO: Final = {**_GIVE_UP, "name": _TCP_RTO_MAX_MS, "intValue": 1000}
+
+
+def has_max_rto() -> bool:
+    """Return whether this kernel has `TCP_RTO_MAX_MS`, which came with Linux 6.15."""
+    try:
+        with socket.socket() as sock:
+            sock.getsockopt(socket.IPPROTO_TCP, _TCP_RTO_MAX_MS)
+    except OSError:
+        return False
+    return sys.platform == "linux"
 
 
 def read_features(node: Any) -> frozenset[str]:
@@ -108,9 +125,9 @@ def cluster_fields(features: frozenset[str]) -> bytes:
         # A silent stream has nothing to send again, so only probes show that its host is dead.
         probes = {"keepaliveTime": 4, "keepaliveInterval": 2, "keepaliveProbes": 3}
         document["upstreamConnectionOptions"] = {"tcpKeepalive": probes}
-        # This also ends a connection whose server reads nothing for a while, as a busy one may.
         if sys.platform == "linux" and PLAIN_TCP not in features:
-            document["upstreamBindConfig"] = {"socketOptions": [_GIVE_UP]}
+            option = _MAX_RTO if _SAME_KERNEL in features and has_max_rto() else _GIVE_UP
+            document["upstreamBindConfig"] = {"socketOptions": [option]}
     return encode(document, Cluster())
 
 

@@ -1,5 +1,7 @@
 """What a cluster has for each kind of client, and how endpoints choose their transport."""
 
+import sys
+
 import pytest
 
 pytest.importorskip("envoy")
@@ -7,6 +9,9 @@ pytest.importorskip("envoy")
 from trio.testing import MockClock
 from vendors.xds_streams import CLUSTER, ENDPOINTS, discovering
 from virtual.whole_peers import open_town
+
+from gossamer.cli.envoy.bootstrap import configure_envoy
+from gossamer.peers.fronts.xds import _clusters
 
 pytestmark = pytest.mark.extras
 
@@ -58,3 +63,19 @@ async def test_the_scheme_chooses_the_transport(autojump_clock: MockClock, schem
     found = await ask(ENDPOINTS, ENVOY, scheme=scheme)
     metadata = found["endpoints"][0]["lbEndpoints"][0].get("metadata", {}).get("filterMetadata", {})
     assert metadata.get("envoy.transport_socket_match", {}).get("https", False) is tls
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="the options are those of Linux")
+@pytest.mark.parametrize(
+    ("peer_host", "is_new_kernel", "option"),
+    [("127.0.0.1", True, 44), ("127.0.0.1", False, 18), ("peers.internal", True, 18)],
+)
+def test_envoy_gets_only_socket_options_that_its_kernel_has(
+    monkeypatch, peer_host, is_new_kernel, option
+) -> None:
+    """It could not connect at all with another one."""
+    monkeypatch.setattr(_clusters, "has_max_rto", lambda: is_new_kernel)
+    node = configure_envoy({}, [(peer_host, 15010)], ("127.0.0.1", 15001), None)["node"]
+    features = frozenset({_clusters.ENVOY, *node["metadata"]["features"]})
+    cluster = _clusters.Cluster.FromString(_clusters.cluster_fields.__wrapped__(features))
+    assert [entry.name for entry in cluster.upstream_bind_config.socket_options] == [option]

@@ -122,7 +122,7 @@ def read_bridge_keys(config: PeerConfig) -> KeyRing:
     try:
         ring = read_key_file(path)
     except ConfigError as error:
-        raise ConfigError(field, str(error).replace("key file", field, 1)) from None
+        raise ConfigError(field, f"{field} cannot be used: {error}") from None
     if ring.plain:
         raise ConfigError(
             field, f"{field} {path} accepts plain text, which bridges never do: set plain = false"

@@ -202,7 +202,12 @@ class Components:
             context, self.local_member, self.exchanges, self.joining, self.seeds
         )
         self.join_diagnosis = JoinDiagnosis(
-            context, self.exchanges, self.seeds, self.contacts, self.joining
+            context,
+            self.exchanges,
+            self.seeds,
+            self.contacts,
+            self.joining,
+            self.admission.seed_wait,
         )
         self.young_mesh = YoungMesh(context, self.seeds, now, restarted=earlier_mesh is not None)
         self.late_owners = LateOwners(context, self.local_member, restarted=bool(mesh_ids.all))

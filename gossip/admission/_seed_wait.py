@@ -47,13 +47,16 @@ class SeedWait(Component):
             return False
         return not self._missed_names or bool(self._seeds.silent_names())
 
+    def time_left(self, now: float) -> float:
+        """Return how long this peer still waits for a seed name; 0 if it does not wait."""
+        is_waiting = now < self._ends_at < inf and not self._mesh_ids.all
+        return self._ends_at - now if is_waiting and self._seeds.silent_names() else 0.0
+
     def holds_back(self, greeting: Greeting | None, now: float) -> bool:
         """Whether this peer must not meet the sender of a greeting yet."""
-        is_waiting = now < self._ends_at < inf and not self._mesh_ids.all
-        if greeting is None or not is_waiting:
+        if greeting is None or not self.time_left(now):
             return False
-        is_empty = not greeting.mesh_ids or Meeting.TENTATIVE in greeting.meeting
-        return is_empty and bool(self._seeds.silent_names())
+        return not greeting.mesh_ids or Meeting.TENTATIVE in greeting.meeting
 
     def meet(self, greeting: Greeting | None, now: float) -> None:
         """Follow an admitted peer, before the two merge their mesh ids."""

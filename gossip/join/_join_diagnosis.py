@@ -11,12 +11,14 @@ So a driver can also have the other seeds tried, and ask what is wrong with them
 """
 
 from collections.abc import Iterator
+from math import ceil
 
-from gossamer.gossip.admission import Seeds
+from gossamer.gossip.admission import Seeds, SeedWait
 from gossamer.gossip.context import REFUSAL, Component, Context
 from gossamer.gossip.envelope import PLAIN, ForeignKey
 from gossamer.gossip.state import Address, ConditionChanged, NobodyMet, Reason
 from gossamer.gossip.sync import SILENCE, ContactPings, Exchanges, SyncExchange, explain
+from gossamer.gossip.util import describe_time
 
 from ._joining import Joining
 
@@ -47,12 +49,15 @@ class JoinDiagnosis(Component):
         seeds: Seeds,
         contacts: ContactPings,
         joining: Joining,
+        seed_wait: SeedWait,
     ) -> None:
         super().__init__(context)
         self._exchanges = exchanges
         self._seeds = seeds
         self._contacts = contacts
         self._joining = joining
+        self._seed_wait = seed_wait
+        self._wait_left = 0.0
         self._reported: Reason | None = None
         self._began_at: float | None = None
         self._wait = _FIRST_LINE
@@ -77,7 +82,7 @@ class JoinDiagnosis(Component):
             self._began_at = now
             self._wait = _FIRST_LINE
             self._plan(now)
-        self._update_reason()
+        self._update_reason(now)
 
     def try_unmet(self, now: float) -> None:
         """After the join, begin exchanges with the seeds at which no member is known."""
@@ -135,7 +140,7 @@ class JoinDiagnosis(Component):
         if self._joining.exchanged or self._began_at is None or not self._is_awaited:
             self._began_at = None
             return
-        self._update_reason()
+        self._update_reason(now)
         lacks_address = any(not seed.addresses for seed in self._seeds.configured.values())
         if (self._reported is not None or lacks_address) and not self._me.aside:
             begins_at = self._joining.begins_at
@@ -164,7 +169,7 @@ class JoinDiagnosis(Component):
         are_closed = all(self._causes.get(address) == REFUSAL for address in others)
         return is_seed and are_closed and waited < _STARTING_TIME
 
-    def _exchange_ended(self, exchange: SyncExchange, reason: str | None, _now: float) -> None:
+    def _exchange_ended(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         self._was_deferred |= exchange.retry_after is not None
         if exchange.address in self._seeds:
             is_plain = isinstance(exchange.refused, ForeignKey) and exchange.refused.key_id == PLAIN
@@ -176,14 +181,15 @@ class JoinDiagnosis(Component):
             return
         if reason is not None and exchange.brought and exchange.purpose != "inbound":
             self._broken = (f"{exchange.peer} {explain(exchange, reason)}",)
-        self._update_reason()
+        self._update_reason(now)
 
-    def _member_appeared(self, _name: str, _epoch: int, _now: float) -> None:
+    def _member_appeared(self, _name: str, _epoch: int, now: float) -> None:
         if self._reported is not None and self._joining.exchanged:
-            self._update_reason()  # it may be at a seed's address
+            self._update_reason(now)  # it may be at a seed's address
 
-    def _update_reason(self) -> None:
+    def _update_reason(self, now: float) -> None:
         """Announce the current reason if it differs from the last one."""
+        self._wait_left = self._seed_wait.time_left(now)
         reason = self.reason
         if reason != self._reported:
             self._reported = reason
@@ -234,6 +240,11 @@ class JoinDiagnosis(Component):
         ]
         if len(failures) > limit:
             found.append(f"and {len(failures) - limit} more")
+        if self._wait_left and (names := ", ".join(self._seeds.silent_names()[:limit])):
+            found.append(
+                f"it waits up to {describe_time(ceil(self._wait_left))} more for {names} (the"
+                " setting bootstrap_wait)"
+            )
         return tuple(found) or (_NOBODY if self._seeds else _NO_SEEDS,)
 
     def _remedies(self) -> tuple[str, ...]:

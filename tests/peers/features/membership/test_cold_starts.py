@@ -5,6 +5,7 @@ wait for their seeds. A name gets a peer's address some time before or after its
 """
 
 import random
+import re
 
 import pytest
 import trio
@@ -202,3 +203,17 @@ async def test_each_name_in_a_seed_file_is_awaited(tmp_path, autojump_clock):
         assert [codes(node) for node in nodes] == [["not-joined"]] * 2
         await fleet.start("seed-0")
         await until(lambda: fleet.is_one_mesh(3), 15)
+
+
+async def test_waiting_peers_name_the_setting_and_the_time_left(tmp_path, autojump_clock):
+    async with open_town() as town:
+        nodes = await start_nodes(Fleet(town, tmp_path), bootstrap_wait=40)
+        for seconds_left in (25, 10):
+            await trio.sleep(15)
+            for node in nodes:
+                [reason] = node.condition().reasons
+                wait = re.search(
+                    r"up to (\d+) seconds more for seeds .*setting bootstrap_wait", reason.text
+                )
+                assert wait, reason.text
+                assert seconds_left - 1 <= int(wait[1]) <= seconds_left + 6

@@ -56,6 +56,7 @@ nav:
       - Embed:
           - Embed a peer in Python: guides/embed/python.md
           - Web servers: guides/embed/servers.md
+          - What embedding does to your process: guides/embed/footprint.md
           - Forks and worker processes: guides/embed/processes.md
           - Attach to a peer: guides/embed/attach.md
           - Python HTTP client: guides/embed/remote.md

@@ -64,6 +64,9 @@ _Option = tuple[str, str]  # the name and the text, as in `--help`
 _OTHER_VARIABLES: Final = {
     "GOSSAMER_TOKEN": "Your token for the peer, unless you give `--token-file`.",
     "GOSSAMER_TOKEN_FILE": "A file with your token for the peer.",
+    "GOSSAMER_OFFLINE": (
+        "Keep a Python program [out of its mesh](../guides/embed/testing.md#your-existing-tests)."
+    ),
     "GOSSAMER_DEBUG": "Print the traceback when a command fails.",
     "GOSSAMER_SERVICE": "`gossamer watch --exec` sets it for your command: the service's name.",
     "GOSSAMER_EVENT GOSSAMER_EVENT_NAME GOSSAMER_EVENT_SENDER GOSSAMER_EVENT_SELF"

@@ -1,11 +1,13 @@
 """`GOSSAMER_OFFLINE` keeps unit tests out of the mesh; it stays on, so each case is a process."""
 
+import os
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+from manual import code_blocks, manual_page
 from real.processes import eventually
 from real.web_servers import servers_in
 
@@ -31,6 +33,30 @@ def test_the_suite_of_a_service_passes_and_stays_out_of_the_mesh(peer, tmp_path,
     assert result.stderr.count("GOSSAMER_OFFLINE is set") == 1
     assert len(peer.members()) == members
     assert not (tmp_path / "state").exists()
+
+
+_CALL_THE_MANUALS_SERVICE = """
+import responses, respx
+from fastapi.testclient import TestClient
+from shop import factory, main, startup
+
+with respx.mock, responses.mock, TestClient(startup.app), TestClient(main.create_app()) as client:
+    respx.get("http://payments/balance").respond(text="7")
+    responses.get("http://payments/balance", body="8")
+    print(client.get("/balance").json(), factory.create_app().test_client().get("/balance").text)
+"""
+
+
+@pytest.mark.extras
+def test_the_manuals_service_of_several_modules_runs(tmp_path):
+    pytest.importorskip("respx")
+    (tmp_path / "shop").mkdir()
+    for block in code_blocks(manual_page("python.md"), "python"):
+        if block.startswith("# shop/"):
+            (tmp_path / block.split()[1]).write_text(block)
+    command = [sys.executable, "-c", _CALL_THE_MANUALS_SERVICE]
+    environment = {**os.environ, "GOSSAMER_OFFLINE": " 'True' "}
+    assert subprocess.check_output(command, cwd=tmp_path, env=environment, timeout=120) == b"7 8\n"
 
 
 @pytest.mark.parametrize(

@@ -212,6 +212,17 @@ def test_a_call_returns_if_the_other_instance_refuses(run, delay):
     run(check, [("connect",), ("waiting",)], retries=1, **delay.options)
 
 
+def test_a_call_does_not_leave_a_slow_connect_for_the_host_that_it_has_left(run):
+    def check(site):
+        site.second.vanish()
+        call = site.vanish_in("waiting", "GET")
+        assert_waits(call, 4.7)
+        site.second.reappear()
+        assert call.result(10) == b"second"
+
+    run(check, silence_limits=(2, 30))
+
+
 def test_a_call_passes_two_silent_hosts_with_idle_connections(run):
     def check(site):
         site.deregister(site.first)

@@ -7,7 +7,8 @@ To add a step, write an async function of the site under `@step(weight)`. It cha
 the model alike, and returns a line for the trace, or None if it does not apply now.
 To add an invariant, write an async function of the site under `@invariant`. It runs after each
 history, when the mesh has settled.
-`restore_history.py` extends the site with backups and lost disks.
+`restore_history.py` extends the site with backups and lost disks, and `fleet_history.py` with hosts
+that come and go.
 """
 
 import json

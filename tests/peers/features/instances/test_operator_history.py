@@ -1,8 +1,10 @@
 """After any history, a mesh lists what a fresh one lists, and reports what ended unasked."""
 
 import pytest
+from campaigns.fleet_history import Fleet
 from campaigns.operator_history import run_history
 from campaigns.restore_history import AgingSite, DisasterSite, RestoreSite
+from real.needed import sampled
 from virtual.seeds import trial_seeds
 from virtual.whole_peers import schedule_by_seed
 
@@ -34,3 +36,10 @@ async def test_no_old_snapshot_revives_data(autojump_clock, monkeypatch, tmp_pat
 async def test_a_new_mesh_gets_what_snapshots_hold(autojump_clock, monkeypatch, tmp_path, seed):
     schedule_by_seed(monkeypatch, seed)
     await run_history(tmp_path, seed, steps=1, kind=DisasterSite)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", sampled(trial_seeds(250, quick=2), in_ci=[1]))
+async def test_a_fleet_needs_no_operator(autojump_clock, monkeypatch, tmp_path, seed):
+    schedule_by_seed(monkeypatch, seed)
+    await run_history(tmp_path, seed, steps=8, kind=Fleet)

@@ -1,6 +1,7 @@
 """Imports and merges in batches: what arrives, and what an interruption leaves."""
 
 import json
+import socket
 import subprocess
 from base64 import b64encode
 from datetime import UTC, datetime, timedelta
@@ -11,9 +12,10 @@ from real.processes import GOSSAMER, RunningPeer, eventually, peers_in
 from releases.versions import earlier_version
 
 from gossamer.cli import main
-from gossamer.cli.common.client import PeerClient
+from gossamer.cli.common.client import PeerClient, read_peer
 from gossamer.cli.common.failures import NoPeer
 from gossamer.peers.api_client.blocking import Connection
+from gossamer.peers.inputs import routes
 
 pytestmark = [pytest.mark.processes, pytest.mark.sockets]
 
@@ -32,6 +34,7 @@ def peer(disk, tmp_path_factory):
 @pytest.fixture
 def requests(monkeypatch):
     """The connection of each request that commands send."""
+    monkeypatch.setattr("gossamer.cli.common.client._MAX_IDLE", LIMIT)
     connections = []
     send = Connection.send
 
@@ -135,6 +138,14 @@ def test_only_a_terminal_shows_progress(peer, tmp_path, monkeypatch, capsys, is_
 
     stderr = capsys.readouterr().err
     assert "64 of 70 keys" in stderr if is_terminal else stderr == ""
+
+
+def test_a_reused_connection_that_was_closed_is_replaced(peer, requests):
+    with PeerClient(read_peer(peer.http, {})).keep_alive() as client:
+        client.ask(routes.LIVE)
+        requests[0].socket.shutdown(socket.SHUT_RDWR)
+        client.ask(routes.LIVE)
+    assert [connection.socket.fileno() for connection in set(requests)] == [-1, -1]
 
 
 def test_refused_keys_are_named_and_the_others_written(peer, tmp_path):

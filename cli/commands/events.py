@@ -13,6 +13,7 @@ from gossamer.cli.common.completion import suggest_every_member, suggest_keys, s
 from gossamer.cli.common.failures import UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import moment, note, print_json
+from gossamer.cli.common.suggestions import retarget
 from gossamer.peers.inputs import Json, read_duration, routes
 
 KINDS = ("instance", "member", "key", "peer", "region")
@@ -134,12 +135,18 @@ def _takes_namespace(client: PeerClient) -> bool:
     return True
 
 
+def event_text(event: Json) -> str:
+    """Return an event's sentence; only warnings and errors suggest commands."""
+    text = str(event.get("text"))
+    return text if event.get("level") == "info" else retarget(text)
+
+
 def _show(event: Json) -> None:
     change, colour = str(event.get("change")), None
     sign = "+" if change in _COMES else "-" if change in _GOES else "~"
     if event.get("level") != "info":
         colour = "red" if event.get("level") == "error" else "yellow"
-    text = harmless(str(event.get("text")))
+    text = harmless(event_text(event))
     # Bold, since yellow is hard to read on some light terminals.
     marked = click.style(sign, fg={"+": "green", "-": "red", "~": "yellow"}[sign], bold=True)
     said = text if colour is None else click.style(text, fg=colour, bold=True)

@@ -13,6 +13,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
+from gossamer.cli.commands.events import event_text
 from gossamer.cli.commands.lookup import PLACE, address, remark, sort_failing_first
 from gossamer.cli.common.drains import drain_extent, drain_label, is_out_of_service
 from gossamer.cli.common.failures import harmless
@@ -345,7 +346,7 @@ class Screen:
         lines = list[Text]()
         for event in reversed(self._mesh.events):
             clock = datetime.fromisoformat(str(event["at"])).astimezone().strftime("%H:%M:%S")
-            first, *more = folded(str(event["text"]), width - len(clock) - _GAP, most=height)
+            first, *more = folded(event_text(event), width - len(clock) - _GAP, most=height)
             if len(lines) + 1 + len(more) > height:
                 break
             line = _line("").append(clock, _EVENT_STYLES.get(str(event["level"]), "dim"))

@@ -64,6 +64,12 @@ def test_a_name_in_a_text_of_a_peer_is_not_taken_for_a_command():
     assert retarget(text, http="b:1") == text.replace("forget", "forget --http b:1")
 
 
+def test_the_history_suggests_commands_for_its_own_peer(monkeypatch):
+    event = {"at": "2026-01-31T12:00:00Z", "level": "warning", "text": "run 'gossamer accept-loss'"}
+    canned_peer(monkeypatch, {"/v1/events": {"events": [event]}})
+    assert "run 'gossamer accept-loss --http b:1'" in gossamer("events", http="b:1").out
+
+
 def message_texts(file):
     """Yield the strings of a module, without docstrings and help."""
     nodes = list(ast.walk(ast.parse(file.read_bytes())))

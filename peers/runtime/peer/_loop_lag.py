@@ -36,6 +36,7 @@ TOLERANCE_VARIABLE = "_GOSSAMER_LAG_TOLERANCE"
 _READ_AFTER = 0.01
 # The most unread reports for one peer; further lags are only in the histogram.
 _QUEUE = 16
+_NO_TASK = "no task, because the process was suspended or got no CPU time"
 # The share of a core from which other threads count as busy; on a loaded host they get little.
 _BUSY = 0.1
 # The same for a loop in the main thread, where a task of the program is the likelier cause.
@@ -184,7 +185,7 @@ class LagWatch(trio.abc.Instrument):
         """Check whether the loop has woken late."""
         late = self._now() - self._asleep - timeout
         if late > self._tolerance:
-            self._notice(LoopLag(late, "no task, because the process was suspended", late, 0.0))
+            self._notice(LoopLag(late, _NO_TASK, late, 0.0))
         self._beat(0.0)
 
     def before_task_step(self, task: trio.lowlevel.Task) -> None:

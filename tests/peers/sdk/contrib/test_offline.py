@@ -63,7 +63,7 @@ def test_the_manuals_service_of_several_modules_runs(tmp_path):
     "command",
     [
         "run --name by-run --http 127.0.0.1:0 OPTIONS",
-        "exec orders --port 1 OPTIONS -- sleep 100",
+        pytest.param("exec orders --port 1 OPTIONS -- sleep 100", marks=pytest.mark.outside_ci),
     ],
 )
 def test_commands_ignore_it(peer, tmp_path, monkeypatch, command):

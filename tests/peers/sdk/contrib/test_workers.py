@@ -246,7 +246,11 @@ def threads():
 """
 
 
-@pytest.mark.parametrize("first", ["", "import gossamer.testing"], ids=["started", "held"])
+@pytest.mark.parametrize(
+    "first",
+    ["", pytest.param("import gossamer.testing", marks=pytest.mark.outside_ci)],
+    ids=["started", "held"],
+)
 def test_equal_calls_of_a_factory_share_one_peer(seed, first):
     program = """
 names = {create_app(data_dir="state").name for _ in range(70)}

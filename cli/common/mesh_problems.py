@@ -32,12 +32,7 @@ def find_problems(client: PeerClient, info: Json) -> Iterator[Problem]:
     counts = info.get("members", {})
     has_silent = counts.get("dead") or counts.get("suspect")
     members = client.ask(routes.MEMBERS)["members"] if has_silent else []
-    unsettled = [member for member in members if not member.get("settled")]
-    for status in ("dead", "suspect"):
-        if names := [member["name"] for member in unsettled if member["status"] == status]:
-            clause = _count(names, "member", f"is {status}", f"are {status}")
-            remedy = _forget(names) if status == "dead" else ""
-            yield Problem(clause, status, _some(names, "members", status=status), remedy)
+    yield from _silent_members(members)
 
     services = _all_services(client)
     if names := [each["name"] for each in services if not each["up"]]:
@@ -51,6 +46,15 @@ def find_problems(client: PeerClient, info: Json) -> Iterator[Problem]:
         gone = _ended_with(dead, client) - {service["name"] for service in services}
         info = {"lost_services": [{"service": name} for name in gone]}
     yield from unavailable_services(info)
+
+
+def _silent_members(members: Sequence[Json]) -> Iterator[Problem]:
+    unsettled = [member for member in members if not member.get("settled")]
+    for status in ("dead", "suspect"):
+        if names := [member["name"] for member in unsettled if member["status"] == status]:
+            clause = _count(names, "member", f"is {status}", f"are {status}")
+            remedy = _forget(names) if status == "dead" else ""
+            yield Problem(clause, status, _some(names, "members", status=status), remedy)
 
 
 def unavailable_services(info: Json) -> Iterator[Problem]:

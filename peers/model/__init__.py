@@ -1,6 +1,7 @@
 """The registry as users see it: instances, members, errors, checks and limits of input."""
 
 from gossamer.gossip import (
+    LATE_OWNERS as LATE_OWNERS,
     Reason as Reason,
     format_address as format_address,
     is_loopback as is_loopback,

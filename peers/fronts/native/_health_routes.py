@@ -4,8 +4,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Annotated, Literal, NotRequired, TypedDict
 
-from gossamer.gossip import LATE_OWNERS
-from gossamer.peers.model import ReasonJson, show_reasons
+from gossamer.peers.model import LATE_OWNERS, ReasonJson, show_reasons
 from gossamer.peers.model.api import Catalog, Condition
 from gossamer.peers.system.http import (
     Contract,

@@ -12,7 +12,7 @@ from virtual.whole_peers import alive, ids, open_town, schedule_by_seed, until
 from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.cli.common.readiness import require_all_keys
-from gossamer.peers.model import Registration
+from gossamer.peers.model import Reason, Registration
 from gossamer.peers.runtime.peer import restart_grace
 
 pytestmark = pytest.mark.long
@@ -129,10 +129,19 @@ async def test_commands_for_keys_wait_for_keys_but_not_for_instances(
         assert bool(newcomer.kv.get("mode")) == (writer == "p1")
         async with open_peer_lab(newcomer) as lab:
             ready = (await lab.connect().get("/health/ready")).json
-    canned_peer(monkeypatch, {"/health/ready": ready})
-    client = object.__new__(PeerClient)
-    if writer == "p1":
-        require_all_keys(client, "")
-        del ready["awaits_instances"]  # as for a part that cannot be fetched
-    with pytest.raises(NegativeAnswer, match="may lack keys"):
-        require_all_keys(client, "")
+            unfetched = Reason("missing-part", "the registrations of p9 are missing")
+            monkeypatch.setattr(type(newcomer._gossip._components.missing), "reason", unfetched)
+            await town.start(4)  # any event of the core updates the reasons
+            await until(lambda: unfetched in newcomer.condition().reasons, 5)
+            with_both_causes = (await lab.connect().get("/health/ready")).json
+
+    def is_refused(response):
+        canned_peer(monkeypatch, {"/health/ready": response})
+        try:
+            require_all_keys(object.__new__(PeerClient), "")
+        except NegativeAnswer:
+            return True
+        return False
+
+    assert is_refused(ready) == (writer == "p2")
+    assert is_refused(with_both_causes)

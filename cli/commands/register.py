@@ -26,10 +26,11 @@ from gossamer.cli.common.options import (
     ports_by_name,
     securing_options,
 )
-from gossamer.cli.common.output import note, print_json
+from gossamer.cli.common.output import note, print_json, terminal
 from gossamer.peers.inputs import Json, has_dns_name, routes
 
 from .instance_changes import given_fields, stamp_option
+from .shared_addresses import note_shared_addresses
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -183,13 +184,16 @@ def register(
         permanent=permanent or None,
         checks=checks,
     )
-    found = _register(PeerClient(peer), service, id, body, securing, stamp)
+    client = PeerClient(peer)
+    found = _register(client, service, id, body, securing, stamp)
     if as_json:
         print_json(found)
     else:
         click.echo(str(found.get("id")))
     if not has_dns_name(service):
         note("DNS cannot serve this name: it allows at most 63 bytes between two dots.")
+    if not as_json:
+        note_shared_addresses(client, [found])
 
 
 def _register(
@@ -264,3 +268,5 @@ def register_file(
         within = client.within(each.namespace or client.namespace)
         found.append(_register(within, each.service, each.id, body, securing))
     _print_ids(found, as_json=as_json)
+    if terminal() and not as_json:  # scripts apply a file again and again; the log tells them once
+        note_shared_addresses(client, found)

@@ -173,6 +173,7 @@ class _Search(NamedTuple):
     sort: str
     offset: int
     limit: int
+    address: str
 
     @property
     def selection(self) -> Selection:
@@ -187,6 +188,7 @@ def _parameters(orders: Sequence[str], wait: float) -> tuple[Parameter, ...]:
     return (
         Parameter("q", "Words that an instance must have, such as `canary version=2 status:down`."),
         Parameter("status", "A status, `unverified`, `warning`, or `failing` for all but UP."),
+        Parameter("address", "The address and the main port of the instance, as `HOST:PORT`."),
         Parameter("zone", "The zone of the instance."),
         Parameter("tag", "A tag that the instance must have.", repeated=True),
         Parameter("member", "The member at which the instance is registered."),
@@ -251,6 +253,13 @@ class SearchRoutes:
                 with trio.move_on_at(ends_at):
                     await self._catalog.changed(every, seen or 0)
             index = self._catalog.index(every)
+            if search.address:
+                page = await self._answers.wait(
+                    (key, search, self._catalog.condition().reasons),
+                    lambda kept: kept.index >= index,
+                    partial(self._find_at, namespace, index, search),
+                )
+                return respond(page)
             if is_poll and (last := self._states.last(key)) and last.version < index:
                 if last.version > (seen or 0) and trio.current_time() < last.made_at + _PERIOD:
                     index = last.version
@@ -294,6 +303,29 @@ class SearchRoutes:
         size = sum([500 + sum([block.size for block in each.blocks]) for each in services])
         by_name = {each.name: each for each in services}
         return _State(version, reasons, trio.current_time(), by_name, namespaces, size)
+
+    def _find_at(
+        self, namespace: str, index: int, search: _Search
+    ) -> Generator[None, None, EncodedList]:
+        """Search without the shared state, which is too costly for each `gossamer register`."""
+        host, _, port = search.address.rpartition(":")
+        host = host.strip("[]")
+
+        def peek(service: str) -> Iterator[Instance]:
+            on_host = unguarded(self._catalog).peek(service, holding=host)
+            return (other for other in on_host if other.address == host and str(other.port) == port)
+
+        pace = Pace()
+        services = {}
+        for summary in self._catalog.each_service(namespace or None):
+            service = services[summary.name] = Service(summary)
+            yield from service.read(peek, pace)
+            if pace.is_due(2 * summary.instances) or pace.is_due():
+                yield
+        namespaces = _frequent(Counter(split_name(name)[0] for name in services), _CHOICES)
+        reasons = self._catalog.condition().reasons
+        state = _State(index, reasons, trio.current_time(), services, namespaces, 0)
+        return (yield from self._find(state, search))
 
     def _find(self, state: _State, search: _Search) -> Generator[None, None, EncodedList]:
         pace, services = Pace(), self._candidates(state, search)
@@ -500,6 +532,8 @@ def _read_search(query: Query, *, by_service: bool) -> _Search:
         filters.append(of_status(status))
     if zone := query.get("zone"):
         filters.append(whole("zone", zone))
+    if address := query.get("address", ""):
+        filters.append(whole("address", address))
     return _Search(
         by_service,
         tuple(map(read_word, words)),
@@ -510,6 +544,7 @@ def _read_search(query: Query, *, by_service: bool) -> _Search:
         sort,
         _read_number(query, "offset", 0, 0, _LAST_OFFSET),
         _read_number(query, "limit", _PAGE, 1, _LARGEST_PAGE),
+        address,
     )
 
 

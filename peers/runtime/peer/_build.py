@@ -59,6 +59,7 @@ from ._observers import (
     report_region,
 )
 from ._peer import Fronts, Peer
+from ._shared_addresses import SharedAddressLog
 from ._split import parting_orders
 from ._traffic_rules import TrafficRules
 
@@ -181,6 +182,7 @@ async def build_peer(
         if keys is not None:
             observers.append(Observer(keys.handle_all))
         observers.append(earlier_members_log(gossip))
+        observers.append(SharedAddressLog(gossip.name, registry))
         observers.append(parting_orders(gossip, resources.storage))
         if resources.storage is not None:
             # `life` is made below, before the first event.

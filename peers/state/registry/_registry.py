@@ -270,6 +270,10 @@ class Registry:
         """Call `note` with each service that has changed, its `LookupIndex.counts` and the time."""
         self._inside.counted = note
 
+    def follow_addresses(self, note: Callable[[Instance, float], object]) -> None:
+        """Call `note` with each instance that registers here at a new address, and the time."""
+        self._inside.address_taken = note
+
     # Actions
 
     def register(
@@ -305,7 +309,10 @@ class Registry:
                 self._publish(subject, record, wanted, before, now)
         if is_standby:
             return self.finding.at(subject, self._mesh.name), False
-        return self.finding.shown(subject), before is None
+        instance = self.finding.shown(subject)
+        if before is None or (before.address, before.port) != (instance.address, instance.port):
+            self._inside.address_taken(instance, now)
+        return instance, before is None
 
     def _publish(
         self,

@@ -33,6 +33,7 @@ from gossamer.gossip import (
 )
 from gossamer.peers.model import (
     Effect,
+    Instance,
     RegistryConfig,
     has_effect,
     is_generated_name,
@@ -236,6 +237,7 @@ class RegistryObjects:
         self.home = DefaultAddress(default_address, self.own)
         self.subscriptions = ServiceSubscribers(view.services, quarantine)
         self.counted: Callable[[str, tuple[int, int, int], float], object] | None = None
+        self.address_taken: Callable[[Instance, float], object] = lambda _instance, _now: None
         # The registry's deadline is the earliest of these, and they tick in this order.
         self.timed: tuple[Timed, ...] = (
             self.readiness,

@@ -262,6 +262,11 @@ class Gossip:
         return self._components.seeds.are_self
 
     @property
+    def has_no_live_seed(self) -> bool:
+        """Whether this peer is in a mesh with others, but no seed leads there any more."""
+        return self.joined and self.others_living > 0 and self._components.seeds.are_all_gone
+
+    @property
     def rival(self) -> Address | None:
         """The address of another process with this peer's name; None if there was none lately."""
         return self._components.local_member.name_conflict.rival

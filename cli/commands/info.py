@@ -14,7 +14,7 @@ from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.mesh_problems import find_problems
 from gossamer.cli.common.options import peer_options
 from gossamer.cli.common.output import brief, moment, number, print_json, show_pairs, terminal
-from gossamer.cli.common.suggestions import retarget
+from gossamer.cli.common.suggestions import retarget, suggest
 from gossamer.peers.inputs import Json, routes
 
 from .lookup import clock, why
@@ -40,6 +40,7 @@ _SHOWN_APART = (
     "unreachable_services",
     "deregistered_services",
     "drains",
+    "no_live_seed",
 )
 
 
@@ -102,6 +103,10 @@ def _diagnose(client: PeerClient, document: Json) -> _Findings:
         clauses.append(problem.clause)
         troubles.append((problem.label, problem.names))
     troubles += [("if gone for good", problem.remedy) for problem in problems if problem.remedy]
+    if document.get("no_live_seed"):
+        clauses.append("no seed is a live member")
+        remedy = f"put a live member into --join, and run: {suggest('join', 'HOST')}"
+        troubles.append(("no live seed", f"peers without a disk cannot join; {remedy}"))
     for region in document.get("regions", ()):
         label = f"region {region['name']}"
         troubles += [(label, text) for text in region_problems(region)]

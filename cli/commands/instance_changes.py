@@ -13,6 +13,7 @@ from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.completion import (
     suggest_every_member,
     suggest_instances,
+    suggest_losses,
     suggest_services,
 )
 from gossamer.cli.common.failures import NegativeAnswer
@@ -274,7 +275,7 @@ def undrain(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
 @click.command(
     "accept-loss", cls=Command, short_help="Stop reporting a lost service, peer or region."
 )
-@click.argument("service", required=False, callback=not_empty, shell_complete=suggest_services)
+@click.argument("service", required=False, callback=not_empty, shell_complete=suggest_losses)
 @region_option("Drop this lost region, with its instances and keys.")
 @peer_options
 @namespace_option
@@ -282,7 +283,8 @@ def accept_loss(service: str | None, region: str | None, peer: PeerAt, as_json: 
     """Stop reporting a lost service, peer or region; this clears its alert.
 
     It also removes the unverified instances of SERVICE, or of all services, which stay listed when
-    many peers vanish at once. Without SERVICE, those peers also stop degrading responses.
+    many peers vanish at once. Without SERVICE, those peers also stop degrading responses, and
+    no member that is dead now raises an alarm.
 
     With --region, the mesh drops a lost region until its bridges respond again.
     """

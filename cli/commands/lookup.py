@@ -28,7 +28,18 @@ from gossamer.cli.common.options import (
     peer_options,
     service_argument,
 )
-from gossamer.cli.common.output import Column, Row, moment, natural, note, print_json, say, show
+from gossamer.cli.common.output import (
+    Column,
+    Row,
+    long_note,
+    moment,
+    natural,
+    note,
+    print_json,
+    say,
+    show,
+    terminal,
+)
 from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_option
 from gossamer.cli.common.suggestions import retarget, suggest
 from gossamer.peers.inputs import Json, describe_end, routes
@@ -310,7 +321,7 @@ def note_doubt(found: Row) -> None:
 
         # Two codes may have the same text.
         for text in dict.fromkeys(reason["text"] for reason in reasons):
-            note(f"This response is degraded: {retarget(name_flags(text))}.")
+            long_note(f"This response is degraded: {retarget(name_flags(text))}.")
 
 
 def remark(row: Row) -> str:
@@ -475,7 +486,8 @@ def services(failing_first: bool, region: str | None, peer: PeerAt, as_json: boo
         print_json(found)
     elif rows:
         in_regions = SERVICE[0], Column("REGION", text("region")), *SERVICE[1:]
-        show(in_regions if names and region != FAILOVER else SERVICE, rows)
+        columns: Sequence[Column] = in_regions if names and region != FAILOVER else SERVICE
+        _show_services(columns, rows, found, region)
     elif region not in {None, ALL}:
         note(f"This peer lists no service of region {region}.")
     elif not found.get("reasons") and not unavailable:
@@ -487,6 +499,22 @@ def services(failing_first: bool, region: str | None, peer: PeerAt, as_json: boo
         note_doubt(found)
 
 
+def _show_services(
+    columns: Sequence[Column], rows: Sequence[Row], response: Json, region: str | None
+) -> None:
+    """Print the table; scripts rely on its columns, so they get the unverified as notes."""
+    # For all regions, the response has only sums.
+    unverified = {} if region == ALL else response.get("unverified", {})
+    if terminal():
+        column = Column("UNVERIFIED", lambda row: str(unverified.get(row["name"], 0)), "0", True)
+        show([*columns, column], rows)
+        return
+    show(columns, rows)
+    for row in rows:
+        if 0 < (count := unverified.get(row["name"], 0)) < row["up"]:
+            note(f"{row['name']} has {count} unverified of {row['up']} instances that are UP.")
+
+
 def _note_unavailable(unavailable: Json) -> None:
     for name in unavailable.get("unreachable_services", ()):
         note(f"{name} is unreachable: all its instances that are UP are unverified.")
@@ -494,7 +522,7 @@ def _note_unavailable(unavailable: Json) -> None:
         cause = describe_end(lost["why"], lost["member"]) or lost["why"]
         note(f"{lost['service']} was lost at {moment(lost['since'])}: {cause}.")
     if "lost_services" in unavailable:
-        note(f"If a service will not return, run '{suggest('accept-loss', 'SERVICE')}'.")
+        long_note(f"If a service will not return, run '{suggest('accept-loss', 'SERVICE')}'.")
 
 
 @click.command(cls=Command, short_help="Show the latest health check results.")

@@ -82,6 +82,14 @@ def suggest_services(ctx: click.Context, _param: click.Parameter, incomplete: st
     return plain_names([str(each.get("name")).rpartition("/")[2] for each in found], incomplete)
 
 
+def suggest_losses(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    """Return the names of lost services, and of listed ones, whose instances may be preserved."""
+    lost = [str(loss.get("service")) for loss in _ask(ctx, routes.INFO).get("lost_services", ())]
+    full_names = (service.rpartition("/") for service in lost)
+    names = [name for namespace, _, name in full_names if namespace == _namespace(ctx)]
+    return sorted({*plain_names(names, incomplete), *suggest_services(ctx, param, incomplete)})
+
+
 def suggest_instances(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return the ids of all instances of the service that the user has typed before."""
     service = ctx.params.get("service")
@@ -126,12 +134,15 @@ def suggest_key_ids(ctx: click.Context, _param: click.Parameter, incomplete: str
     return plain_names(found or ["plain"], incomplete)
 
 
+def _namespace(ctx: click.Context) -> str:
+    return ctx.params.get("namespace") or os.environ.get("GOSSAMER_NAMESPACE", "")
+
+
 def _ask(ctx: click.Context, line: routes.RequestLine) -> Json:
     # During completion, click resolves neither defaults nor the environment.
     try:
         peer = read_peer(ctx.params.get("http"), ctx.params)
-        namespace = ctx.params.get("namespace") or os.environ.get("GOSSAMER_NAMESPACE", "")
-        return PeerClient(peer._replace(namespace=namespace), timeout=PATIENCE).ask(line)
+        return PeerClient(peer._replace(namespace=_namespace(ctx)), timeout=PATIENCE).ask(line)
     except (click.ClickException, ValueError):
         return {}
 

@@ -36,6 +36,24 @@ def note(text: str) -> None:
     click.echo(harmless(text), err=True)
 
 
+def long_note(text: str) -> None:
+    """Print a remark; a terminal gets it wrapped, except in quoted commands."""
+    if not sys.stderr.isatty():
+        note(text)
+        return
+    from shutil import get_terminal_size
+
+    width = get_terminal_size().columns
+    lines: list[str] = []
+    for word in re.findall(r"'gossamer .*'\S*|\S+", text):
+        if lines and len(lines[-1]) + 1 + len(word) <= width:
+            lines[-1] += f" {word}"
+        else:
+            lines.append(word)
+    for line in lines:
+        note(line)
+
+
 def number(count: int, word: str) -> str:
     """Return a count with its noun, as in `1 key` and `2 keys`."""
     return f"{count} {word}{'' if count == 1 else 's'}"

@@ -232,6 +232,17 @@ class Seeds(Component):
                 has_remote_seed |= not self.history.is_on_this_host(text, address)
         return has_remote_seed
 
+    @property
+    def are_all_gone(self) -> bool:
+        """Whether seeds have addresses, but none is this peer or a live member."""
+        is_live = [
+            self._seeds[address].is_self or self.history.has_member(text, address)
+            for text, resolved in self._given.items()
+            if not resolved.is_optional
+            for address in resolved.addresses
+        ]
+        return bool(is_live) and not any(is_live)
+
     def silent_names(self) -> list[str]:
         """Return the seed names that have led to no peer so far, not even to this one."""
         return [

@@ -400,6 +400,8 @@ class InfoJson(DoubtJson):
     """Only after the mesh's time was set back: until then a change can lose to an earlier one."""
     refused: NotRequired[list[str]]
     """Only if it has refused requests at the APIs of other systems in the last hour."""
+    no_live_seed: NotRequired[bool]
+    """Only while none of its seeds is a live member."""
     lost_services: list[LostServiceJson]
     unreachable_services: list[str]
     drains: list[DrainJson]

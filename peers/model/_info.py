@@ -160,6 +160,8 @@ class PeerInfo(dict[str, Any]):
     """Those that ended on request while a member is cut off, which may report them as lost."""
     order_uncertain_until: float | None = None
     """Unix time until which a change can lose to an earlier one, since the clocks were set back."""
+    no_live_seed: bool = False
+    """Whether none of its seeds is a live member, so that a new peer with them cannot join."""
 
     def __post_init__(self) -> None:
         self.update(self.to_json())
@@ -216,6 +218,7 @@ class PeerInfo(dict[str, Any]):
             unreachable_services=tuple(shown.get("unreachable_services", ())),
             deregistered_services=tuple(shown.get("deregistered_services", ())),
             order_uncertain_until=None if uncertain is None else read_moment(uncertain),
+            no_live_seed=shown.get("no_live_seed", False),
             drains=tuple(map(Drain.from_json, shown.get("drains", ()))),
             refused=tuple(shown.get("refused", ())),
             nearly_full=tuple(shown.get("nearly_full", ())),
@@ -290,6 +293,8 @@ class PeerInfo(dict[str, Any]):
             shown["deregistered_services"] = list(self.deregistered_services)
         if self.order_uncertain_until is not None:
             shown["order_uncertain_until"] = show_moment(self.order_uncertain_until)
+        if self.no_live_seed:
+            shown["no_live_seed"] = True
         if self.refused:
             shown["refused"] = list(self.refused)
         if self.other_meshes:

@@ -70,6 +70,10 @@ _GRAVE = {
 }
 # The components whose problem is no failure, each with its title.
 _COMPONENTS = {"restore": "has data that its mesh lacks", "installation": "needs a restart"}
+_NO_LIVE_SEED = (
+    "No seed is a live member, so a peer without a disk cannot join. Start a seed, or put a live"
+    " member into the setting join and run 'gossamer join HOST'."
+)
 
 
 class ProblemJson(TypedDict):
@@ -204,6 +208,8 @@ def find_problems(
     ]
     found += _unavailable_services(info, found)
     said = {code for each in found for code in _EXPLAINS.get(each.kind, ())}
+    if info.no_live_seed and not any(problem.kind == "partition" for problem in found):
+        found.append(Problem("warning", "peer", f"{info.name} has no live seed", _NO_LIVE_SEED))
     found += _this_peer(info, said, past)
     levels, kinds = get_args(Level), get_args(Kind)
     found.sort(key=lambda p: (levels.index(p.level), kinds.index(p.kind), -len(p.services)))

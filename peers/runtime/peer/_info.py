@@ -252,6 +252,7 @@ def report(
         seeds=tuple(map(format_address, seeds.addresses)),
         seeds_unresolved=tuple(seeds.unresolved),
         seed_is_self=gossip.seed_is_self,
+        no_live_seed=bool(config.join) and gossip.has_no_live_seed,
         leaving=leaving,
         maintenance=registry.maintenances[gossip.name],
         health=gossip.health,

@@ -102,3 +102,10 @@ def test_deaths_and_losses_name_the_commands_that_end_them(answers):
     output = gossamer("info", "--http", "127.0.0.1:9").out
     assert "gossamer forget b --http 127.0.0.1:9\n" in output
     assert "gossamer accept-loss db --namespace staging --http 127.0.0.1:9\n" in output
+
+
+def test_a_mesh_without_a_live_seed_is_not_well(answers):
+    answers["/v1/info"] = {**INFO, "no_live_seed": True}
+    sentence, line, *_ = gossamer("info").out.splitlines()
+    assert sentence.endswith("; no seed is a live member.")
+    assert line.endswith("gossamer join HOST")

@@ -153,3 +153,15 @@ async def test_deaths_are_settled_when_the_seeds_end_the_loss(autojump_clock):
         await assert_alarms(peers[:3], ["p4", "p5", "p6"])
         await trio.sleep(150)
         await assert_alarms(peers[:3], [])
+
+
+async def test_a_mesh_without_a_live_seed_is_reported_until_one_is_given(autojump_clock):
+    async with open_town() as town:
+        seed, peer, other = await town.start_many(3)
+        await trio.sleep(5)
+        assert "no_live_seed" not in peer.info().to_json()
+        await seed.leave()
+        await until(lambda: peer.info().no_live_seed, 5)
+        assert [problem["title"] for problem in await problems(peer)] == ["p2 has no live seed"]
+        await peer.join([other.address[0]])
+        await until(lambda: not peer.info().no_live_seed, 5)

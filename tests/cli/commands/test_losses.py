@@ -1,0 +1,53 @@
+"""What commands show after hosts have vanished."""
+
+import sys
+
+import click
+import pytest
+from real.command_line import gossamer
+from virtual.canned_peer import canned_peer
+
+from gossamer.cli.commands.instance_changes import accept_loss
+from gossamer.cli.commands.lookup import note_doubt
+
+
+@pytest.fixture(autouse=True)
+def _peer(monkeypatch):
+    loss = {"since": "2026-01-31T11:00:00Z", "why": "peer-died", "member": "b"}
+    info = {
+        "lost_services": [{"service": name, **loss} for name in ("mail", "staging/db")],
+        "preserved": [{"service": "orders", "instances": 1, "ends_at": "2026-01-31T12:10:00Z"}],
+    }
+    orders = {"name": "orders", "up": 5, "instances": 5}
+    services = {"services": [orders], "unverified": {"orders": 3}}
+    canned_peer(monkeypatch, {"/v1/info": info, "/v1/services": services})
+
+
+def test_services_counts_the_unverified_without_changing_the_columns_of_a_pipe():
+    result = gossamer("services")
+    assert result.out.splitlines()[1].split() == ["orders", "5", "5"]
+    assert "orders has 3 unverified of 5" in result.err
+
+
+def test_info_counts_one_preserved_instance():
+    assert " 1 instance until " in gossamer("info").out
+
+
+@pytest.mark.parametrize(("namespace", "lost"), [(None, "mail"), ("staging", "db")])
+def test_accept_loss_completes_the_lost_services_of_its_namespace(namespace, lost):
+    context = click.Context(accept_loss)
+    context.params["namespace"] = namespace
+    items = accept_loss.params[0].shell_complete(context, "")
+    assert [item.value for item in items] == [lost, "orders"]
+
+
+def test_a_terminal_breaks_a_note_between_words_but_not_in_a_command(capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "40")
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    text = "many members vanished; if they are gone, run 'gossamer accept-loss'"
+    note_doubt({"reasons": [{"text": text}]})
+    assert capsys.readouterr().err.splitlines() == [
+        "This response is degraded: many members",
+        "vanished; if they are gone, run",
+        "'gossamer accept-loss'.",
+    ]

@@ -100,6 +100,8 @@ class Signals:
     """This peer took another epoch, almost always a higher one."""
     member_returned: Signal[[float]] = field(default_factory=Signal)
     """A member that was declared dead is alive."""
+    suspicion_refuted: Signal[[float, float]] = field(default_factory=Signal)
+    """A suspect is alive; the first argument is when it became suspect."""
     joined: Signal[[float]] = field(default_factory=Signal)
     """This peer exchanged state with another one for the first time."""
     began_mesh: Signal[[float]] = field(default_factory=Signal)

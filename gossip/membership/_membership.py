@@ -365,6 +365,7 @@ class Membership(Component):
         """Write an update that outranks the row, and do everything that follows from the change."""
         before, epoch, address, zone = row.status, row.epoch, row.address, row.zone
         tail = row.tail
+        since = row.since
         self.suspicions.end(row.name)
         if update.epoch != epoch:
             self._signals.life_over(row.name, epoch, self._last_heard(row, now))
@@ -382,6 +383,7 @@ class Membership(Component):
             elif status is Status.SUSPECT:
                 pass
             elif before is Status.SUSPECT:
+                self._signals.suspicion_refuted(since, now)
                 events.append(MemberReturned(row))
             elif row.address != address or row.zone != zone:
                 events.append(MemberUpdated(row))

@@ -1,10 +1,11 @@
 """Fast anti-entropy after a mass return, which is how a healed partition looks to each peer.
 
-Every member of the other side refutes its death, and each peer needs all of these refutations.
+Every member of the other side refutes its accusation, and each peer needs all refutations.
 Their flood misses a few at most peers (dissemination/_tree_broadcast.py). Anti-entropy normally
 waits until the digest is quiet, but each late refutation restarts that wait.
 
 So for a short time after a mass return, a peer compares digests often, and syncs without waiting.
+A member returns if it was dead, or suspect for a whole probe interval.
 Without `eager` there is no flood, and anti-entropy keeps its pace, as in SWIM and memberlist.
 """
 
@@ -32,10 +33,16 @@ class MassReturn(Component):
         self._timer_is_set = False
         if context.config.eager:
             context.signals.member_returned.listen(self._count_return)
+            context.signals.suspicion_refuted.listen(self._count_refutation)
 
     def is_active(self, now: float) -> bool:
         """Whether many members have just returned."""
         return now < self._active_until
+
+    def _count_refutation(self, suspected_at: float, now: float) -> None:
+        # Packet loss causes many suspicions too, but those are refuted at once.
+        if now - suspected_at >= self._config.probe_interval:
+            self._count_return(now)
 
     def _count_return(self, now: float) -> None:
         returned_at, settle = self._returned_at, self._config.settle

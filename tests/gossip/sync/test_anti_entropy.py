@@ -151,6 +151,22 @@ def test_only_a_mass_return_syncs_without_waiting_for_quiet(count, apart, syncs)
     assert bool(_compared(bench, OTHER_ROOT)) == syncs
 
 
+@pytest.mark.parametrize(("suspect_for", "syncs"), [(1.1, True), (0.5, False)])
+def test_suspects_return_from_a_short_cut_but_not_from_packet_loss(suspect_for, syncs) -> None:
+    bench = Bench()
+    names = [f"p{number}" for number in range(8)]
+    bench.meet("a", "b", *names)
+    bench.inside.prober.stop()
+    for name in names:
+        bench.inside.membership.accuse(name, bench.now)
+    bench.run(suspect_for)
+    for name in names:
+        bench.hear(name, updates=[about(name, incarnation=1).encode()])
+    bench.run(0.2)
+
+    assert bool(_compared(bench, OTHER_ROOT)) == syncs
+
+
 def test_with_the_settings_of_memberlist_a_mass_return_waits_for_quiet() -> None:
     bench = _after_a_return(8, 0.05, eager=False, settle=30.0)
     bench.run(0.2)

@@ -22,6 +22,8 @@ class Cause(NamedTuple):
     """Completes "the service is down: …"."""
     is_total: bool = False
     """Whether no instance could have served the call."""
+    fault: str = ""
+    """The text without what lookups showed, which changes during a fault; empty if it is equal."""
 
 
 class _Condition(Enum):
@@ -74,12 +76,16 @@ def diagnose(world: World, caller: Caller, lookup: Lookup, tried: Provider | Non
         return _TIMED_OUT if tried else Cause("unlisted", "no listed instance is routed")
     # While some instance works, the other faults did not fail this call.
     named = [main] if None in groups else faulty
-    text = "; ".join(
-        _describe(world, caller, condition, groups[condition], len(providers), shown)
-        for condition in named
-    )
+    faults = []
+    texts = []
+    for condition in named:
+        group = groups[condition]
+        fault = _describe(world, caller, condition, group, len(providers))
+        is_stale = condition.reason == "dead" and any(provider.id in shown for provider in group)
+        faults.append(fault)
+        texts.append(f"{fault}, but still listed" if is_stale else fault)
     reason: FailureReason = "unlisted" if tried is None and main.reason != "cut" else main.reason
-    return Cause(reason, text, is_total=None not in groups)
+    return Cause(reason, "; ".join(texts), is_total=None not in groups, fault="; ".join(faults))
 
 
 def _condition(
@@ -119,7 +125,6 @@ def _describe(
     condition: _Condition,
     group: Sequence[Provider],
     total: int,
-    shown: set[str],
 ) -> str:
     is_one, layout = len(group) == 1, world.layout
     if len(group) < total:
@@ -133,8 +138,7 @@ def _describe(
         their="its" if is_one else "their",
         owners=listed(list(dict.fromkeys(layout.names[provider.owner] for provider in group))),
     )
-    is_stale = condition.reason == "dead" and any(provider.id in shown for provider in group)
-    return f"{subject} {'is' if is_one else 'are'} {state}{', but still listed' * is_stale}"
+    return f"{subject} {'is' if is_one else 'are'} {state}"
 
 
 def _where(world: World, caller: Caller, condition: _Condition, places: Sequence[int]) -> str:

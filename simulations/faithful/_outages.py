@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 from gossamer.simulations.report import (
     SHORTEST_OUTAGE,
     Duration,
+    Impact,
     Outage,
     RareCallers,
     Reach,
@@ -114,10 +115,14 @@ def summarize_calls(
     brief = _outage([worst], zero) if worst else Outage(at=0.0, seconds=0.0, told_after=None)
     longest = max(outages, key=lambda outage: outage.seconds, default=brief)
     cause = _main_cause([trouble for log in logs for trouble in log.troubled])
-    hit = _names(
-        *(gap.caller for group in groups for gap in group),
-        *(log.caller for log in logs if UNREACHED in log.outcomes),
-    )
+    in_outages = {call for group in groups for gap in group for call in gap.calls}
+    harmed = [
+        (log.caller, call)
+        for log in logs
+        for call in log.troubled
+        if call.outcome == UNREACHED or call in in_outages
+    ]
+    hit = _names(*(caller for caller, _ in harmed))
     outcomes = b"".join(log.outcomes for log in logs)
     return Reach(
         service=service,
@@ -136,7 +141,26 @@ def summarize_calls(
         down=cause is not None and cause.is_total,
         unobserved=list(unobserved),
         hit=hit,
+        impacts=_impacts(harmed),
     )
+
+
+def _impacts(harmed: Sequence[tuple[Caller, Trouble]]) -> list[Impact]:
+    """Group the calls that failed or stalled by their fault, the worst first."""
+    groups: dict[tuple[str, bool], list[tuple[Caller, Trouble]]] = {}
+    for caller, call in harmed:
+        if cause := call.cause:
+            key = cause.fault or cause.text, cause.is_total
+            groups.setdefault(key, []).append((caller, call))
+    impacts = []
+    for (fault, is_down), group in groups.items():
+        calls = [call for _, call in group]
+        cause = _main_cause(calls)
+        assert cause is not None
+        failed = sum(call.outcome == UNREACHED for call in calls)
+        hit = _names(*(caller for caller, _ in group))
+        impacts.append(Impact(fault=fault, cause=cause.text, down=is_down, failed=failed, hit=hit))
+    return sorted(impacts, key=lambda impact: (-impact.failed, -len(impact.hit)))
 
 
 def summarize_outlooks(

@@ -45,6 +45,7 @@ from ._results import (
     FalseAccusations as FalseAccusations,
     Happening as Happening,
     HealingTimes as HealingTimes,
+    Impact as Impact,
     KeyWrites as KeyWrites,
     LookupTotals as LookupTotals,
     Model as Model,

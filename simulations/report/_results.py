@@ -279,6 +279,22 @@ class Outage:
     """The hosts of its callers; if it is `down`, only of those that had no instance to call."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Impact:
+    """The callers whose calls failed or stalled for one cause."""
+
+    fault: str
+    """The state of the instances, such as `its only instance is stopped`."""
+    cause: str
+    """The same, with whether they were still listed for most of these calls."""
+    down: bool
+    """Whether no instance could have served the calls."""
+    failed: int = 0
+    """The calls that reached no instance."""
+    hit: list[str] = field(default_factory=list)
+    """The hosts of the callers."""
+
+
 @has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reach:
@@ -313,6 +329,8 @@ class Reach:
     """The periods in which none of the callers ran."""
     hit: list[str] = field(default_factory=list)
     """The hosts of the `callers_hit`."""
+    impacts: list[Impact] = field(default_factory=list)
+    """The `callers_hit` by cause, the worst first."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,7 +13,7 @@ from typing import Final
 
 from ._coverage import callers_gap
 from ._durations import Span
-from ._results import SHORTEST_OUTAGE, Outage, Reach, SimulationReport
+from ._results import SHORTEST_OUTAGE, Impact, Outage, Reach, SimulationReport
 from ._wording import listed, many, percent
 
 # Two outages are one if they share this much of the longer one, or all but these seconds.
@@ -29,8 +29,8 @@ def verdict(report: SimulationReport) -> tuple[str, str]:
     """Return `OK`, `WARNING` or `FAILED`, and why; only `FAILED` makes the command exit with 1."""
     word, why = _judge(report)
     rows = _offending_rows(report)
-    if not rows and word != "OK" and report.services and not unmet_finding(report):
-        rows = list(filter(is_outage, report.judged_reach()))
+    if not rows and word != "OK" and not unmet_finding(report):
+        rows = report.judged_reach()
     return word, "; ".join([why, *cause_findings(report, rows)[:1]])
 
 
@@ -72,7 +72,7 @@ def _harms(report: SimulationReport) -> dict[str, set[str]]:
     """Return what went wrong, each with the measures by which a scenario can accept it."""
     rows, alarms, harms = report.judged_reach(), report.false_accusations, {}
     if failed := failed_calls(rows):
-        harms[f"{many(failed, 'call')} failed"] = {"outage", "unreached"}
+        harms[_failures(rows, failed)] = {"outage", "unreached"}
     elif any(map(is_outage, rows)):
         harms["calls stalled"] = {"outage", "unreached"}
     if gap := callers_gap(report, rows):
@@ -88,6 +88,16 @@ def _harms(report: SimulationReport) -> dict[str, set[str]]:
     if report.recovery.times.censored:
         harms["member lists were still wrong"] = set()
     return harms
+
+
+def _failures(rows: Sequence[Reach], failed: int) -> str:
+    """Return how many calls failed, and how many of them no registry could have saved."""
+    text = f"{many(failed, 'call')} failed"
+    hopeless = sum(impact.failed for row in rows for impact in row.impacts if impact.down)
+    if not hopeless:
+        return text
+    which = "" if hopeless == failed else f", {hopeless:,} of them"
+    return f"{text}{which} because no working instance was within reach"
 
 
 def unmet_finding(report: SimulationReport) -> str:
@@ -131,29 +141,42 @@ def reach_findings(report: SimulationReport, *, whole: bool = False) -> list[str
 
 
 def cause_findings(report: SimulationReport, rows: Sequence[Reach] | None = None) -> list[str]:
-    """Return why calls failed, the worst first: one sentence for each service and cause."""
+    """Return why calls failed, the worst first: one sentence for each service and cause.
+
+    With `rows`, only their causes; a sentence still counts the callers of all zones.
+    """
     judged = report.judged_reach()
-    # By service, cause and whether it was down: the callers that were hit in each zone.
+    # By service, fault and whether it was down: the callers that were hit in each zone.
     groups: dict[tuple[str, str, bool], dict[str, Counter[str]]] = {}
-    for row in sorted(judged if rows is None else rows, key=_gravity, reverse=True):
-        for cause, is_down, hit in _causes(row):
-            by_zone = groups.setdefault((row.service, cause, is_down), {})
-            by_zone[row.zone] = by_zone.get(row.zone, Counter()) | Counter(hit)
+    causes: dict[tuple[str, str, bool], str] = {}
+    for row in sorted(judged, key=_gravity, reverse=True):
+        for impact in _impacts(row):
+            key = row.service, impact.fault, impact.down
+            causes.setdefault(key, impact.cause)
+            by_zone = groups.setdefault(key, {})
+            by_zone[row.zone] = by_zone.get(row.zone, Counter()) | Counter(impact.hit)
+    wanted = {(row.service, row.zone) for row in (judged if rows is None else rows)}
     sentences = []
-    for (service, cause, is_down), by_zone in groups.items():
-        callers = {row.zone: row.callers for row in judged if row.service == service}
-        state = "down" if is_down else "degraded"
-        sentences.append(f"{service} is {state} for {_who(by_zone, callers)}: {cause}")
+    for key, by_zone in groups.items():
+        service, _, is_down = key
+        if any((service, zone) in wanted for zone in by_zone):
+            callers = {row.zone: row.callers for row in judged if row.service == service}
+            state = "down" if is_down else "degraded"
+            sentences.append(f"{service} is {state} for {_who(by_zone, callers)}: {causes[key]}")
     return sentences
 
 
-def _causes(row: Reach) -> list[tuple[str, bool, list[str]]]:
-    """Return each cause, whether the service was down, and who was hit; the longest first."""
-    outages = sorted(row.outages if is_outage(row) else (), key=lambda outage: -outage.seconds)
-    causes = [(outage.cause, outage.down, outage.hit) for outage in outages]
-    if row.unreached and not causes:
-        causes = [(row.cause, False, row.hit)]
-    return [cause for cause in causes if cause[0]]
+def _impacts(row: Reach) -> list[Impact]:
+    if not (is_outage(row) or row.unreached):
+        return []
+    # A report of an earlier version has only the main cause of each outage, and of the row.
+    outages = sorted(row.outages, key=lambda outage: -outage.seconds)
+    parts: list[Outage | Reach] = [*outages, row]
+    return row.impacts or [
+        Impact(fault=part.cause, cause=part.cause, down=part.down, hit=part.hit)
+        for part in parts
+        if part.cause
+    ]
 
 
 def _who(hit: Mapping[str, Counter[str]], callers: Mapping[str, int]) -> str:
@@ -293,7 +316,7 @@ def _outcome(rows: Sequence[Reach], lasts: float, *, whole: bool = False) -> str
     if is_outage(rows[0]):
         return _unreachable(rows, lasts, whole=whole)
     unreached = max(each.unreached for each in rows)
-    if len(rows) == 1 and 0 < unreached * rows[0].calls < 1.5:
+    if len(rows) == 1 and failed_calls(rows) == 1 and rows[0].callers_hit <= 1:
         return f"1 of {rows[0].calls:,} calls reached no instance"
     if unreached:
         return _missed(rows) + _hit(rows)
@@ -307,7 +330,8 @@ def _hit(rows: Sequence[Reach]) -> str:
         by_service[row.service] = hit + row.callers_hit, callers + row.callers
     hit, callers = max(by_service.values())
     most = "up to " if len(set(by_service.values())) > 1 else ""
-    return f"; {most}{hit:,} of {many(callers, 'caller')} hit" if hit else ""
+    count = f"{most}{hit:,} of {many(callers, 'caller')}"
+    return f"; {count} hit by failed or stalled calls" if hit else ""
 
 
 def _missed(rows: Sequence[Reach]) -> str:

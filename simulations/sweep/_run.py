@@ -54,7 +54,7 @@ def compact(report: SimulationReport) -> Result:
     for table, name in _LEFT_OUT_BELOW:
         del result[table][name]
     for row in result["reach"]:
-        for part in (row, *row["outages"]):
+        for part in (row, *row["outages"], *row["impacts"]):
             del part["hit"]
     return result
 

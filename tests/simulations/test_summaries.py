@@ -5,7 +5,7 @@ import re
 from collections import Counter
 
 import pytest
-from hypothesis import given, settings, strategies as st
+from hypothesis import example, given, settings, strategies as st
 
 from gossamer.cli.simulate._summary import summary_lines
 from gossamer.cli.simulate.replay._data import page_data
@@ -51,6 +51,7 @@ def scenarios(draw):
                 {"block": home, "direction": "inbound"},
                 {"block": other, "direction": "outbound"},
                 {"disturb": other, "loss": 0.7},
+                {"disturb": home, "loss": 0.33},
                 {"errors": "db"},
                 {"hang": "db"},
             ]
@@ -68,8 +69,18 @@ def scenarios(draw):
     )
 
 
+def lossy_instance(seed):
+    """Some callers have an outage, and others only lose single calls."""
+    loss = {"at": 2, "for": 10, "disturb": "p0", "loss": 0.33}
+    caller = {"lookups": 2, "timeout": 0.5, "retries": 1}
+    limit = {"measure": "outage", "at_most": 1.5}
+    return scenario_of(6, 20, ["p0"], caller, loss, zone=ZONES, seed=seed, expect=[limit])
+
+
 @settings(max_examples=20, deadline=None)
 @given(scenarios())
+@example(lossy_instance(1))
+@example(lossy_instance(2))
 def test_each_sentence_follows_from_the_events(tmp_path_factory, scenario):
     log = EventLog()
     report = simulate(scenario, events=log)
@@ -82,6 +93,7 @@ def test_each_sentence_follows_from_the_events(tmp_path_factory, scenario):
     for sentence in [*cause_findings(report), verdict(report)[1]]:
         check_who_was_hit(sentence, calls, zones)
         check_what_is_blamed(sentence, fault, zones)
+    check_all_who_were_hit_count(report, calls, zones)
     check_outages(report, calls, fault)
     check_limit(report, failed, fault, has_one_instance=len(scenario.services[0].peers) == 1)
     check_sweep_row(tmp_path_factory.mktemp("sweep"), scenario, report, calls, zones)
@@ -126,6 +138,29 @@ def check_who_was_hit(sentence, calls, zones):
         inside = {peer for peer in callers if zones[peer] == zone}
         assert 2 * len(inside & hit) > len(inside)
         assert count or inside <= hit
+
+
+def check_all_who_were_hit_count(report, calls, zones):
+    callers = {call["peer"] for call in calls}
+    lost_a_call = {call["peer"] for call in calls if call["outcome"] == "unreached"}
+    causes = cause_findings(report)
+    counts = []
+    named = set()
+    for sentence in causes:
+        who, count = re.match(r"db is \w+ for (.+?)(?: \((\d+) of .*?\))?:", sentence).groups()
+        words = set(re.findall(r"\w+", who))
+        covered = {peer for peer in callers if words & {peer, zones[peer], "all", "more"}}
+        counts.append(int(count or len(covered)))
+        named |= covered
+    assert lost_a_call <= named
+    assert len(lost_a_call) <= sum(counts)
+
+    # The verdict, the causes and the calls have the same count.
+    if match := re.search("db is .*", verdict(report)[1]):
+        assert match[0] in causes
+    pattern = r"(\d+) of \d+ (?:callers? hit|calls reached no)"
+    in_calls = sum(map(int, re.findall(pattern, " ".join(reach_findings(report)))))
+    assert max(counts, default=0) <= in_calls <= sum(counts)
 
 
 def check_what_is_blamed(sentence, fault, zones):
@@ -263,3 +298,17 @@ def test_an_end_that_no_call_has_shown_is_a_range():
     assert row.unreached
     assert max(outage.at_most - outage.seconds for outage in row.outages) > 5
     assert re.search(r"for \d+ to \d+ s", reach_findings(report)[0])
+
+
+def test_the_verdict_says_that_a_service_of_the_workload_was_out_of_reach():
+    document = {
+        "peers": 3,
+        "duration": 20,
+        "workload": {"services": 1, "instances": 1},
+        "event": [{"at": 1, "for": 15, "cut": ["p0", "rest"]}],
+    }
+    word, why = verdict(simulate(from_document(document, "test")))
+
+    assert word == "WARNING"
+    assert "because no working instance was within reach; " in why
+    assert why.endswith("(2 of 3 callers): its only instance is at p0, behind the cut")

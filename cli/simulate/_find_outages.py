@@ -6,7 +6,7 @@ import shlex
 import sys
 from math import isnan
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -25,10 +25,19 @@ if TYPE_CHECKING:
 _SHOWN = 5
 
 
-def _refuse_nan(_ctx: click.Context, _param: click.Parameter, share: float | None) -> float | None:
-    if share is not None and isnan(share):
-        raise click.BadParameter("nan is not a share from 0 to 1.")
-    return share
+class _Share(click.FloatRange):
+    """A number from 0 to 1, or a percentage."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        from gossamer.simulations.scenario import read_percent
+
+        percent = read_percent(value)
+        share = super().convert(value if percent is None else percent, param, ctx)
+        if isnan(share):
+            self.fail("nan is not a share from 0 to 1.", param, ctx)
+        if share == 1:
+            note("Warning: --max-failed of 100 % cannot be missed; for 1 %, write 1%.")
+        return share
 
 
 @click.command("find-outages", cls=Command, short_help="Find the faults that break your mesh.")
@@ -42,10 +51,9 @@ def _refuse_nan(_ctx: click.Context, _param: click.Parameter, share: float | Non
 )
 @click.option(
     "--max-failed",
-    type=click.FloatRange(0, 1),
-    callback=_refuse_nan,
+    type=_Share(0, 1),
     metavar="SHARE",
-    help="Also report faults that fail a larger share of a zone's calls, such as 0.1.",
+    help="Also report faults that fail a larger share of a zone's calls, such as 10%.",
 )
 @click.option(
     "--depth",

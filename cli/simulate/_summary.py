@@ -17,6 +17,7 @@ from gossamer.simulations.report import (
     duration,
     failed_calls,
     left_out_finding,
+    limit_name,
     listed,
     many,
     percent,
@@ -193,9 +194,6 @@ def _labelled(label: str, lines: Sequence[str]) -> list[tuple[str, str]]:
 
 
 def _expectation(check: Checked) -> tuple[str, str]:
-    where = f" of {check.service}" if check.service else ""
-    where += f" from {check.zone}" if check.zone else ""
-    where += f" after {check.event}" if check.event else ""
     if check.measured is not None:
         measured = _with_unit(check.measured, check.measure)
     elif check.more_than is not None:
@@ -204,7 +202,7 @@ def _expectation(check: Checked) -> tuple[str, str]:
         measured = check.reason or "unknown"
     label = "met" if check.met else (check.status or "missed").upper()
     limit = _with_unit(check.at_most, check.measure)
-    return label, f"{check.measure}{where}: {measured}, with a limit of {limit}"
+    return label, f"{limit_name(check)}: {measured}, with a limit of {limit}"
 
 
 def _with_unit(value: float, measure: str) -> str:

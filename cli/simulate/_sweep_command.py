@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections import Counter
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -125,6 +126,9 @@ def sweep_errors() -> Iterator[None]:
     help="Output directory.  [default: ./sweep-SCENARIO-…]",
 )
 @click.option("--wide", is_flag=True, help="Print one table with fixed columns, for scripts.")
+@click.option(
+    "--fail-on-miss", is_flag=True, help="Exit with 1 if a run missed or could not measure a limit."
+)
 @json_option
 def sweep(
     scenario: str,
@@ -138,6 +142,7 @@ def sweep(
     scheduler: str | None,
     out: Path | None,
     wide: bool,
+    fail_on_miss: bool,
     as_json: bool,
 ) -> None:
     """Run SCENARIO with every combination of values, several times each.
@@ -152,7 +157,8 @@ def sweep(
     sweep.png and sweep.svg. A rerun does only the missing runs, so you can resume, or add values
     and seeds.
 
-    Exits with 1 if a run could not finish, or 3 if the scheduler is unreachable.
+    The last line says how many runs missed which limit. Exits with 1 if a run could not finish,
+    or 3 if the scheduler is unreachable.
     """
     from gossamer.simulations.sweep import default_directory, make_plan, processes
 
@@ -170,8 +176,45 @@ def sweep(
 
         show_table(table, wide=wide)
         note(f"Results are in {directory}.")
+    _conclude(table, fail_on_miss=fail_on_miss)
+
+
+def _conclude(table: SweepTable, *, fail_on_miss: bool) -> None:
+    """Say how the runs did against their limits, and choose the exit code."""
+    from gossamer.simulations.report import limit_warnings
+
+    scenarios = [run.scenario for run in table.plan.runs]
+    warnings = [
+        warning
+        for scenario in scenarios
+        for warning in limit_warnings(scenario.expectations, scenario.duration)
+    ]
+    has_limits = any(scenario.expectations for scenario in scenarios)
+    if fail_on_miss and not has_limits:
+        warnings.append("--fail-on-miss checks nothing, since the scenario has no [[expect]]")
+    for warning in dict.fromkeys(warnings):
+        note(f"Warning: {warning}.")
+    results = [
+        table.results[run.fingerprint]
+        for run in table.plan.runs
+        if run.fingerprint in table.results
+    ]
+    misses = Counter(miss for result in results for miss in _misses(result["expectations"]))
+    counts = [f"{count} of {len(results)} runs {miss}" for miss, count in misses.most_common()]
+    sentence = "; ".join(counts) or f"0 of {len(results)} runs missed a limit"
+    if misses and fail_on_miss and not table.failures:
+        raise NegativeAnswer(f"{sentence}.")
+    if has_limits and results:
+        note(f"{sentence}.")
     if table.failures:
         raise NegativeAnswer(_failures(table))
+
+
+def _misses(checks: Sequence[Mapping[str, Any]]) -> list[str]:
+    from gossamer.simulations.report import Checked, limit_name, miss_verb
+
+    unmet = [Checked(**check) for check in checks if not check["met"]]
+    return list(dict.fromkeys(f"{miss_verb(check)} {limit_name(check)}" for check in unmet))
 
 
 def _run(

@@ -131,7 +131,7 @@ def changing_the_scenario(command: Callable[..., None]) -> Callable[..., None]:
     """Add the options that change a scenario; the command gets them as `changes` and `mesh`."""
 
     @click.option("--peers", metavar="N", help="Start with N peers.")
-    @click.option("--loss", metavar="P", help="Packet loss, such as 0.05.")
+    @click.option("--loss", metavar="P", help="Packet loss, such as 5% or 0.05.")
     @click.option("--latency", metavar="MS", help="Mean latency, in milliseconds.")
     @click.option(
         "--set",

@@ -11,7 +11,12 @@ from ._durations import (
     Span as Span,
     common_spans as common_spans,
 )
-from ._expectations import check_expectations as check_expectations
+from ._expectations import (
+    check_expectations as check_expectations,
+    limit_name as limit_name,
+    limit_warnings as limit_warnings,
+    miss_verb as miss_verb,
+)
 from ._files import (
     document_text as document_text,
     prepare_directory as prepare_directory,

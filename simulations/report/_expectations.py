@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import asdict, replace
 
-from gossamer.simulations.scenario import OF_REGIONS, OF_WRITES, Expectation
+from gossamer.simulations.scenario import OF_REGIONS, OF_WRITES, SHARES, Expectation, is_time
 
 from ._coverage import callers_gap, calls_gap, lookups_gap
 from ._durations import Duration
@@ -16,6 +16,7 @@ from ._results import (
     ServiceLookups,
     SimulationReport,
 )
+from ._wording import duration, percent
 
 # A value, a time that may be only a lower bound, or the reason why nothing was measured.
 _Reading = float | Duration | str
@@ -24,6 +25,31 @@ _Reading = float | Duration | str
 def check_expectations(wanted: Sequence[Expectation], report: SimulationReport) -> list[Checked]:
     """Return each expectation as met, missed or not measured."""
     return [_check(expectation, report) for expectation in wanted]
+
+
+def limit_name(check: Checked) -> str:
+    """Return what is limited, such as `outage of db from east`."""
+    scopes = {"of": check.service, "from": check.zone, "after": check.event}
+    return " ".join([check.measure, *(f"{word} {name}" for word, name in scopes.items() if name)])
+
+
+def miss_verb(check: Checked) -> str:
+    """Return the words before the name of a limit that was not met."""
+    return "could not measure" if check.status == "not measured" else "missed the limit of"
+
+
+def limit_warnings(limits: Sequence[Expectation | Checked], seconds: float) -> list[str]:
+    """Return a sentence for each limit that no run of this duration can exceed."""
+    warnings = []
+    for limit in limits:
+        if limit.measure in SHARES and limit.at_most >= 1:
+            hint = f' (did you mean "{limit.at_most:g}%"?)' if limit.at_most < 100 else ""
+            subject = f"the limit of {percent(limit.at_most)} for {limit.measure}"
+            warnings.append(f"{subject} cannot be missed{hint}")
+        elif is_time(limit.measure) and limit.at_most >= seconds:
+            subject = f"the limit of {duration(limit.at_most)} for {limit.measure}"
+            warnings.append(f"{subject} cannot be missed in a run of {duration(seconds)}")
+    return list(dict.fromkeys(warnings))
 
 
 def _check(wanted: Expectation, report: SimulationReport) -> Checked:

@@ -13,6 +13,7 @@ from typing import Final
 
 from ._coverage import callers_gap
 from ._durations import Span
+from ._expectations import limit_warnings, miss_verb
 from ._results import SHORTEST_OUTAGE, Impact, Outage, Reach, SimulationReport
 from ._wording import listed, many, percent
 
@@ -28,10 +29,13 @@ _TIMES: Final = 3
 def verdict(report: SimulationReport) -> tuple[str, str]:
     """Return `OK`, `WARNING` or `FAILED`, and why; only `FAILED` makes the command exit with 1."""
     word, why = _judge(report)
+    untested = limit_warnings(report.expectations, report.duration)
+    if untested and word == "OK":
+        word = "WARNING"
     rows = _offending_rows(report)
     if not rows and word != "OK" and not unmet_finding(report):
         rows = report.judged_reach()
-    return word, "; ".join([why, *cause_findings(report, rows)[:1]])
+    return word, "; ".join([why, *untested, *cause_findings(report, rows)[:1]])
 
 
 def _offending_rows(report: SimulationReport) -> list[Reach]:
@@ -105,8 +109,7 @@ def unmet_finding(report: SimulationReport) -> str:
     measures: dict[str, dict[str, None]] = {}
     for check in report.expectations:
         if not check.met:
-            verb = "could not measure" if check.status == "not measured" else "missed the limit of"
-            measures.setdefault(verb, {})[check.measure] = None
+            measures.setdefault(miss_verb(check), {})[check.measure] = None
     return " and ".join(f"{verb} {', '.join(names)}" for verb, names in measures.items())
 
 

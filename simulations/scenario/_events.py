@@ -327,9 +327,9 @@ def _disturb(table: Table, _: PlannedMesh) -> DisturbAction:
         raise table.error("one_way", 'needs the other end of the link, such as to = "rest"')
     return DisturbAction(
         who=_who(table, "disturb"),
-        loss=table.number("loss", 0.0, most=1),
-        duplication=table.number("duplication", 0.0, most=1),
-        reordering=table.number("reordering", 0.0, most=1),
+        loss=table.share("loss", 0.0),
+        duplication=table.share("duplication", 0.0),
+        reordering=table.share("reordering", 0.0),
         lag_ms=table.milliseconds("lag_ms", 0.0, most=MINUTE_MS),
         bandwidth_mbit=table.number("bandwidth_mbit", 0.0, least=0.0001, most=1e6) or None,
         to=_who(table, "to") if "to" in table else (),

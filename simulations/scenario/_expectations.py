@@ -61,12 +61,18 @@ def read_expectations(
                 )
         service = _service(table, measure, services, callers) if "service" in table else ""
         zone = _zone(table, measure, zones, callers) if "zone" in table else ""
-        read = table.seconds if is_time(measure) else table.number
-        at_most = read("at_most", 0.0, most=1e9)
+        at_most = _limit(table, measure)
         found.append(
             Expectation(measure=measure, event=event, service=service, zone=zone, at_most=at_most)
         )
     return tuple(found)
+
+
+def _limit(table: Table, measure: str) -> float:
+    if measure in SHARES:
+        return table.share("at_most", 0.0, most=1e9)
+    read = table.seconds if is_time(measure) else table.number
+    return read("at_most", 0.0, most=1e9)
 
 
 def is_time(measure: str) -> bool:

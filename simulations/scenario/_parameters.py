@@ -17,7 +17,7 @@ from gossamer.gossip import GossipConfig
 from gossamer.peers.model import BadInput, TomlPath, check_text, read_duration
 
 from ._model import NetworkSettings, Value, WorkloadSettings
-from ._table import ScenarioError, Table, ValueSource, shown, suggestion
+from ._table import ScenarioError, Table, ValueSource, read_percent, shown, suggestion
 
 OWN_LIMIT: Final = 100
 LARGEST: Final = 10**18
@@ -164,8 +164,9 @@ def _own_value(name: str, text: str, default: Value) -> Value:
             )
         case _:
             value = _parsed(text)
-            # A time with a unit stays a string: its place decides between seconds and milliseconds.
-            if isinstance(value, str) and not isinstance(read_duration(text), float):
+            # A value with a unit stays a string, since its place decides what it means.
+            has_unit = isinstance(read_duration(text), float) or read_percent(text) is not None
+            if isinstance(value, str) and not has_unit:
                 raise ScenarioError(f"parameter {name}: must be a number, not {shown(text)}")
             return value
 

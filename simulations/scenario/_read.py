@@ -41,7 +41,7 @@ from ._parameters import (
     text_of,
 )
 from ._services import read_callers, read_initial_group, read_services
-from ._table import ScenarioError, Table, ValueSource, shown, suggestion
+from ._table import ScenarioError, Table, ValueSource, read_percent, shown, suggestion
 
 DEFAULT_PEERS: Final = 64
 DEFAULT_DURATION: Final = 60.0
@@ -213,10 +213,7 @@ def _zones(top: Table) -> dict[str, Table]:
 def _filled(
     tables: Mapping[str, Table], peers: int, regions: tuple[Region, ...], sizes: Mapping[str, float]
 ) -> tuple[Zone, ...]:
-    zones = tuple(
-        Zone(name=name, share=table.number("share", sizes.get(name, 1.0), most=1e6, open=True))
-        for name, table in tables.items()
-    )
+    zones = tuple(Zone(name=name, share=share) for name, share in _shares(tables, sizes).items())
     blocks = zone_blocks(peers, zones)
     for name, table in tables.items():
         if not blocks[name]:
@@ -235,6 +232,27 @@ def _filled(
                 ("peers",),
             )
     return zones
+
+
+def _shares(tables: Mapping[str, Table], sizes: Mapping[str, float]) -> dict[str, float]:
+    """Return the relative sizes; beside a percentage, the zones without one divide the rest."""
+    shares = {
+        name: table.share("share", sizes.get(name, 1.0), most=1e6, open=True)
+        for name, table in tables.items()
+    }
+    in_percent = [name for name in tables if read_percent(tables[name].values.get("share"))]
+    if not in_percent:
+        return shares
+    taken = sum(shares[name] for name in in_percent)
+    others = {name: share for name, share in shares.items() if name not in in_percent}
+    # Three times 33% is all.
+    fits = taken < 1 if others else abs(taken - 1) <= 0.005 * len(shares)
+    if not fits:
+        remedy = f"leave some for {next(iter(others))!r}" if others else "make that 100%"
+        sentence = f"the percentages add up to {100 * taken:g}%: {remedy}"
+        raise tables[in_percent[-1]].error("share", sentence)
+    scale = (1 - taken) / (sum(others.values()) or 1)
+    return shares | {name: share * scale for name, share in others.items()}
 
 
 def _hosts(top: Table, peers: int, zones: tuple[Zone, ...]) -> int:
@@ -285,9 +303,9 @@ def _network(
     return NetworkSettings(
         latency=latency,
         paths=_paths(table, zones),
-        loss=table.number("loss", default.loss, most=1),
-        duplication=table.number("duplication", default.duplication, most=1),
-        reordering=table.number("reordering", default.reordering, most=1),
+        loss=table.share("loss", default.loss),
+        duplication=table.share("duplication", default.duplication),
+        reordering=table.share("reordering", default.reordering),
         reordering_ms=table.milliseconds("reordering_ms", default.reordering_ms, most=MINUTE_MS),
         bandwidth_mbit=bandwidth,
         queue_kib=table.number("queue_kib", default.queue_kib, least=2, most=1e9),
@@ -383,7 +401,7 @@ def _workload(table: Table) -> WorkloadSettings:
 def _registry(table: Table) -> dict[str, float]:
     table.allow(REGISTRY)
     given = {
-        key: table.number(key, 0.0, most=SETTING_MOST)
+        key: table.share(key, 0.0, most=SETTING_MOST)
         if key == "preserve_share"
         else table.seconds(key, 0.0, most=SETTING_MOST)
         for key in table.values
@@ -400,6 +418,8 @@ def _settings(table: Table, profile: Profile) -> dict[str, int | float]:
                 settings[key] = table.flag(key)
             case "whole":
                 settings[key] = table.whole(key, 0, least=0, most=SETTING_MOST)
+            case "number" if key == "nack_share":
+                settings[key] = table.share(key, 0, most=SETTING_MOST)
             case "number":
                 settings[key] = table.seconds(key, 0, most=SETTING_MOST)
     try:

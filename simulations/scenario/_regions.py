@@ -81,7 +81,7 @@ def read_links(
     for ends in combinations(names, 2):
         link = RegionLink(regions=ends)
         for table in filter(None, (given.get(frozenset()), given.get(frozenset(ends)))):
-            link = replace(link, loss=table.number("loss", link.loss, most=1))
+            link = replace(link, loss=table.share("loss", link.loss))
             if "latency" in table:
                 link = replace(link, latency=read_latency(table.table("latency")))
         links.append(link)

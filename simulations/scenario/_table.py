@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -31,6 +32,14 @@ LISTED: Final = 32
 NOTED: Final = 5
 # Messages do not show deeper keys than this.
 DEEPEST: Final = 6
+_PERCENT: Final = re.compile(r"\s*([+-]?(?:[0-9]{1,18}\.?[0-9]{0,18}|\.[0-9]{1,18}))\s*%\s*")
+
+
+def read_percent(value: object) -> float | None:
+    """Return the share that a string such as `5%` means; None for any other value."""
+    match = _PERCENT.fullmatch(value) if isinstance(value, str) else None
+    # A division would round, so that `0.7%` and 0.007 would be different scenarios.
+    return float(f"{match[1]}e-2") if match else None
 
 
 def shown(value: object) -> str:
@@ -176,6 +185,19 @@ class Table:
         if key not in self.values:
             return default
         return self._check(key, self.values[key], "a number", least=least, most=most, open=open)
+
+    @_noting
+    def share(self, key: str, default: float, *, most: float = 1.0, open: bool = False) -> float:
+        """Return a share, written as a number such as 0.05 or a string such as `5%`."""
+        if key not in self.values:
+            return default
+        value = self.values[key]
+        share = read_percent(value)
+        if share is not None and not 0 <= share <= most:
+            raise self.error(key, f"must be from 0% to 100%, not {shown(value)}")
+        number = value if share is None else share
+        wanted = "a number or a percentage such as '5%'"
+        return self._check(key, number, wanted, least=0.0, most=most, open=open)
 
     @_noting
     def seconds(

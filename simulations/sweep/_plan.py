@@ -22,7 +22,13 @@ from gossamer.peers.model import decode_text
 from gossamer.simulations import Choice, choose_model
 from gossamer.simulations.mesh import Costs
 from gossamer.simulations.report import Model
-from gossamer.simulations.scenario import Scenario, Value, builtin_names, load_scenario
+from gossamer.simulations.scenario import (
+    Scenario,
+    Value,
+    builtin_names,
+    load_scenario,
+    read_percent,
+)
 
 # The code that computes a result. The version alone does not identify it: a developer who tunes
 # the protocol changes a line between two sweeps, and must not get the results of the earlier code.
@@ -142,7 +148,7 @@ def make_plan(
     return SweepPlan(
         scenario,
         tuple(vary),
-        tuple({name: as_value(text) for name, text in each.items()} for each in combinations),
+        tuple(_labels(values, runs[index * seeds]) for index, values in enumerate(combinations)),
         changes,
         seeds,
         model,
@@ -162,6 +168,16 @@ def plan_of(name: str, scenarios: Sequence[tuple[Mapping[str, Value], Scenario]]
         for index, (_, scenario) in enumerate(scenarios)
     )
     return SweepPlan(name, (), labels, {}, 1, "faithful", runs, _digest(edition()))
+
+
+def _labels(texts: Mapping[str, str], run: Run) -> dict[str, Value]:
+    """Return varied values for tables and plots; `loss=5%` is a number, and a group stays text."""
+    labels = {name: as_value(text) for name, text in texts.items()}
+    for name, text in texts.items():
+        share = read_percent(text)
+        if share is not None and run.scenario.parameters.get(name) != text:
+            labels[name] = share
+    return labels
 
 
 def as_value(text: str) -> Value:

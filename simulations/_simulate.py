@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from os import PathLike
 from typing import TYPE_CHECKING, Literal, assert_never
 
 from gossamer.simulations._event_log import EventLog
 from gossamer.simulations._shared import FAITHFUL_LIMIT, Watcher
 from gossamer.simulations.report import Model
-from gossamer.simulations.scenario import Scenario, ScenarioError
+from gossamer.simulations.scenario import Scenario, ScenarioError, load_scenario
 
 if TYPE_CHECKING:
     from gossamer.simulations.report import SimulationReport
@@ -29,7 +30,7 @@ def choose_model(scenario: Scenario, choice: Choice = "auto") -> tuple[Model, st
 
 
 def simulate(
-    scenario: Scenario,
+    scenario: Scenario | str | PathLike[str],
     *,
     model: Choice = "auto",
     progress: Watcher | None = None,
@@ -37,6 +38,7 @@ def simulate(
 ) -> SimulationReport:
     """Run a scenario and return its report.
 
+    `scenario` may also be a built-in name or a path, as for `load_scenario`.
     `progress` is called from time to time, in the same thread.
     `events`, an empty `EventLog`, receives the raw events; only the faithful model has them.
     Raises `ScenarioError` if the chosen model cannot run the scenario, and `MissingExtra` if a
@@ -45,6 +47,8 @@ def simulate(
     """
     if events:
         raise ValueError("this EventLog already holds a run; pass a new one")
+    if isinstance(scenario, str | PathLike):
+        scenario = load_scenario(scenario)
     chosen, reason = choose_model(scenario, model)
     if chosen == "faithful":
         from gossamer.simulations.faithful import run_faithful

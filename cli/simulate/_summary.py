@@ -9,25 +9,13 @@ import click
 
 from gossamer.cli.common.output import Column, console, show, terminal
 from gossamer.simulations.report import (
-    Checked,
     SimulationReport,
-    advice_findings,
-    cause_findings,
-    digits,
-    duration,
-    failed_calls,
+    headline,
     left_out_finding,
-    limit_name,
-    listed,
-    many,
-    percent,
-    reach_findings,
     report_of,
-    speed_findings,
-    unobserved_findings,
+    summary_lines,
     verdict,
 )
-from gossamer.simulations.scenario import SHARES, is_time
 
 from ._charts import timeline
 from ._details import show_details, show_theory
@@ -42,10 +30,6 @@ SCENARIOS = (
     Column("SUMMARY", lambda row: row["summary"]),
     Column("PARAMETERS", lambda row: row["parameters"], ordinary="", below=True),
 )
-# Sentences about calls or regions: of the scenario's own services, and of the generated ones.
-SHOWN_FINDINGS = 5
-_SHOWN_OF_WORKLOAD = 1
-_SHOWN_CAUSES = 3
 _PIPE_WIDTH = 100
 _STYLES = {"OK": "bold green", "WARNING": "bold yellow", "FAILED": "bold red"}
 
@@ -58,7 +42,9 @@ def show_summary(
     warnings = report.model_warning, report.theory_warning if theory else ""
     for warning in filter(None, warnings):
         show_wrapped(f"Warning: {warning}.", "yellow")
-    _head(report)
+    show_wrapped(headline(report), "bold")
+    if report.summary:
+        show_wrapped(report.summary)
     word, why = verdict(report)
     click.echo("")
     show_wrapped(f"{word}: {why}", _STYLES[word])
@@ -73,15 +59,6 @@ def show_summary(
         show_details(report)
     if theory:
         show_theory(report)
-
-
-def summary_lines(report: SimulationReport) -> list[tuple[str, str]]:
-    """Return the label and text of each result; a continuation has an empty label."""
-    checks = [_expectation(check) for check in report.expectations]
-    results = [*_mesh(report), *_writes(report), *_calls(report), *_regions(report)]
-    limits = {"extrapolated": report.extrapolated, "not modelled": report.not_modelled}
-    results += [(label, listed(items, whole=True)) for label, items in limits.items() if items]
-    return [*results, *_labelled("assumed", report.assumptions), *checks]
 
 
 def show_scenarios(found: Sequence[ScenarioDescription]) -> None:
@@ -99,113 +76,3 @@ def show_scenarios(found: Sequence[ScenarioDescription]) -> None:
             for each in found
         ],
     )
-
-
-def _head(report: SimulationReport) -> None:
-    where = f" in {len(report.regions.peers)} regions" if report.regions else ""
-    costs = f", cost table: {report.cost_table}" if report.cost_table else ""
-    show_wrapped(
-        f"{report.scenario}: {many(report.peers, 'peer')}{where},"
-        f" {report.duration:g} s of virtual time, seed {report.seed}{costs}",
-        "bold",
-    )
-    if report.summary:
-        show_wrapped(report.summary)
-
-
-def _mesh(report: SimulationReport) -> list[tuple[str, str]]:
-    pairs, alarms = speed_findings(report), report.false_accusations
-    if deaths := alarms.deaths - alarms.deaths_by_cut:
-        pairs.append(("false deaths", f"a peer declared a live one dead {many(deaths, 'time')}"))
-    elif report.model == "faithful":
-        was_cut = (report.healing.heals or report.healing.unhealed) and any(report.series.dead)
-        pairs.append(("false deaths", "none, except across the partition" if was_cut else "none"))
-    if (keys := report.keys) is not None:
-        differ = "" if keys.equal else "; peers have different values"
-        pairs.append(
-            ("kv", f"{many(keys.writes, 'write')}, {many(keys.conflicts, 'conflict')}{differ}")
-        )
-    if (lookups := report.lookups) is not None and lookups.wrong:
-        longest = duration(lookups.wrong_for.max)
-        pairs.append(
-            ("lookups", f"{lookups.wrong:,} of {lookups.made:,} stale, for up to {longest}")
-        )
-    return pairs
-
-
-def _writes(report: SimulationReport) -> list[tuple[str, str]]:
-    pairs = []
-    if (writes := report.writes) is not None:
-        replaced = f"{writes.replaced:,} replaced by later ones"
-        lines = [f"{writes.acknowledged:,} acknowledged, {replaced}, {writes.lost:,} lost"]
-        if writes.lost:
-            lines.append(
-                f"{writes.lost_safe:,} of the lost had reached a second peer or a disk;"
-                " --json lists them"
-            )
-        if writes.offline:
-            lines.append(f"{writes.offline:,} only on a disk at the end, and unavailable")
-        pairs += _labelled("writes", lines)
-    if (totals := report.broadcasts) is not None:
-        counts = f"{totals.sent:,} sent, {totals.delivered:,} received, {totals.missed:,} missed"
-        pairs.append(("broadcasts", counts))
-    return pairs
-
-
-def _calls(report: SimulationReport) -> list[tuple[str, str]]:
-    rows = report.judged_reach()
-    total, failed = sum(row.calls for row in rows), failed_calls(rows)
-    retried = sum(round(row.retried * row.calls) for row in rows)
-    lines = [
-        f"{total:,} made, {failed:,} failed, {retried:,} succeeded on a retry"
-        if total
-        else "not measured"
-    ]
-    shown = SHOWN_FINDINGS if report.services else _SHOWN_OF_WORKLOAD
-    if report.services or any(row.callers_hit for row in rows):
-        findings = reach_findings(report)
-        lines += findings[:shown]
-        if findings[shown:]:
-            lines.append("--verbose shows the other services and zones")
-    lines += unobserved_findings(report)[:shown]
-    if report.uncalled:
-        lines.append(f"{listed(report.uncalled)}: not called, since there is no [[caller]]")
-    if others := {row.service for row in report.reach} - {row.service for row in rows}:
-        hint = "set its instances and lookups to 0 to have only yours"
-        lines.append(f"{many(len(others), 'service')} of [workload] are called too: {hint}")
-    advice = advice_findings(report)
-    if report.advice_skipped:
-        advice.append("--advise tries changes that could help; each takes as long as this run")
-    causes = _labelled("causes", cause_findings(report)[: min(shown, _SHOWN_CAUSES)])
-    return _labelled("calls", lines) + causes + _labelled("advice", advice)
-
-
-def _regions(report: SimulationReport) -> list[tuple[str, str]]:
-    if report.regions is None:
-        return []
-    from gossamer.simulations.report.regions import failover_findings, region_findings
-
-    failovers = _labelled("failover", failover_findings(report.regions, SHOWN_FINDINGS))
-    return failovers + region_findings(report.regions, SHOWN_FINDINGS)
-
-
-def _labelled(label: str, lines: Sequence[str]) -> list[tuple[str, str]]:
-    return [("" if number else label, line) for number, line in enumerate(lines)]
-
-
-def _expectation(check: Checked) -> tuple[str, str]:
-    if check.measured is not None:
-        measured = _with_unit(check.measured, check.measure)
-    elif check.more_than is not None:
-        measured = f"more than {duration(check.more_than)}"
-    else:
-        measured = check.reason or "unknown"
-    label = "met" if check.met else (check.status or "missed").upper()
-    limit = _with_unit(check.at_most, check.measure)
-    return label, f"{limit_name(check)}: {measured}, with a limit of {limit}"
-
-
-def _with_unit(value: float, measure: str) -> str:
-    if is_time(measure):
-        return duration(value)
-    return percent(value) if measure in SHARES else digits(value)

@@ -79,6 +79,7 @@ from ._style import (
     save as save,
     style as style,
 )
+from ._summary import headline as headline, summary_lines as summary_lines
 from ._verdict import (
     advice_findings as advice_findings,
     cause_findings as cause_findings,

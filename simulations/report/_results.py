@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
+from html import escape
 from math import ceil
 from typing import Any, Final, Literal, Self
 
@@ -597,7 +598,7 @@ class ProcessorTime:
 @has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SimulationReport:
-    """The results of one simulation."""
+    """The results of one simulation; `print` and notebooks show its summary."""
 
     scenario: str
     summary: str
@@ -675,6 +676,19 @@ class SimulationReport:
 
         run = f"peers={self.peers}, duration={self.duration:g}, seed={self.seed}"
         return f"<SimulationReport {self.scenario!r} ({run}, {self.model}): {verdict(self)[0]}>"
+
+    def __str__(self) -> str:
+        """Return the summary that `gossamer simulate` prints, without its chart."""
+        from ._summary import summary_text  # it imports this module
+
+        return summary_text(self)
+
+    # IPython and notebooks display a value by these two.
+    def _repr_pretty_(self, printer: Any, _cycle: bool) -> None:
+        printer.text(str(self))
+
+    def _repr_html_(self) -> str:
+        return f'<pre style="white-space: pre-wrap">{escape(str(self))}</pre>'
 
     def judged_reach(self) -> list[Reach]:
         """Return `reach`, without the workload's services if the scenario names services."""

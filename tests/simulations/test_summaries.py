@@ -7,10 +7,9 @@ from collections import Counter
 import pytest
 from hypothesis import example, given, settings, strategies as st
 
-from gossamer.cli.simulate._summary import summary_lines
 from gossamer.cli.simulate.replay._data import page_data
-from gossamer.simulations import EventLog, advise, simulate
-from gossamer.simulations.report import cause_findings, reach_findings, verdict
+from gossamer.simulations import EventLog, ScenarioError, advise, simulate
+from gossamer.simulations.report import cause_findings, reach_findings, summary_lines, verdict
 from gossamer.simulations.scenario import from_document
 from gossamer.simulations.sweep import Finished, plan_of, run_sweep
 from gossamer.simulations.sweep._run import compact
@@ -312,3 +311,15 @@ def test_the_verdict_says_that_a_service_of_the_workload_was_out_of_reach():
     assert word == "WARNING"
     assert "because no working instance was within reach; " in why
     assert why.endswith("(2 of 3 callers): its only instance is at p0, behind the cut")
+
+
+def test_a_notebook_runs_a_file_or_a_name_and_displays_the_summary(tmp_path):
+    file = tmp_path / "tiny.toml"
+    file.write_text('summary = "<b>"\npeers = 2\nduration = 2')
+    report = simulate(file)
+
+    assert "\nOK: the mesh converged" in str(report)
+    assert all(text in str(report) for _, text in summary_lines(report))
+    assert "&lt;b&gt;\n\nOK: " in report._repr_html_()
+    with pytest.raises(ScenarioError, match="did you mean partition"):
+        simulate("partitoin")

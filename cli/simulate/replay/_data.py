@@ -11,7 +11,6 @@ from dataclasses import asdict
 from math import ceil, inf
 from typing import Any, Final
 
-from gossamer.cli.simulate._summary import summary_lines
 from gossamer.simulations import EventLog
 from gossamer.simulations.report import (
     CallBand,
@@ -22,6 +21,7 @@ from gossamer.simulations.report import (
     lanes,
     left_out_finding,
     many,
+    summary_lines,
     verdict,
 )
 

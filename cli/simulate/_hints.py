@@ -1,13 +1,33 @@
-"""Says how to change a run whose mesh did not converge."""
+"""Says how to change a run that ends too early for its mesh to converge."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
+from math import ceil
 
+from gossamer.gossip import GossipConfig
 from gossamer.simulations.report import Happening, SimulationReport, listed
 from gossamer.simulations.scenario import Scenario, ScenarioError
 
 # Loads the scenario of the run with further changes.
 _Load = Callable[[dict[str, str]], Scenario]
+# In probe intervals: the time for a recovery that a suggested duration leaves.
+_RECOVERY = 30
+
+
+def duration_hint(scenario: Scenario, changed: Collection[str]) -> str:
+    """Return the advice if a fault would end after the run, unless the user chose that duration."""
+    ends = [
+        event.at + event.lasts
+        for event in scenario.events
+        # An event that repeats until the end would do so in a longer run too.
+        if event.lasts and not event.every
+    ]
+    last = max(ends, default=0.0)
+    if last < scenario.duration or "duration" in changed:
+        return ""
+    config = GossipConfig.profile(scenario.profile, name="p0", **scenario.settings)
+    needed = ceil(last + _RECOVERY * config.probe_interval)
+    return f"an event lasts until second {last:g}; to see the recovery, use --set duration={needed}"
 
 
 def convergence_hint(report: SimulationReport, load: _Load) -> str:

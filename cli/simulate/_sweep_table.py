@@ -59,6 +59,8 @@ class Figures:
             decimals = _decimals(high, 3)
             return cls(f"{mean:.{decimals}f}", f"({low:.{decimals}f}..{high:.{decimals}f})", n)
         margin = estimate.margin * factor
+        if not margin:
+            return cls(f"{round(mean, _decimals(mean, 4)):.15g}", f"{_plus_minus()}0", n)
         decimals = min(_decimals(margin, 2), _decimals(mean, 4))
         return cls(f"{mean:.{decimals}f}", f"{_plus_minus()}{margin:.{decimals}f}", n)
 

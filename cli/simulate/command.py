@@ -266,9 +266,10 @@ def run(
     if unmet := unmet_finding(report):
         raise NegativeAnswer(f"The run {unmet}.")
     if not report.converged:
-        from ._hints import convergence_hint
+        from ._hints import convergence_hint, duration_hint
 
-        hint = convergence_hint(report, partial(_reload, scenario, changes, mesh))
+        load = partial(_reload, scenario, changes, mesh)
+        hint = duration_hint(load({}), changes) or convergence_hint(report, load)
         raise NegativeAnswer(f"The mesh had not converged when the scenario ended; {hint}.")
 
 
@@ -301,6 +302,7 @@ def _report(
     from gossamer.simulations.scenario import ScenarioError, load_scenario
 
     from ._cost_warning import warn_of_long_run
+    from ._hints import duration_hint
 
     try:
         scenario = replace(load_scenario(name, changes, mesh), costs=costs)
@@ -310,6 +312,8 @@ def _report(
             _prepare(out)
             if chosen == "faithful":
                 events = EventLog()
+        if hint := duration_hint(scenario, changes):
+            note(f"This run ends at second {scenario.duration:g}, but {hint}.")
         is_long = warn_of_long_run(scenario, chosen)
         try:
             with ProgressBar(scenario.name, hidden=quiet and not is_long, logged=is_long) as bar:

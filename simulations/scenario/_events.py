@@ -10,7 +10,7 @@ from typing import Any, Final, Literal, cast
 
 from gossamer.peers.model import TomlPath, one_name
 
-from ._groups import PEER_LIMIT, check_groups
+from ._groups import PEER_LIMIT, check_groups, is_group_word
 from ._model import (
     Action,
     BlockAction,
@@ -81,6 +81,16 @@ _WITHOUT_OPTIONS: Final[Mapping[str, Callable[..., Action]]] = {
     "broadcast": BroadcastAction,
 }
 _INSTANT: Final = ("heal", "restart", "leave", "join", "broadcast")
+# Keys that users guess, and whose spelling suggests nothing, or the wrong key.
+_SYNONYMS: Final = {"duration": "for", "lasts": "for", "start": "at", "time": "at"}
+# For actions on peers: the one that does the like to a service.
+_SERVICE_ACTIONS: Final = {
+    "crash": "stop",
+    "restart": "stop",
+    "leave": "stop",
+    "pause": "hang",
+    "drain": "override",
+}
 _INSTEAD: Final = {"restart": "down says how long the peers are away"}
 
 
@@ -132,6 +142,9 @@ def _happens(table: Table) -> bool:
 
 
 def _event(table: Table, mesh: PlannedMesh) -> Event:
+    for word, meant in _SYNONYMS.items():
+        if word in table:
+            raise table.error(word, f"there is no such key; did you mean {meant}?")
     key = _action_key(table)
     for option in table.values:
         owners = [each for each, options in ACTIONS.items() if option in options]
@@ -421,8 +434,20 @@ def _check_groups(table: Table, event: Event, mesh: PlannedMesh, later: int) -> 
         for item_place, item in enumerate(group):
             item_path = (*path, item_place)
             paths += [item_path, path]
-            check_in_mesh(table, [(item,)], mesh, later, [item_path, path])
+            _check_item(table, item, mesh, later, [item_path, path])
     check_in_mesh(table, groups, mesh, later, [table.at(key), *paths])
+
+
+def _check_item(
+    table: Table, item: str, mesh: PlannedMesh, later: int, paths: list[TomlPath]
+) -> None:
+    if item in mesh.services and item not in mesh.blocks and not is_group_word(item):
+        action = _SERVICE_ACTIONS.get(_action_key(table))
+        remedy = f'did you mean {action} = "{item}"?' if action else "name those that it runs on"
+        raise table.source.error(
+            f"{shown(item)} is a service, not a zone or peer; {remedy}", *paths
+        )
+    check_in_mesh(table, [(item,)], mesh, later, paths)
 
 
 def check_in_mesh(

@@ -531,3 +531,12 @@ def test_the_advice_for_an_unhealed_partition_ends_it(tmp_path: Path, lasts: str
         assert "with 'for = 10' at the event of second 2." in error
         path.write_text(f'{mesh}event = [{{ at = 2, cut = ["p0", "rest"], for = 10 }}]')
         assert gossamer("simulate", str(path)).code == 0
+
+
+@pytest.mark.long
+def test_a_cut_that_outlasts_the_run_is_hinted_with_more_time_beforehand() -> None:
+    ended = gossamer("simulate", "partition", "--peers", "2", "--set", "cut_for=120")
+
+    assert ended.err.startswith("This run ends at second 60, but ")
+    assert ended.err.count("--set duration=160") == 2
+    assert "cut_for" not in ended.err

@@ -249,6 +249,7 @@ def test_a_run_that_dies_is_told_with_its_parameters(tmp_path: Path) -> None:
         (Estimate(3, 12.3456, 0.4321), 3, "12.35±0.43"),
         (Estimate(3, 1234.56, 432.1), 3, "1235±432"),
         (Estimate(2, 0.0, 0.0), 3, "0±0/2"),
+        (Estimate(3, 0.02, 0.0), 3, "0.02±0"),
         (Estimate.of([190.0, 606.0]), 2, "398(190..606)"),
         (Estimate.of([1.0, 2.0, 300.0]), 3, "101(1..300)"),
         (Estimate(3, 0.00001, 0.000001), 3, "0.000±0.000"),

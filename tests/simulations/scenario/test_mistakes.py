@@ -414,3 +414,19 @@ def test_all_wrong_values_are_named_in_the_order_of_the_file(tmp_path: Path) -> 
         ("2", "peers"),
         ("5", "event.every"),
     ]
+
+
+@pytest.mark.parametrize(
+    ("event", "meant"),
+    [
+        ('duration = 5, drain = "b"', "for"),
+        ('crash = "db"', 'stop = "db"'),
+        ('pause = "db"', 'hang = "db"'),
+    ],
+)
+def test_a_suggestion_goes_by_meaning_before_spelling(tmp_path, event, meant) -> None:
+    file = tmp_path / "mine.toml"
+    mesh = 'zone = [{ name = "b" }]\nservice = [{ name = "db" }]'
+    file.write_text(f"{mesh}\nevent = [{{ at = 1, {event} }}]")
+    with pytest.raises(ScenarioError, match=f"did you mean {meant}"):
+        load_scenario(file)

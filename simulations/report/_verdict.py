@@ -159,9 +159,15 @@ def cause_findings(report: SimulationReport, rows: Sequence[Reach] | None = None
             by_zone = groups.setdefault(key, {})
             by_zone[row.zone] = by_zone.get(row.zone, Counter()) | Counter(impact.hit)
     wanted = {(row.service, row.zone) for row in (judged if rows is None else rows)}
+    of_outages = {(row.service, outage.cause) for row in judged for outage in row.outages}
+    counted: set[tuple[str, str, str]] = set()
     sentences = []
     for key, by_zone in groups.items():
         service, _, is_down = key
+        hit = {(service, zone, name) for zone, names in by_zone.items() for name in names}
+        if hit and hit <= counted and (service, causes[key]) not in of_outages:
+            continue  # the last calls of an outage, for example, which only time out
+        counted |= hit
         if any((service, zone) in wanted for zone in by_zone):
             callers = {row.zone: row.callers for row in judged if row.service == service}
             state = "down" if is_down else "degraded"

@@ -66,14 +66,14 @@ def draw_overview(report: SimulationReport) -> Figure | None:
     series = report.series
     if not series.seconds:
         return None
-    if report.model == "fast":
-        panels = [count_panel(report, series.pending, "Pending changes", CURVE, GREEN)]
-    else:
-        digests = "Different digests among running peers"
-        panels = [
-            count_panel(report, series.roots, digests, CURVE, GREEN),
-            wrong_panel(report, "Wrong lookups (peer, instance)", CURVE),
-        ]
+    panels = []
+    if series.pending:  # reports of early versions have none
+        pending = "Pending changes, which some peer lacks"
+        panels.append(count_panel(report, series.pending, pending, CURVE, GREEN))
+    if report.model == "faithful":
+        digests = "Different digests among running peers; 1 means that all agree"
+        panels.append(count_panel(report, series.roots, digests, CURVE, BLUE))
+        panels.append(wrong_panel(report, "Wrong lookups (peer, instance)", CURVE))
     said = outcome(report)
     return _over_time(report, f"{report.scenario}: {said[:1].lower()}{said[1:]}", panels)
 
@@ -153,7 +153,7 @@ def draw_convergence(report: SimulationReport) -> Figure | None:
 
 
 def _draw_curve(axes: Axes, report: SimulationReport, marks: Sequence[tuple[float, Sign]]) -> None:
-    from matplotlib.ticker import FuncFormatter
+    from matplotlib.ticker import FuncFormatter, LogLocator
 
     found = report.convergence
     x, y = found.curve.x, found.curve.y
@@ -163,7 +163,11 @@ def _draw_curve(axes: Axes, report: SimulationReport, marks: Sequence[tuple[floa
     axes.plot([*x, last], [*y, y[-1]], color=BLUE, linewidth=2.2, drawstyle="steps-post")
     if is_logarithmic(half, last):
         axes.set_xscale("log")
-        axes.set_xlim(max(first, half / 30), last * 1.3)
+        left = max(first, half / 30)
+        axes.set_xlim(left, last * 1.3)
+        # Powers of ten alone can leave a short axis with one label.
+        if last / left < 10_000:
+            axes.xaxis.set_major_locator(LogLocator(subs=(1, 2, 5), numticks=20))
     else:
         axes.set_xlim(0, last * 1.04)
     axes.set_ylim(0, 1.04)
@@ -188,7 +192,8 @@ def _marks(report: SimulationReport) -> list[tuple[float, Sign]]:
         for (at, same), line in zip(names.items(), lines, strict=False)
     ]
     if tree := tree_time(report):
-        marks.append((tree[0], Sign(ORANGE, None, f"theory: {duration(tree[0])}", line="-")))
+        label = f"theory: {duration(tree[0])}, if each hop to the last peer waits for a batch"
+        marks.append((tree[0], Sign(ORANGE, None, label, line="-")))
     return marks
 
 

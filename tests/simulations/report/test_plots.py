@@ -242,3 +242,16 @@ def test_the_bands_of_members_have_their_zones() -> None:
     assert figure is not None
     found = {text.get_text(): text.get_position()[1] for text in figure.axes[-1].texts}
     assert found == {"oslo": 1.5, "lyon": 3.5}
+
+
+@pytest.mark.extras
+@pytest.mark.parametrize("last", [0.07, 0.4, 9.0, 300.0])
+def test_the_time_axis_of_convergence_has_several_labels(last: float) -> None:
+    report = partition_report(3)
+    times = Spread.of([last])
+    curve = Curve([0.0, 0.002, 0.005, last], [0.0, 0.1, 0.6, 1.0])
+    convergence = replace(report.convergence, curve=curve, everybody=times, to_reachable=None)
+    [axes] = PLOTS["convergence"](replace(report, convergence=convergence, theory=[])).axes
+
+    left, right = axes.get_xlim()
+    assert 4 <= sum(left <= tick <= right for tick in axes.get_xticks()) <= 13

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import example, given, settings, strategies as st
 
 from gossamer.cli.simulate.replay._data import page_data
-from gossamer.simulations import EventLog, ScenarioError, advise, simulate
+from gossamer.simulations import EventLog, ScenarioError, advise, load_scenario, simulate
 from gossamer.simulations.report import cause_findings, reach_findings, summary_lines, verdict
 from gossamer.simulations.scenario import from_document
 from gossamer.simulations.sweep import Finished, plan_of, run_sweep
@@ -323,3 +323,9 @@ def test_a_notebook_runs_a_file_or_a_name_and_displays_the_summary(tmp_path):
     assert "&lt;b&gt;\n\nOK: " in report._repr_html_()
     with pytest.raises(ScenarioError, match="did you mean partition"):
         simulate("partitoin")
+
+
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_the_first_simulation_fails_no_call_by_design(seed):
+    report = simulate(load_scenario("partition", {"peers": 6, "duration": 35, "seed": seed}))
+    assert verdict(report) == ("OK", "the mesh converged; no call failed")

@@ -13,6 +13,18 @@ if TYPE_CHECKING:
 
 # Larger meshes get the fast model by default: this many faithful peers need several GiB.
 FAITHFUL_LIMIT = 2000
+# Changes stop this many probe intervals before the end, or for this share of a short scenario.
+# A burst can miss a peer even without packet loss, and anti-entropy needs that long to repair it.
+_QUIET_PROBES = 3
+_QUIET_SHARE = 0.05
+
+
+def quiet_seconds(duration: float, probe_interval: float) -> float:
+    """Return how long before the end of a run both models stop making changes.
+
+    Otherwise a change in the last milliseconds could prevent convergence at the end.
+    """
+    return min(_QUIET_PROBES * probe_interval, _QUIET_SHARE * duration)
 
 
 @dataclass(frozen=True, slots=True)

@@ -94,8 +94,8 @@ def show_table(table: SweepTable, *, wide: bool = False) -> None:
     runs = _SweepColumn("runs", [str(row.runs) for row in rows])
     failed = _SweepColumn("failed", [str(row.failed) for row in rows])
     warning = left_out_finding(scenario.left_out)
-    if ignored := table.model_warning():
-        note(f"Warning: {ignored}.")
+    for remark in table.model_remarks():
+        note(remark)
     if wide:
         _show_plain([*keys, models, runs, failed, *_for_scripts(rows)])
         if warning:

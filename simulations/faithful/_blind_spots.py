@@ -38,16 +38,10 @@ def _client(caller: ServiceCaller) -> str:
     return f"timeout={caller.timeout:g}, retries={caller.retries} and {preference}"
 
 
-def fast_model_warning(scenario: Scenario, config: GossipConfig) -> str:
-    """Return the warning for a report of the fast model."""
-    ignored = [*_ignored_by_both(scenario, config), "calls and false positives (not measured)"]
-    for part, is_given in (
-        ("the hosts of members", any(member.host for member in scenario.members)),
-        ("disks and stored keys", scenario.disks or scenario.workload.stored_keys),
-        ("[registry]", scenario.registry),
-    ):
-        if is_given:
-            ignored.append(part)
+def fast_model_warning(scenario: Scenario, config: GossipConfig, unread: list[str]) -> str:
+    """Return the warning for a report of the fast model, which has not read some values."""
+    unmeasured = "calls and false positives (not measured)"
+    ignored = [*_ignored_by_both(scenario, config), unmeasured, *unread]
     return f"The fast model ignores {listed(ignored, whole=True)}"
 
 

@@ -13,6 +13,7 @@ from typing import Literal, assert_never
 
 from gossamer.peers.model import BadInput, KnownStatus, NotFound, Registration
 from gossamer.peers.state.registry import Registry
+from gossamer.simulations._shared import quiet_seconds
 from gossamer.simulations.scenario import (
     NamedService,
     Scenario,
@@ -32,10 +33,6 @@ _STREAMS: tuple[Stream, ...] = ("registrations", "changes", "deregistrations", "
 # Ports of instances; there are no connections to them.
 _FIRST_PORT = 10_000
 _PORTS = 50_000
-# Changes stop this many probe intervals before the end, or for this share of a short scenario.
-# A burst can miss a peer even without packet loss, and anti-entropy needs that long to repair it.
-_QUIET_PROBES = 3
-_QUIET_SHARE = 0.05
 # The seconds after which a service tries again to register at a peer that does not answer.
 _RETRY = 1.0
 # The workload's callers are clients with `zone=`.
@@ -123,13 +120,10 @@ class Workload:
             asked.update(peers, layout.in_order(caller.fallback))
 
     def schedule_until(self, ends_at: float) -> None:
-        """Start the arrivals, which continue until `ends_at`; changes stop shortly before.
-
-        Otherwise a change in the last milliseconds could prevent convergence at the end.
-        """
+        """Start the arrivals, which continue until `ends_at`; changes stop shortly before."""
         self._ends_at = ends_at
-        quiet = _QUIET_PROBES * self._world.peers[0].config.probe_interval
-        self.quiet_from = ends_at - min(quiet, (ends_at - self._world.now) * _QUIET_SHARE)
+        interval = self._world.peers[0].config.probe_interval
+        self.quiet_from = ends_at - quiet_seconds(ends_at - self._world.now, interval)
         self._programs.connect()
         for stream in _STREAMS:
             self._plan_next(stream)

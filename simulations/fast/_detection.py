@@ -125,6 +125,12 @@ def suspicion_timeouts(config: GossipConfig, n: int) -> tuple[float, float, int]
     return shortest, shortest * config.suspicion_max_multiplier, k
 
 
+def confirmed_timeout(shortest: float, longest: float, k: int, confirmations: int) -> float:
+    """Return Lifeguard's timeout after some of the `k` confirmations."""
+    fall = log(confirmations + 1) / log(k + 1)
+    return max(shortest, longest - (longest - shortest) * fall)
+
+
 def _ends_after(
     shortest: float, longest: float, k: int, confirmed: Seconds, suspected: float
 ) -> float:
@@ -135,6 +141,5 @@ def _ends_after(
     for count, when in enumerate(confirmed[:k].tolist(), start=1):
         if when - suspected >= lasts:
             break
-        fall = log(count + 1) / log(k + 1)
-        lasts = max(shortest, longest - (longest - shortest) * fall, when - suspected)
+        lasts = max(confirmed_timeout(shortest, longest, k, count), when - suspected)
     return lasts

@@ -1,19 +1,16 @@
-"""Computes a partition: when its sides declare each other dead, and how long it takes to heal.
+"""Computes how long a partition takes to heal.
 
-A table of all pairs of peers would not fit into memory. So the model follows how many members are
-accused, and for each peer how many refutations it lacks. Each step is a rule of the protocol:
+For each peer, the model follows how many refutations it lacks. Each step is a rule of the protocol:
 
-1. Probes across the cut fail, and each new suspect causes more of them (gossip/membership).
-   Accusations spread at one datagram per round, and become deaths after their timeout.
-2. After the cut, each accused member hears of its accusation, and refutes it.
-3. The refutations flood the mesh in bursts, which miss some peers (gossip/dissemination).
+1. After the cut, each accused member (_accusations.py) hears of its accusation, and refutes it.
+2. The refutations flood the mesh in bursts, which miss some peers (gossip/dissemination).
    Each peer needs CPU time for each of them.
-4. Rounds and anti-entropy close the gaps, at a fast pace after a mass return (gossip/sync).
+3. Rounds and anti-entropy close the gaps, at a fast pace after a mass return (gossip/sync).
    Otherwise a peer syncs when its digest is quiet, or has differed for too long.
 """
 
 from collections import defaultdict
-from dataclasses import dataclass
+from collections.abc import Callable
 from math import exp, inf, log
 
 import numpy as np
@@ -25,88 +22,19 @@ from gossamer.gossip.sync import MASS_RETURN, MASS_RETURN_LASTS, MASS_RETURN_PAC
 from gossamer.simulations.mesh import Costs
 from gossamer.simulations.scenario import Scenario
 
-from ._detection import suspicion_timeouts
+from ._accusations import Accusations, updates_per_datagram
 from ._rumor_spread import Indices, LatencyModel, Seconds
 
-# As in gossip/membership: one member in this many probes another zone; each suspect there causes
-# this many more probes; and all extra probes are at most this multiple of the regular ones.
-_MEMBERS_PER_DELEGATE = 12
-_PROBES_PER_SUSPECT = 16
-_EXTRA_PROBES = 4
-# The part of a period before the first probe starts (gossip/membership/_probe_schedule.py).
-_FIRST_PROBE = 0.3
-# A peer that reaches at most this share of the mesh is isolated (gossip/context/_local_health.py).
-_ISOLATED_SHARE = 0.4
-# The bytes of an update about a member in a datagram, with a name such as `p1000`.
-_UPDATE_BYTES = 55
 # One-way trips of a sync: two to connect, two to greet, and two to ask and answer.
 _SYNC_TRIPS = 6
 # Steps of the computation per settling time.
 _STEPS = 50
 # The pairs of peers whose latencies are averaged.
 _SAMPLED_PAIRS = 256
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Accusations:
-    """What the sides think of each other; times are seconds after the cut began."""
-
-    first_death: float
-    last_death: float
-    """Until each peer lists the other sides as dead, if the cut lasts; infinite for never."""
-    accused: int
-    """The members that were suspect or dead somewhere when the cut ended."""
-    dead_share: float
-    """The share of them that a peer on another side listed as dead then."""
-
-
-def accuse(config: GossipConfig, sides: list[int], lasts: float, *, by_zones: bool) -> Accusations:
-    """Compute a cut between sides of these sizes; `by_zones` if no zone is split."""
-    n, interval = sum(sides), config.probe_interval
-    timeout = suspicion_timeouts(config, n)[0]
-    first_deaths, last_deaths, accused, dead_shares = [], [], [], []
-    for side in sides:
-        others = n - side
-        is_isolated = side <= _ISOLATED_SHARE * n
-        begins = _FIRST_PROBE * interval + (config.isolation_limit if is_isolated else 0.0)
-        suspects = _suspects_by_period(config, side, others, by_zones=by_zones)
-        # Each peer must hear of all of them, and a round has one datagram for accusations.
-        heard = others / _updates_per_datagram(config) * config.gossip_interval
-        first = begins + interval + timeout
-        last = begins + len(suspects) * interval + heard + timeout
-        periods = int(min(len(suspects), max(0.0, lasts - begins) / interval))
-        first_deaths.append(first)
-        last_deaths.append(last)
-        accused.append(suspects[periods - 1] if periods else 0.0)
-        dead_shares.append(min(1.0, max(0.0, lasts - first) / (last - first)))
-    return Accusations(
-        first_death=min(first_deaths),
-        last_death=max(last_deaths),
-        accused=min(n, round(sum(accused))),
-        dead_share=max(dead_shares),
-    )
-
-
-def _suspects_by_period(
-    config: GossipConfig, side: int, others: int, *, by_zones: bool
-) -> list[float]:
-    """Return how many of the `others` one side has accused after each period, until it is all."""
-    n = side + others
-    everywhere = side * others / n
-    regular = max(1.0, others / _MEMBERS_PER_DELEGATE) if by_zones else everywhere
-    suspects: list[float] = []
-    unsuspected, extra = float(others), 0.0
-    while unsuspected >= 0.5:
-        remaining = unsuspected * exp(-min(regular, side) / others - extra / unsuspected)
-        if by_zones and config.witnesses:
-            extra = min(_PROBES_PER_SUSPECT * (unsuspected - remaining), _EXTRA_PROBES * n)
-        unsuspected, regular = remaining, everywhere
-        suspects.append(others - unsuspected)
-    return suspects
-
-
-def _updates_per_datagram(config: GossipConfig) -> int:
-    return config.packet_limit // _UPDATE_BYTES
+# Chance matters more in a small mesh, so its result is the mean of up to this many draws, with
+# this many peers in all.
+_DRAWS = 8
+_DRAWN_PEERS = 2000
 
 
 class Healing:
@@ -119,7 +47,10 @@ class Healing:
         config: GossipConfig,
         journey: LatencyModel,
         n: int,
+        progress: Callable[[float], None],
     ) -> None:
+        """`progress` gets the seconds after the cut that are computed so far."""
+        self._progress = progress
         self._rng = rng
         self._config = config
         self._journey = journey
@@ -131,11 +62,11 @@ class Healing:
         arrived = latencies[np.isfinite(latencies)]
         self._latency = float(arrived.mean()) if len(arrived) else inf
 
-    def seconds(self, accusations: Accusations, limit: float) -> float:
+    def seconds(self, accusations: Accusations, limit: float, *, has_changes: bool) -> float:
         """Return the time; infinite if it is above `limit`."""
         if self._latency == inf:
             return inf
-        if self._n < 2:
+        if self._n < 2 or not (accusations.accused or has_changes):
             return 0.0
         # Without accusations, the changes of the other side spread like one refutation.
         refutations = max(1, accusations.accused)
@@ -143,22 +74,32 @@ class Healing:
         flood_ends = max(
             self._refuting(accusations) + flooded, self._cpu_seconds(refutations * (1 - missed))
         )
-        gaps = self._rng.binomial(refutations, missed, self._n)
-        is_mass_return = accusations.accused * accusations.dead_share >= MASS_RETURN
-        return flood_ends + self._close_gaps(gaps, refutations, is_mass_return, flood_ends, limit)
+        is_mass_return = accusations.returning >= MASS_RETURN
+        # A peer's rounds begin with its first refutation, on average in the middle of the flood.
+        early_rounds = min(self._rounds(refutations), flooded / 2 / self._config.gossip_interval)
+        missed *= self._share_missed_by_a_round(refutations) ** early_rounds
+        draws = max(1, min(_DRAWS, _DRAWN_PEERS // self._n))
+        closing = [
+            self._close_gaps(gaps, refutations, is_mass_return, flood_ends, limit)
+            for gaps in self._rng.binomial(refutations, missed, (draws, self._n))
+        ]
+        return flood_ends + sum(closing) / draws
 
     def _refuting(self, accusations: Accusations) -> float:
         """Return the time until all accused members have refuted."""
-        config, n, accused = self._config, self._n, accusations.accused
+        config = self._config
+        accused = max(2, accusations.accused)
         round_trip = self._arrives**2
-        # Each peer pings one suspect or dead member per period; so do the probes across the cut.
-        informed = config.probe_interval * max(accused, _MEMBERS_PER_DELEGATE) / (n * round_trip)
-        if accused * accusations.dead_share < MASS_RETURN:
-            return informed
+        # Each peer pings one suspect or dead member per period.
+        first_ping = config.probe_interval / (self._n * round_trip) + self._latency
         # A peer that lists a member as alive again sends it bursts, and is told in return that it
         # is dead itself. So the number of refutations grows, and saturates, logistically.
         turn = self._pause + 2 * self._latency
-        return min(informed, 2 * log(accused / 2) * turn / (burst_fanout(config, n) * round_trip))
+        growing = 2 * log(accused / 2) * turn / (burst_fanout(config, self._n) * round_trip)
+        # Suspects are still sent rounds, and these carry their accusations.
+        by_rounds = min(growing, config.gossip_interval)
+        dead_share = accusations.dead_share
+        return first_ping + dead_share * growing + (1 - dead_share) * by_rounds
 
     def _flood(self, refutations: int) -> tuple[float, float]:
         """Return the time in which a refutation spreads at once, and the share that it misses."""
@@ -175,20 +116,20 @@ class Healing:
 
     def _cpu_seconds(self, refutations: float) -> float:
         costs, config = self._costs, self._config
-        datagrams = burst_fanout(config, self._n) / _updates_per_datagram(config)
+        datagrams = burst_fanout(config, self._n) / updates_per_datagram(config)
         return refutations * (costs.change + datagrams * (costs.sent + costs.received))
 
     def _share_missed_by_a_round(self, refutations: int) -> float:
         """Return the chance that a gap survives one round of all peers."""
         config = self._config
-        room = min(1.0, _updates_per_datagram(config) / refutations)
+        room = min(1.0, updates_per_datagram(config) / refutations)
         return exp(-config.gossip_nodes * room * self._arrives)
 
     def _rounds(self, refutations: int) -> float:
         """Return the number of rounds until the refutations have used up their sends."""
         config, n = self._config, self._n
         sends = MEMBERSHIP.sends(config, n, refutations >= STORM) - burst_fanout(config, n)
-        per_round = config.gossip_nodes * min(1.0, _updates_per_datagram(config) / refutations)
+        per_round = config.gossip_nodes * min(1.0, updates_per_datagram(config) / refutations)
         return max(0, sends) / per_round
 
     def _close_gaps(
@@ -220,6 +161,7 @@ class Healing:
             steps, now = steps + 1, now + step
             if flood_ends + now > limit:
                 return inf
+            self._progress(flood_ends + now)
             before = gaps
             gaps = rng.binomial(gaps, survives) if now <= rounds_end else gaps.copy()
             due = np.flatnonzero(compares_at <= now)

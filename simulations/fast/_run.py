@@ -10,7 +10,7 @@ import numpy as np
 
 from gossamer import __version__
 from gossamer.gossip import GossipConfig
-from gossamer.simulations._shared import Interrupted, Progress, Watcher, peak_rss_mib
+from gossamer.simulations._shared import Interrupted, Progress, Watcher, peak_rss_mib, quiet_seconds
 from gossamer.simulations.faithful import fast_model_warning, theory as theory_of, theory_warning
 from gossamer.simulations.report import (
     ChangeOutcomes,
@@ -28,9 +28,10 @@ from gossamer.simulations.report import (
 )
 from gossamer.simulations.scenario import CrashAction, Scenario
 
+from ._coverage import extrapolated, ignored
 from ._detection import CrashTimes, detect
 from ._partition import Healing
-from ._partition_report import extrapolated, healing_times, pending_series, recovery
+from ._partition_report import healing_times, pending_series, recovery
 from ._rumor_spread import LatencyModel, RumorRule, Seconds, registry_rule, spread
 from ._supported_faults import Situation, read_config, read_situation
 from ._traffic_estimate import measure_sizes, traffic
@@ -164,25 +165,20 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
     rng = np.random.default_rng(scenario.seed)
     fingerprint = blake2b(digest_size=16)
     tell = progress or (lambda _: None)
-    if (cut := situation.cut) and cut.until < inf:
-        running = np.flatnonzero(situation.running(cut.until))
-        healing = Healing(rng, scenario, config, journey.among(running), len(running))
-        cut.recovered_at = cut.until + healing.seconds(
-            cut.accusations, scenario.duration - cut.until
-        )
-        fingerprint.update(repr(cut.recovered_at).encode())
+    cut = situation.cut
     workload = scenario.workload
     rate = workload.registrations + workload.changes + workload.deregistrations
     rule = registry_rule(config, scenario.peers, rate)
     found: list[tuple[float, CrashTimes]] = []
     crashes = int(np.isfinite(situation.crashed_at).sum())
     changes, totals, interrupted = ChangeTimes(), _Totals(), ""
-    change_times = np.empty(0)
+    busy = scenario.duration - quiet_seconds(scenario.duration, config.probe_interval)
+    change_times = rng.random(rng.poisson(rate * busy)) * busy
     try:
+        _heal(rng, scenario, config, situation, journey, change_times, tell)
         for crash in _crashes(rng, scenario, config, situation, journey):
             found.append(crash)
             tell(Progress(0.0, f"{len(found)} crashes computed"))
-        change_times = rng.random(rng.poisson(rate * scenario.duration)) * scenario.duration
         sample = np.sort(change_times[: _share(_CHANGES_WORK, scenario.peers, _CHANGES)])
         for number, at in enumerate(sample.tolist(), start=1):
             _change(rng, rule, situation, journey, at, scenario.duration, changes, totals)
@@ -190,7 +186,7 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
     except KeyboardInterrupt:
         interrupted = f"stopped after {len(found):,} crashes and {totals.waves:,} changes"
     made, drawn = len(change_times), totals.waves
-    fingerprint.update(repr(found).encode())
+    fingerprint.update(repr((found, cut and cut.recovered_at)).encode())
     fingerprint.update(changes.digest)
     convergence = changes.result()
     detection = _detection(found, scenario.duration, situation)
@@ -206,6 +202,7 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
     )
     wall = perf_counter() - began
     events = scenario.peers * (totals.waves + 2 * len(found))
+    unread = ignored(scenario, config)
     report = SimulationReport(
         scenario=scenario.name,
         summary=scenario.summary,
@@ -249,9 +246,10 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
         version=__version__,
         left_out=scenario.left_out,
         cost_table=scenario.costs.name if scenario.costs and cut else "none",
-        model_warning=fast_model_warning(scenario, config),
+        model_warning=fast_model_warning(scenario, config, unread),
         theory_warning=theory_warning(scenario, config),
-        extrapolated=extrapolated(scenario, cut, has_crashes=crashes > 0),
+        extrapolated=extrapolated(scenario, config, cut, crashes),
+        ignored=unread,
         not_modelled=list(_NOT_MODELLED),
         interrupted=interrupted,
     )
@@ -262,6 +260,33 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
 
 def _share(work: int, peers: int, bounds: tuple[int, int]) -> int:
     return min(max(work // peers, bounds[0]), bounds[1])
+
+
+def _heal(
+    rng: np.random.Generator,
+    scenario: Scenario,
+    config: GossipConfig,
+    situation: Situation,
+    journey: LatencyModel,
+    change_times: Seconds,
+    tell: Watcher,
+) -> None:
+    """Compute when all peers agree after the partition, if there is one that ends."""
+    cut = situation.cut
+    if cut is None or cut.until == inf:
+        return
+
+    def progress(seconds: float) -> None:
+        cut.computed = seconds
+        tell(Progress(0.0, f"{seconds:.1f} s of the recovery computed"))
+
+    progress(0.0)
+    running = np.flatnonzero(situation.running(cut.until))
+    healing = Healing(rng, scenario, config, journey.among(running), len(running), progress)
+    limit = scenario.duration - cut.until
+    has_changes = len(cut.during(change_times)) > 0
+    cut.recovered_at = cut.until + healing.seconds(cut.accusations, limit, has_changes=has_changes)
+    cut.computed = limit
 
 
 def _crashes(

@@ -22,7 +22,7 @@ from gossamer.simulations.scenario import (
     resolve,
 )
 
-from ._partition import Accusations, accuse
+from ._accusations import Accusations, accuse
 
 Mask = NDArray[np.bool_]
 Numbers = NDArray[np.int64]
@@ -48,6 +48,12 @@ class Cut:
     accusations: Accusations
     recovered_at: float = inf
     """When all peers agree again; set once that is computed."""
+    computed: float = 0.0
+    """The seconds after the cut that were computed; Ctrl-C can end that early."""
+
+    def during(self, times: NDArray[np.float64]) -> NDArray[np.float64]:
+        """Return those of the times at which the sides are separated."""
+        return times[(times >= self.at) & (times < self.until)]
 
     def lasts_at(self, at: float) -> bool:
         """Return whether the sides are separated."""
@@ -147,9 +153,7 @@ def _situation(scenario: Scenario, config: GossipConfig) -> Situation:
                 sides = resolve(groups, present, zone_of, rng, regions=members)
                 places = [_places(side, place_of) for side in sides]
                 until = at + (inf if event.lasts is None else event.lasts)
-                _partition(
-                    situation, config, places, at, until if until < scenario.duration else inf
-                )
+                _partition(situation, scenario, config, places, at, until)
             case _:
                 raise AssertionError("refused before")
     return situation
@@ -221,7 +225,12 @@ def _crash(situation: Situation, victims: Numbers, at: float, config: GossipConf
 
 
 def _partition(
-    situation: Situation, config: GossipConfig, sides: list[Numbers], at: float, until: float
+    situation: Situation,
+    scenario: Scenario,
+    config: GossipConfig,
+    sides: list[Numbers],
+    at: float,
+    until: float,
 ) -> None:
     sizes = [len(side) for side in sides]
     if sum(sizes) < situation.running(at).sum():
@@ -235,7 +244,10 @@ def _partition(
     if (zones := situation.zones) is not None:
         zones_of_sides = [zone for side in sides for zone in np.unique(zones[side]).tolist()]
         by_zones = len(zones_of_sides) == len(set(zones_of_sides))
-    accusations = accuse(config, sizes, until - at, by_zones=by_zones)
+    lasts = min(until, scenario.duration) - at
+    accusations = accuse(config, sizes, at, lasts, by_zones=by_zones, loss=scenario.network.loss)
+    if until >= scenario.duration:
+        until = inf
     situation.cut = Cut(
         at=at, until=until, side=side_of, by_zones=by_zones, accusations=accusations
     )

@@ -19,7 +19,7 @@ from gossamer.simulations.report import SimulationReport, report_of
 _SIZES = ("64:5", "128:3", "256:2", "512:1")
 _FAST_SEEDS = 20
 _CUT_AT = 1
-_FIGURES = ("first death", "last death", "recovery")
+FIGURES = ("first death", "last death", "recovery")
 
 
 def partition_scenario(peers: int, seed: int) -> Scenario:
@@ -42,9 +42,14 @@ def partition_times(report: SimulationReport) -> tuple[float, float, float]:
 
 def _faithful(directory: Path, peers: int, seed: int) -> SimulationReport:
     path = directory / f"partition-{peers}-{seed}.json"
+    return faithful_report(path, partition_scenario(peers, seed))
+
+
+def faithful_report(path: Path, scenario: Scenario) -> SimulationReport:
+    """Return the report in a file; run the scenario first if there is none."""
     if not path.exists():
-        report = simulate(partition_scenario(peers, seed), model="faithful")
-        directory.mkdir(parents=True, exist_ok=True)
+        report = simulate(scenario, model="faithful")
+        path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(json.dumps(report.as_json()), encoding="utf-8")
     return report_of(json.loads(path.read_text(encoding="utf-8")))
 
@@ -62,7 +67,7 @@ def main(arguments: Sequence[str]) -> None:
         scenarios = (partition_scenario(peers, seed + 1) for seed in range(_FAST_SEEDS))
         fast = [simulate(scenario, model="fast") for scenario in scenarios]
         means = (map(fmean, zip(*map(partition_times, runs), strict=True)) for runs in (slow, fast))
-        for figure, real, modelled in zip(_FIGURES, *means, strict=True):
+        for figure, real, modelled in zip(FIGURES, *means, strict=True):
             times = f"{real:.2f} s | {modelled:.2f} s | {modelled / real - 1:+.0%}"
             sys.stdout.write(f"| {peers} | {seeds} | {figure} | {times} |\n")
         sys.stdout.flush()

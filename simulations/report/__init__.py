@@ -5,6 +5,7 @@ from ._convergence_summary import (
     accused_finding as accused_finding,
     speed_findings as speed_findings,
 )
+from ._coverage import writes_gap as writes_gap
 from ._durations import (
     Duration as Duration,
     Durations as Durations,

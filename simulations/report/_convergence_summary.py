@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from ._coverage import writes_gap
 from ._durations import Duration, Durations
 from ._results import SimulationReport, Spread
 from ._wording import bounded, duration, listed, many
@@ -77,6 +78,8 @@ def _partition_detection(report: SimulationReport) -> str:
 
 def _pending(report: SimulationReport) -> str:
     count = report.healing.pending_changes
+    if count == 0 and writes_gap(report.ignored):
+        return "not measured: the writes were left out"
     return "" if count is None else f"{many(count, 'change')} waited for the partition to heal"
 
 

@@ -1,4 +1,4 @@
-"""Finds the times at which a run could not observe calls or lookups."""
+"""Finds the times at which a run could not observe calls, lookups or writes."""
 
 from __future__ import annotations
 
@@ -11,6 +11,13 @@ from ._results import Reach, SimulationReport
 
 # In seconds. Calls come at random, so a shorter fault may pass without one.
 _SHORTEST_FAULT: Final = 5.0
+
+
+def writes_gap(ignored: Sequence[str]) -> str:
+    """Return that a run with these ignored values left out writes; empty if it did not."""
+    if {"workload.writes", "workload.stored_keys"}.isdisjoint(ignored):
+        return ""
+    return "the fast model left out the scenario's writes (use --model faithful with fewer peers)"
 
 
 def callers_gap(report: SimulationReport, rows: Sequence[Reach]) -> str:

@@ -670,6 +670,8 @@ class SimulationReport:
     """What the fast model has no figures for, even if a field is 0."""
     interrupted: str = ""
     """How far the run had come when Ctrl-C ended it."""
+    ignored: list[str] = field(default_factory=list)
+    """The values that the scenario sets and the fast model does not read."""
 
     def __repr__(self) -> str:
         from ._verdict import verdict  # it imports this module

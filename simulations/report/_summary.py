@@ -51,8 +51,9 @@ def summary_lines(report: SimulationReport) -> list[tuple[str, str]]:
     """Return the label and text of each result; a continuation has an empty label."""
     checks = [_expectation(check) for check in report.expectations]
     results = [*_mesh(report), *_writes(report), *_calls(report), *_regions(report)]
-    limits = {"extrapolated": report.extrapolated, "not modelled": report.not_modelled}
-    results += [(label, listed(items, whole=True)) for label, items in limits.items() if items]
+    results += _labelled("extrapolated", report.extrapolated)
+    if report.not_modelled:
+        results.append(("not modelled", listed(report.not_modelled, whole=True)))
     return [*results, *_labelled("assumed", report.assumptions), *checks]
 
 

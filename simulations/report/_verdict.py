@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from ._coverage import callers_gap
+from ._coverage import callers_gap, writes_gap
 from ._durations import Span
 from ._expectations import limit_warnings, miss_verb
 from ._results import SHORTEST_OUTAGE, Impact, Outage, Reach, SimulationReport
@@ -30,6 +30,8 @@ def verdict(report: SimulationReport) -> tuple[str, str]:
     """Return `OK`, `WARNING` or `FAILED`, and why; only `FAILED` makes the command exit with 1."""
     word, why = _judge(report)
     untested = limit_warnings(report.expectations, report.duration)
+    if gap := writes_gap(report.ignored):
+        untested.append(gap)
     if untested and word == "OK":
         word = "WARNING"
     rows = _offending_rows(report)

@@ -171,7 +171,7 @@ def _captions(table: SweepTable, shown: Sequence[Measure]) -> list[str]:
     said = "; ".join([f"Each point is the mean over {seeds} seeds", *bars])
     if seeds == 1:
         said = "Each point is one run; more --seeds give intervals"
-    remarks = [table.model_warning(), said]
+    remarks = [*table.model_remarks(), said]
     if any(estimate.censored for estimate in found):
         remarks.append("Arrow: more than this, since a run ended first")
     remarks.append(left_out_finding(table.plan.runs[0].scenario.left_out))

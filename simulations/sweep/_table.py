@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -12,7 +13,7 @@ from statistics import fmean, stdev
 from typing import TYPE_CHECKING, Any, Final
 
 from gossamer.simulations._shared import has_grown
-from gossamer.simulations.report import Model
+from gossamer.simulations.report import Model, writes_gap
 from gossamer.simulations.scenario import Value
 
 from ._plan import SweepPlan, edition
@@ -263,6 +264,20 @@ class SweepTable:
         """Return the fullest warning about the model of any run; empty if there is none."""
         warnings = sorted(str(run.get("model_warning", "")) for run in self.results.values())
         return max(warnings, key=len, default="")
+
+    def model_remarks(self) -> list[str]:
+        """Return sentences on what the fast model ignored or extrapolated in any run."""
+        fingerprints = (run.fingerprint for run in self.plan.runs)
+        results = [self.results[key] for key in fingerprints if key in self.results]
+        warning = self.model_warning()
+        ignored = sorted({name for result in results for name in result.get("ignored", ())})
+        others = ", ".join(name for name in ignored if name not in warning)
+        warnings = [warning, others and f"it also ignores {others}", writes_gap(ignored)]
+        figures = Counter(text for result in results for text in result.get("extrapolated", ()))
+        return [f"Warning: {text}." for text in warnings if text] + [
+            f"In {count} of {len(results)} runs, extrapolated: {text}."
+            for text, count in figures.items()
+        ]
 
     def as_json(self) -> dict[str, Any]:
         """Return the document for `--json` and `table.json`."""

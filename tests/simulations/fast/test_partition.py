@@ -6,7 +6,9 @@ pytest.importorskip("numpy")
 
 from real.needed import outside_ci
 
-from gossamer.simulations import ScenarioError, load_scenario, simulate
+from gossamer.simulations import Interrupted, ScenarioError, load_scenario, simulate
+from gossamer.simulations.fast._generated_partitions import Partition
+from gossamer.simulations.fast.compare_generated import compare, table
 from gossamer.simulations.fast.compare_partition import partition_scenario, partition_times
 
 pytestmark = [pytest.mark.extras, pytest.mark.long]
@@ -23,6 +25,25 @@ def test_it_agrees_with_the_real_code():
     )
     assert modelled[:2] == pytest.approx(real[:2], rel=0.25)
     assert modelled[2] == pytest.approx(real[2], abs=0.2)
+
+
+def test_three_sides_declare_each_other_dead_as_in_the_real_code():
+    partition = Partition(sides=(6, 7, 7), seconds=9)
+    figures = list(compare(partition, [simulate(partition.scenario(1), model="faithful")]))
+
+    assert [figure.name for figure in figures] == ["first death", "recovery"]
+    assert "2 of 2 figures lie within 25 % or 0.3 s." in table(figures)
+
+
+def test_the_recovery_shows_progress_and_can_be_interrupted():
+    def interrupt(progress):
+        assert "recovery" in progress.note
+        raise KeyboardInterrupt
+
+    with pytest.raises(Interrupted) as stopped:
+        simulate("partition", model="fast", progress=interrupt)
+    recovery = stopped.value.report.recovery.times.max
+    assert (recovery.seconds, recovery.censored) == (0, True)
 
 
 def test_a_large_mesh_heals_and_says_what_is_extrapolated():

@@ -176,14 +176,14 @@ def sweep(
 
         show_table(table, wide=wide)
         note(f"Results are in {directory}.")
+    _warn_of_idle_limits(plan, fail_on_miss=fail_on_miss)
     _conclude(table, fail_on_miss=fail_on_miss)
 
 
-def _conclude(table: SweepTable, *, fail_on_miss: bool) -> None:
-    """Say how the runs did against their limits, and choose the exit code."""
+def _warn_of_idle_limits(plan: SweepPlan, *, fail_on_miss: bool) -> None:
     from gossamer.simulations.report import limit_warnings
 
-    scenarios = [run.scenario for run in table.plan.runs]
+    scenarios = [run.scenario for run in plan.runs]
     warnings = [
         warning
         for scenario in scenarios
@@ -194,6 +194,10 @@ def _conclude(table: SweepTable, *, fail_on_miss: bool) -> None:
         warnings.append("--fail-on-miss checks nothing, since the scenario has no [[expect]]")
     for warning in dict.fromkeys(warnings):
         note(f"Warning: {warning}.")
+
+
+def _conclude(table: SweepTable, *, fail_on_miss: bool) -> None:
+    """Say how the runs did against their limits, and choose the exit code."""
     results = [
         table.results[run.fingerprint]
         for run in table.plan.runs
@@ -204,7 +208,7 @@ def _conclude(table: SweepTable, *, fail_on_miss: bool) -> None:
     sentence = "; ".join(counts) or f"0 of {len(results)} runs missed a limit"
     if misses and fail_on_miss and not table.failures:
         raise NegativeAnswer(f"{sentence}.")
-    if has_limits and results:
+    if any(result["expectations"] for result in results):
         note(f"{sentence}.")
     if table.failures:
         raise NegativeAnswer(_failures(table))

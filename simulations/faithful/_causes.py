@@ -76,16 +76,24 @@ def diagnose(world: World, caller: Caller, lookup: Lookup, tried: Provider | Non
         return _TIMED_OUT if tried else Cause("unlisted", "no listed instance is routed")
     # While some instance works, the other faults did not fail this call.
     named = [main] if None in groups else faulty
-    faults = []
-    texts = []
-    for condition in named:
-        group = groups[condition]
-        fault = _describe(world, caller, condition, group, len(providers))
-        is_stale = condition.reason == "dead" and any(provider.id in shown for provider in group)
-        faults.append(fault)
-        texts.append(f"{fault}, but still listed" if is_stale else fault)
+    faults = {
+        condition: _describe(world, caller, condition, groups[condition], len(providers))
+        for condition in named
+    }
     reason: FailureReason = "unlisted" if tried is None and main.reason != "cut" else main.reason
-    return Cause(reason, "; ".join(texts), is_total=None not in groups, fault="; ".join(faults))
+    text = _with_staleness(faults, groups, shown)
+    return Cause(reason, text, is_total=None not in groups, fault="; ".join(faults.values()))
+
+
+def _with_staleness(
+    faults: dict[_Condition, str], groups: dict[_Condition | None, list[Provider]], shown: set[str]
+) -> str:
+    texts = []
+    for condition, fault in faults.items():
+        is_listed = any(provider.id in shown for provider in groups[condition])
+        is_stale = condition.reason == "dead" and is_listed
+        texts.append(f"{fault}, but still listed" if is_stale else fault)
+    return "; ".join(texts)
 
 
 def _condition(

@@ -115,13 +115,7 @@ def summarize_calls(
     brief = _outage([worst], zero) if worst else Outage(at=0.0, seconds=0.0, told_after=None)
     longest = max(outages, key=lambda outage: outage.seconds, default=brief)
     cause = _main_cause([trouble for log in logs for trouble in log.troubled])
-    in_outages = {call for group in groups for gap in group for call in gap.calls}
-    harmed = [
-        (log.caller, call)
-        for log in logs
-        for call in log.troubled
-        if call.outcome == UNREACHED or call in in_outages
-    ]
+    harmed = _harmed(logs, groups)
     hit = _names(*(caller for caller, _ in harmed))
     outcomes = b"".join(log.outcomes for log in logs)
     return Reach(
@@ -143,6 +137,17 @@ def summarize_calls(
         hit=hit,
         impacts=_impacts(harmed),
     )
+
+
+def _harmed(logs: Sequence[CallLog], groups: list[list[_Gap]]) -> list[tuple[Caller, Trouble]]:
+    """Return the calls that failed, or stalled in an outage, with their callers."""
+    in_outages = {call for group in groups for gap in group for call in gap.calls}
+    return [
+        (log.caller, call)
+        for log in logs
+        for call in log.troubled
+        if call.outcome == UNREACHED or call in in_outages
+    ]
 
 
 def _impacts(harmed: Sequence[tuple[Caller, Trouble]]) -> list[Impact]:

@@ -88,7 +88,7 @@ def test_a_log_that_would_be_empty_or_mixed_is_refused(recorded):
 
 
 def test_a_report_has_a_short_repr(recorded):
-    expected = "<SimulationReport 'partition' (peers=6, duration=35, seed=1, faithful): WARNING>"
+    expected = "<SimulationReport 'partition' (peers=6, duration=35, seed=1, faithful): OK>"
     assert repr(recorded[0]) == expected
 
 

@@ -116,7 +116,7 @@ def summarize_calls(
     longest = max(outages, key=lambda outage: outage.seconds, default=brief)
     cause = _main_cause([trouble for log in logs for trouble in log.troubled])
     harmed = _harmed(logs, groups)
-    hit = _names(*(caller for caller, _ in harmed))
+    hit = _hosts(harmed)
     outcomes = b"".join(log.outcomes for log in logs)
     return Reach(
         service=service,
@@ -150,6 +150,10 @@ def _harmed(logs: Sequence[CallLog], groups: list[list[_Gap]]) -> list[tuple[Cal
     ]
 
 
+def _hosts(harmed: Sequence[tuple[Caller, Trouble]]) -> list[str]:
+    return _names(*(caller for caller, _ in harmed))
+
+
 def _impacts(harmed: Sequence[tuple[Caller, Trouble]]) -> list[Impact]:
     """Group the calls that failed or stalled by their fault, the worst first."""
     groups: dict[tuple[str, bool], list[tuple[Caller, Trouble]]] = {}
@@ -163,7 +167,7 @@ def _impacts(harmed: Sequence[tuple[Caller, Trouble]]) -> list[Impact]:
         cause = _main_cause(calls)
         assert cause is not None
         failed = sum(call.outcome == UNREACHED for call in calls)
-        hit = _names(*(caller for caller, _ in group))
+        hit = _hosts(group)
         impacts.append(Impact(fault=fault, cause=cause.text, down=is_down, failed=failed, hit=hit))
     return sorted(impacts, key=lambda impact: (-impact.failed, -len(impact.hit)))
 

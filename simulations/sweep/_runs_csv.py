@@ -18,7 +18,7 @@ _FORMULA_STARTS: Final = ("=", "+", "-", "@")
 def runs_csv(table: SweepTable) -> str:
     """Return the text of the file; a cell is empty if its run did not measure that."""
     plan = table.plan
-    columns = ["seed", "model", *map(_column, HEADINGS), "lower_bounds", "error"]
+    columns = ["seed", "model", *map(_column, HEADINGS), "lower_bounds", "error", "extrapolated"]
     varied = [f"varied_{name}" if name in columns else name for name in plan.varied]
     errors = {failure.run.fingerprint: failure.why for failure in table.failures}
     text = StringIO()
@@ -36,6 +36,7 @@ def runs_csv(table: SweepTable) -> str:
                 run.model,
                 *([""] * (len(HEADINGS) + 1) if result is None else _cells(result)),
                 _cell(errors.get(run.fingerprint, "")),
+                "; ".join((result or {}).get("extrapolated", ())),
             ]
         )
     return text.getvalue()

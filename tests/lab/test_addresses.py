@@ -1,17 +1,50 @@
 """Addresses: hosts that get a new one, NAT, hosts files, IP versions."""
 
 import re
+import socket
 import time
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 
 import pytest
-from real.lab import PORT, NetworkLab
+from real.lab import NEIGHBOR_PORT, PORT, NetworkLab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces
 from real.needed import outside_ci
 from real.processes import eventually, everywhere, throughout
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
+
+SERVICE_PORT = 8000
+
+
+@pytest.fixture(params=["alone", pytest.param("with-neighbors", marks=outside_ci)])
+def lab(lab: NetworkLab, request: pytest.FixtureRequest) -> NetworkLab:
+    """Run each test with one and with two peers on a host, since those reach any address of it."""
+    lab.has_neighbors = request.param == "with-neighbors"
+    return lab
+
+
+def assert_calls_arrive(caller: LabPeer, peer: LabPeer) -> None:
+    """Wait until the caller's host reaches an instance of each peer on the host of `peer`."""
+    owners = [owner for owner in (peer, peer.host.neighbor) if owner is not None]
+    listen = partial(
+        socket.create_server, ("::", SERVICE_PORT), family=socket.AF_INET6, dualstack_ipv6=True
+    )
+
+    def call_arrives(owner: LabPeer) -> bool:
+        status, instance = caller.ask("GET", f"/v1/services/called/instances/{owner.name}")
+        if status == 200:
+            connect = partial(socket.create_connection, (instance["address"], SERVICE_PORT), 1)
+            with suppress(OSError), caller.host.call(connect):
+                return True
+        return False
+
+    with peer.host.call(listen):
+        for owner in owners:
+            owner.register("called", owner.name, port=SERVICE_PORT)
+        everywhere(owners, call_arrives, 30)
 
 
 def shows(name: str, address: str) -> Callable[[LabPeer], bool]:
@@ -79,6 +112,7 @@ def test_a_new_address_is_known_everywhere_within_seconds(
     assert len(mover.logged(re.escape(address))) >= 1
     others[0].register("payments", "new")
     eventually(lambda: mover.lookup("payments") == {"new"}, 3)
+    assert_calls_arrive(others[0], mover)
 
 
 @outside_ci
@@ -93,6 +127,7 @@ def test_one_more_interface_moves_nobody(lab: NetworkLab) -> None:
     other.set_carrier(False)
     throughout(lambda: all(shows(mover.name, address)(peer) for peer in peers), 5)
     assert all(peer.is_calm(3) for peer in peers)
+    assert_calls_arrive(peers[0], mover)
 
 
 @outside_ci
@@ -112,6 +147,7 @@ def test_a_whole_mesh_may_get_new_addresses_at_once(lab: NetworkLab) -> None:
     for peer, host in zip(peers, hosts, strict=True):
         everywhere(peers, shows(peer.name, host.seed), 90)
     everywhere(peers, lambda peer: peer.is_calm(3), 30)
+    assert_calls_arrive(peers[0], peers[1])
 
 
 @outside_ci
@@ -139,6 +175,7 @@ def test_a_host_may_be_without_any_address_for_a_while(lab: NetworkLab) -> None:
     interface.set_addresses(address)
     everywhere(peers, shows("peer3", f"{address}:{PORT}"), 10)
     everywhere(peers, lambda peer: peer.is_calm(3), 30)
+    assert_calls_arrive(peers[0], peers[2])
 
 
 @outside_ci
@@ -150,10 +187,12 @@ def test_a_peer_may_start_before_its_network(lab: NetworkLab) -> None:
     addresses = interface.addresses
     interface.set_addresses()
     early = host.peer("early", "--join", seed.seed)
-    assert "not-joined" in early.reasons()
+    if not lab.has_neighbors:  # which have joined each other
+        assert "not-joined" in early.reasons()
     assert early.logged("this host has no address that others reach")
     interface.set_addresses(*addresses)
     everywhere([first, early], shows("early", f"{addresses[0]}:{PORT}"), 10)
+    assert_calls_arrive(first, early)
 
 
 @outside_ci
@@ -175,6 +214,7 @@ def test_two_hosts_may_swap_their_addresses(lab: NetworkLab) -> None:
     everywhere(peers, shows("b", f"{second[0]}:{PORT}"), 10)
     everywhere(peers, shows("c", f"{first[0]}:{PORT}"), 10)
     everywhere(peers, lambda peer: peer.is_calm(4), 30)
+    assert_calls_arrive(peers[1], peers[2])
 
 
 # Which address a peer advertises
@@ -190,6 +230,7 @@ def test_two_hosts_may_swap_their_addresses(lab: NetworkLab) -> None:
     ],
 )
 @outside_ci
+@pytest.mark.parametrize("lab", ["alone"], indirect=True)  # it starts the neighbors itself
 def test_peers_of_one_host_meet_whatever_they_are_bound_to(
     lab: NetworkLab, first: tuple[str, ...], second: tuple[str, ...]
 ) -> None:
@@ -221,6 +262,7 @@ def test_a_hosts_file_that_gives_the_own_name_loopback_does_no_harm(
     everywhere([one, two], shows("web", debian.seed), 30)
     everywhere([one, two], lambda peer: peer.is_calm(2), 5)  # the join may not be complete
     throughout(lambda: one.is_calm(2) and two.is_calm(2), 5)
+    assert_calls_arrive(two, one)
 
 
 @pytest.mark.parametrize("ipv6", [pytest.param(False, id="ipv4"), pytest.param(True, id="ipv6")])
@@ -237,6 +279,7 @@ def test_a_host_without_a_default_route_tells_the_address_of_its_interface(
     peers += [host.peer(host.name, "--join", hosts[0].seed, *bind) for host in hosts[1:]]
     everywhere(peers, shows("first", hosts[0].seed), 30)
     throughout(lambda: all(peer.is_calm(3) for peer in peers), 5)
+    assert_calls_arrive(peers[1], first)
 
 
 @outside_ci
@@ -250,6 +293,7 @@ def test_who_claims_loopback_is_let_in_by_no_other_host(lab: NetworkLab) -> None
     throughout(lambda: not honest.member("claims") and not third.member("claims"), 5)
     for peer in (claims, honest):
         eventually(lambda peer=peer: peer.logged(r"loopback"), 30)  # type: ignore[misc]
+    assert_calls_arrive(third, honest)
 
 
 @outside_ci
@@ -291,10 +335,11 @@ def test_a_forwarded_port_that_is_advertised_works(lab: NetworkLab) -> None:
     """A peer behind NAT is a normal member if it advertises its forwarded port."""
     peers = lab.mesh(3)
     host = lab.host()
-    public = lab.translate(host, {PORT: PORT})
+    public = lab.translate(host, {port: port for port in (PORT, NEIGHBOR_PORT, SERVICE_PORT)})
     peer = host.peer("inner", "--join", peers[0].gossip, "--advertise", f"{public}:{PORT}")
     everywhere([*peers, peer], lambda each: each.is_calm(4), 30)
     throughout(lambda: all(each.is_calm(4) for each in [*peers, peer]), 6)
+    assert_calls_arrive(peers[0], peer)
 
 
 @outside_ci
@@ -309,6 +354,7 @@ def test_a_site_behind_nat_is_told_so_though_its_peers_reach_each_other(lab: Net
     assert len(changes(peers[2], hidden[0].name, 30)) <= 2
     for peer in hidden:
         assert peer.info()["paths"] == {}
+    hidden += [host.neighbor for host in site if host.neighbor]
     assert set(peers[0].info()["paths"]) == {peer.name for peer in hidden}
 
 
@@ -361,6 +407,7 @@ def test_advertise_takes_a_name_or_an_interface(lab: NetworkLab, form: str) -> N
     first = one.peer("first", "--advertise", given)
     second = two.peer("second", "--join", f"{wanted}:{PORT}")
     everywhere([first, second], shows("first", f"{wanted}:{PORT}"), 30)
+    assert_calls_arrive(second, first)
 
 
 # Peers with both IP versions
@@ -376,6 +423,7 @@ def test_one_socket_serves_both_families(lab: NetworkLab) -> None:
     third = six.peer("six", "--join", f"[{both.addresses[1]}]:{PORT}")
     everywhere([first, third], lambda peer: "both" in peer.members("alive"), 30)
     eventually(lambda: set(first.members("alive")) == {"both", "four", "six"}, 30)
+    assert_calls_arrive(second, first)
 
 
 @outside_ci
@@ -387,7 +435,8 @@ def test_a_death_is_known_in_the_other_family_as_soon(lab: NetworkLab) -> None:
     third = six.peer("six", "--join", f"[{both.addresses[1]}]:{PORT}")
     everywhere([first, second, third], lambda peer: len(peer.members("alive")) == 3, 30)
     assert second.member("six")["path"] == "has only an IPv6 address, and this peer IPv4"
-    assert second.reasons()["path"] == "six has only an IPv6 address, and this peer IPv4"
+    if not lab.has_neighbors:  # with which the reason names either peer of that host
+        assert second.reasons()["path"] == "six has only an IPv6 address, and this peer IPv4"
     third.kill()
     eventually(lambda: second.member("six")["status"] == "dead", 4)
 
@@ -400,6 +449,7 @@ def test_a_wildcard_of_ipv6_next_to_ipv4_peers_is_healthy(lab: NetworkLab) -> No
     second = four.peer("four", "--join", f"{both.addresses[0]}:{PORT}")
     everywhere([first, second], lambda peer: peer.is_calm(2), 30)
     throughout(lambda: first.is_calm(2) and second.is_calm(2), 6)
+    assert_calls_arrive(second, first)
 
 
 def test_a_seed_of_the_other_family_is_named_for_what_it_is(lab: NetworkLab) -> None:
@@ -445,6 +495,7 @@ def test_a_peer_waits_for_the_interface_that_it_is_to_advertise(lab: NetworkLab)
     assert first.logged("no interface eth1, which --advertise names, only lo, eth0;")
     lab.plug(one)
     everywhere([first, second], shows("first", f"{one.addresses[1]}:{PORT}"), 30)
+    assert_calls_arrive(second, first)
 
 
 @pytest.mark.parametrize("device", ["eth0", "lo"])
@@ -457,3 +508,4 @@ def test_a_virtual_address_can_be_the_seed(lab: NetworkLab, device: str) -> None
     first = one.peer("first", "--join", f"{virtual}:{PORT}")
     second = two.peer("second", "--join", f"{virtual}:{PORT}")
     everywhere([first, second], shows("first", f"{one.address}:{PORT}"), 30)
+    assert_calls_arrive(second, first)

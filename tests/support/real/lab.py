@@ -27,7 +27,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from real.faults import Fault, Firewall, Translation, Transport
-from real.lab_peers import LabPeer
+from real.lab_peers import NEIGHBOR, LabPeer
 from real.name_server import NameServer, serve_names
 from real.namespaces import inside, ip, namespace
 from real.processes import GOSSAMER, everywhere
@@ -37,6 +37,7 @@ T = TypeVar("T")
 
 PORT: Final = 7940
 HTTP_PORT: Final = 8761
+NEIGHBOR_PORT: Final = 7950
 # Shorter intervals, for tests that do not depend on the default ones.
 QUICK: Final = {"probe_interval": 0.2, "probe_timeout": 0.1, "gossip_interval": 0.1}
 
@@ -60,6 +61,7 @@ class Host:
         self.relay: Relay | None = None
         self._lab = lab
         self._peers: list[LabPeer] = []
+        self.neighbor: LabPeer | None = None
         self.set_names({})
         self._write("resolv.conf", ["nameserver 127.0.0.1"])
 
@@ -149,7 +151,21 @@ class Host:
         peer = LabPeer(self, name, *flags, clock=clock, data=data, serves=serves, program=program)
         self._lab.stack.callback(peer.kill)
         self._peers.append(peer)
+        if self._lab.has_neighbors and self.neighbor is None:
+            self.neighbor = self._start_neighbor(flags)
         return peer
+
+    def _start_neighbor(self, flags: Sequence[str]) -> LabPeer:
+        """Start a peer with the flags of the first one but other ports, which also joins that."""
+        own = ["--join", f"127.0.0.1:{PORT}", "--http", "127.0.0.1:0"]
+        if "--bind" not in flags:
+            own += ["--bind", f"[::]:{NEIGHBOR_PORT}"]
+        for option, value in zip(flags[::2], flags[1::2], strict=True):
+            moved = value.replace(f":{PORT}", f":{NEIGHBOR_PORT}")
+            own += [option, value if option == "--join" else moved]
+        neighbor = LabPeer(self, NEIGHBOR + self.name, *own, clock=None, data=None, serves=True)
+        self._lab.stack.callback(neighbor.kill)
+        return neighbor
 
     def run(self, *command: str, limit: float = 60.0) -> subprocess.CompletedProcess[str]:
         """Run any other program on this host, and wait for its end."""
@@ -184,6 +200,8 @@ class NetworkLab:
         self.directory = directory
         self.stack = stack
         self.settings = settings
+        self.has_neighbors = False
+        """Whether the first peer of each host gets a second one, which `members` leaves out."""
         self._tag = f"gossamer-{os.getpid()}-{next(_numbers)}"
         self._ports = itertools.count(1)
         self._networks = itertools.count(1)

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 # How many last lines of each log are shown with a failing test.
 _SHOWN = 30
+# How the name of a host's additional peer begins.
+NEIGHBOR = "beside-"
 
 
 class LabPeer(RunningPeer):
@@ -72,6 +74,11 @@ class LabPeer(RunningPeer):
         """Whether it lists this many members, all alive, and neither reasons nor faulty paths."""
         statuses = list(self.members().values())
         return statuses == ["alive"] * alive and not self.reasons() and not self.info()["paths"]
+
+    def members(self, *statuses: str) -> dict[str, str]:
+        """Return the status of each member that the test has started itself."""
+        members = super().members(*statuses)
+        return {name: status for name, status in members.items() if not name.startswith(NEIGHBOR)}
 
     def member(self, name: str) -> dict[str, Any]:
         """Return the peer's entry for a member; empty if it lists no such member."""

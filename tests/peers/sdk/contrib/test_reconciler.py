@@ -240,3 +240,19 @@ async def test_an_instance_that_stays_starting_gets_one_warning(
         for now in range(10, 40):
             loop.step(now)
     assert [cause in message for message in caplog.messages] == ([True] if cause else [])
+
+
+@pytest.mark.long
+async def test_a_move_does_not_deregister_another_server_with_the_former_id(autojump_clock):
+    async with memory_mesh(1) as mesh:
+        servers = [World(mesh), World(mesh)]
+        for port, server in enumerate(servers, 7941):
+            server.spare_peers.append(await mesh.start(ip="10.0.2.15", bind=f"0.0.0.0:{port}"))
+            server.finish_import()
+            server.open_port()
+            await server.run(3)
+        mesh.network.host("10.0.2.15").move("192.168.56.7")
+        for server in servers:
+            await server.run(5)
+        assert [server.loop.decisions.removal for server in servers] == [None, None]
+        assert [instance.id for instance in servers[0].listed()] == ["orders-192.168.56.7-8000"]

@@ -92,7 +92,13 @@ class _Listed(NamedTuple):
         if not self.has_marks:
             return [host for _, host in selected]
         reasons = nacos_last_resorts(instance for instance, _ in selected)
-        return [_with_rank(host, reasons.get(instance.id)) for instance, host in selected]
+        # Clients keep one host for each address, so a last resort must not hide its successor.
+        taken = {host["instanceId"] for instance, host in selected if instance.id not in reasons}
+        return [
+            _with_rank(host, reasons.get(instance.id))
+            for instance, host in selected
+            if instance.id not in reasons or host["instanceId"] not in taken
+        ]
 
 
 def nacos_last_resorts(instances: Iterable[Instance]) -> dict[str, str]:

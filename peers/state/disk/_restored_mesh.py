@@ -9,6 +9,7 @@ some seconds more, because their owners may be starting too, for instance after 
 If so many are missing that this peer may be cut off, they stay as long as preserved instances do.
 Newcomers lack these records, and mark their responses for those seconds (gossip/join).
 Replicas of a source return under new names, so their records end when any replica is current.
+As in self-preservation, instances end when another member has taken their owner's address.
 
 The records of many owners end in slices, one in each turn. For the registry, this peer has joined
 only with the last slice: until then, lookups may show instances that the mesh no longer has.
@@ -43,6 +44,7 @@ from gossamer.peers.state.records import (
     RecordUnknown,
     SharedClock,
     StateFromDisk,
+    decode_record,
     decode_source_state,
     family_of,
 )
@@ -160,6 +162,23 @@ class RestoredMesh:
                 self._late_until = min(self._late_until, now + _FOR_LATE_ONES)
             if self._next_slice == inf:
                 self._forget_known(now)
+            self._drop_replaced_instances(now)
+
+    def _drop_replaced_instances(self, now: float) -> None:
+        """Drop instances whose calls would reach the new host at their owner's address."""
+        taken = {member.address for member in self._gossip.members.values() if member.status.living}
+        for owner, address in self._unmet.items():
+            part = self._parts.get(owner)
+            if part is None or address not in taken:
+                continue
+            records = {
+                key: value
+                for key, value in part.records.items()
+                if not _ends_with_host(key, value, address[0])
+            }
+            changes = part.replace(part.epoch, part.version, records)
+            if changes and self._registry is not None:
+                self._registry.handle_all([PartChanged(owner, changes)], now)
 
     def _forget_succeeded(self, events: Sequence[Event], now: float) -> None:
         """Drop the records of replicas as soon as the mesh has a current one, under any name."""
@@ -306,6 +325,16 @@ class RestoredMesh:
 
 def _has_instances(part: OwnerState) -> bool:
     return any(family_of(key) == INSTANCES for key in part.records)
+
+
+def _ends_with_host(key: str, value: bytes, host: str) -> bool:
+    if family_of(key) != INSTANCES:
+        return False
+    try:
+        record = decode_record(value)
+    except (RecordRefused, RecordUnknown):
+        return False
+    return record.address == host and not (record.leased or record.permanent)
 
 
 def _source_states(part: OwnerState) -> Iterator[tuple[str, SourceState]]:

@@ -39,7 +39,8 @@ async def test_a_new_mesh_gets_what_snapshots_hold(autojump_clock, monkeypatch, 
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", sampled(trial_seeds(250, quick=2), in_ci=[1]))
+# In 11, a disk offered the instances of a host whose address was reused.
+@pytest.mark.parametrize("seed", sampled(sorted({*trial_seeds(250, quick=2), 11}), in_ci=[1]))
 async def test_a_fleet_needs_no_operator(autojump_clock, monkeypatch, tmp_path, seed):
     schedule_by_seed(monkeypatch, seed)
     await run_history(tmp_path, seed, steps=8, kind=Fleet)

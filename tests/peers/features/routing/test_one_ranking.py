@@ -7,7 +7,7 @@ import trio
 from campaigns.operator_history import request
 from vendors import eureka
 from virtual.offers import STATUS_ONLY, open_interfaces
-from virtual.whole_peers import open_town, status, until, vanish
+from virtual.whole_peers import ids, open_town, status, until, vanish
 
 pytestmark = pytest.mark.long
 
@@ -144,3 +144,31 @@ async def test_leases_on_other_hosts_outlast_their_peer(end, autojump_clock):
         del fetched["stamp"]
         stored = await request(first, "PUT", f"/v1/services/orders/instances/{CLIENTS[0]}", fetched)
         assert "handover" in fetched.keys() - stored.json.keys()
+
+
+async def test_a_last_resort_does_not_hide_a_better_instance_at_its_address(autojump_clock):
+    async with open_town() as town, open_interfaces(peer := await town.start(1)) as clients:
+        for name in ("old", "new"):
+            peer.register("orders", id=name, port=80)
+        peer.mark_failing("orders", "old", "broken")
+        await clients.assert_offer("orders", HOSTS[:1])
+
+
+async def test_a_disk_offers_no_instance_whose_address_another_peer_has(autojump_clock, tmp_path):
+    async with open_town() as town:
+        peers = [await town.start(number, data_dir=tmp_path / str(number)) for number in (1, 2)]
+        await request(
+            peers[1], "PUT", "/v1/services/orders/instances/own", {"port": 80, "address": HOSTS[1]}
+        )
+        await register(peers[1], CLIENTS[0])
+        await trio.sleep(70)
+        for peer in peers:
+            peer.abort()
+            await peer.left()
+        await trio.sleep(1)
+        first = await town.start(1, data_dir=tmp_path / "1")
+        await until(lambda: ids(first, "orders") == [CLIENTS[0], "own"], 15)
+        await town.start(3, ip=HOSTS[1])
+        await until(lambda: ids(first, "orders") == CLIENTS[:1], 15)
+        await town.start(2, ip=HOSTS[2], data_dir=tmp_path / "2")
+        await until(lambda: "own" in ids(first, "orders"), 15)

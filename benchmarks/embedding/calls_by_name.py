@@ -29,7 +29,7 @@ from benchmarks.support.options import argument_parser
 from benchmarks.support.report import say
 from gossamer import PeerConfig, run_in_thread
 
-CALLS_PER_ROUND = 60
+CALLS_PER_ROUND = 30
 
 
 class Responder(asyncio.Protocol):
@@ -136,7 +136,7 @@ def main() -> None:
     parser.add_argument("--against", type=Path, metavar="DIR")
     parser.add_argument("--libraries", nargs="+", choices=LIBRARIES, default=LIBRARIES)
     parser.add_argument("--instances", nargs="+", type=int, default=[3, 30, 300])
-    parser.add_argument("--rounds", type=int, default=9)
+    parser.add_argument("--rounds", type=int, default=15)
     options = parser.parse_args()
     heads = ["library", "instances", "scheme", "direct, ms", "by name / direct", "reconnects"]
     heads += ["now / before"] if options.against else []

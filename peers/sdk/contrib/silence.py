@@ -214,7 +214,8 @@ class SilenceWatch:
         """Set the limit before the request is sent; `is_safe` if it would be sent again."""
         self._connection = connection
         self._is_small = is_small
-        self._has_short_limit = is_safe and self._can_move
+        has_time = self._timeout is None or self._timeout > MIN_SILENCE
+        self._has_short_limit = is_safe and self._can_move and has_time
         limit_for = self._limits.to_move if self._has_short_limit else self._limits.to_end
         connection.set(limit_for(self._timeout), is_small)
 

@@ -122,6 +122,13 @@ def test_the_users_timeout_replaces_the_long_limit(run):
     run(check, **SHORTEST)
 
 
+def test_a_timeout_of_two_seconds_comes_first_as_in_the_simulator(run):
+    def check(site):
+        assert isinstance(site.vanish_in("idle", "GET", timeout=2).exception(8), READ_TIMEOUTS)
+
+    run(check)
+
+
 def survives(site, phase, method, seconds):
     call = site.vanish_in(phase, method)
     assert_waits(call, seconds)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import sys
 from math import isnan
 from pathlib import Path
@@ -15,6 +14,7 @@ from gossamer.cli.common.completion import suggest_files
 from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.cli.common.options import Seconds, json_option
 from gossamer.cli.common.output import note, number, print_json
+from gossamer.cli.common.suggestions import suggest
 
 from ._sweep_command import backend_options, choose_cluster, sweep_errors
 
@@ -144,7 +144,7 @@ def _show(report: OutageReport) -> None:
         show_wrapped(f"{rank}. {finding.summary}", "bold")
         also = _rows("   also if", _shortened(list(finding.also)))
         causes = _rows("   cause", _shortened(_causes(finding)))
-        repeat = f"gossamer simulate {shlex.quote(path)}"
+        repeat = suggest("simulate", path)
         show_labelled([("   harm", _harm(finding)), *causes, *also, ("   repeat", repeat)])
     show_line("")
     rows = _rows("UNDECIDED", _shortened(report.undecided))

@@ -90,8 +90,10 @@ class Healing:
         config = self._config
         accused = max(2, accusations.accused)
         round_trip = self._arrives**2
-        # Each peer pings one suspect or dead member per period.
-        first_ping = config.probe_interval / (self._n * round_trip) + self._latency
+        # Each peer pings one suspect or dead member per period, but a dead one gets only two pings.
+        has_only_suspects = accusations.accused and not accusations.dead_share
+        pings = self._n if has_only_suspects else min(self._n, 2 * accused)
+        first_ping = config.probe_interval / (pings * round_trip) + self._latency
         # A peer that lists a member as alive again sends it bursts, and is told in return that it
         # is dead itself. So the number of refutations grows, and saturates, logistically.
         turn = self._pause + 2 * self._latency

@@ -87,3 +87,8 @@ def test_tiny_meshes_and_short_cuts_heal_too(peers, cut_for):
 def test_a_large_mesh_is_not_sent_to_the_faithful_model_at_its_size():
     with pytest.raises(ScenarioError, match="--model faithful with fewer peers"):
         simulate(load_scenario("flapping-link", {"peers": 10_000}))
+
+
+def test_a_single_dead_member_waits_for_one_of_its_few_pings():
+    report = simulate(Partition(sides=(1, 299), seconds=20).scenario(1), model="fast")
+    assert 0.1 < report.recovery.times.max.seconds < 1

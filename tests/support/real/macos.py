@@ -3,7 +3,7 @@
 `make macos` loads it into every Python process of an environment. It models what Gossamer is known
 to depend on, and is no substitute for a Mac:
 
-- Peers and commands see the platform `darwin`. Libraries see Linux, since they call its kernel.
+- Peers, commands and tests see the platform `darwin`. Libraries need to see Linux.
 - There is no `/proc`, no netlink, and none of the other names in `_LINUX_NAMES`.
 - The only IPv4 loopback address is 127.0.0.1.
 - A process starts with a soft limit of 256 descriptors.
@@ -42,7 +42,9 @@ def _report_darwin():
         if name != "platform":
             raise AttributeError(f"module 'sys' has no attribute {name!r}")
         caller = sys._getframe(1).f_globals.get("__name__", "")
-        return "darwin" if caller.startswith(("gossamer.peers", "gossamer.cli")) else "linux"
+        is_ours = caller.startswith(("gossamer.peers", "gossamer.cli"))
+        is_test = caller.rpartition(".")[2].startswith("test_")
+        return "darwin" if is_ours or is_test else "linux"
 
     del sys.platform
     sys.__getattr__ = missing_attribute

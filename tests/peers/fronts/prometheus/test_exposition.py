@@ -1,6 +1,7 @@
 """The metrics of a peer as Prometheus reads them."""
 
 import subprocess
+from pathlib import Path
 
 import pytest
 import trio
@@ -17,6 +18,8 @@ from gossamer.peers import Peer
 from gossamer.peers.fronts.prometheus import PrometheusMount, _mount
 from gossamer.peers.system.http import HttpFront, Response
 
+# prometheus_client reads the metrics of the process there.
+_HAS_PROC = Path("/proc").exists()
 # As Prometheus sends it.
 ACCEPT = (
     "application/openmetrics-text;version=1.0.0,application/openmetrics-text;version=0.0.1;q=0.75,"
@@ -58,7 +61,10 @@ async def test_a_scrape_has_all_metrics_with_their_values(
     assert found["gossamer_instances",] == 1
     assert found["gossamer_registration_delay_seconds_count",] == 1
     assert found["gossamer_lookups_total", ("service", "known")] >= 1
-    assert found["process_open_fds",] > 3
+    if _HAS_PROC:
+        assert found["process_open_fds",] > 3
+    else:
+        assert ("process_open_fds",) not in found
     assert not any(each.name.startswith("gossamer") for each in REGISTRY.collect())
 
 

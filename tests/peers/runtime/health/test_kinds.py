@@ -394,6 +394,7 @@ async def test_a_process_that_cannot_be_seen_does_not_pass(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A process may be a zombie, whose id the system still lists."""
+    monkeypatch.setattr("gossamer.peers.runtime.health._kinds._HAS_PROC", True)
     monkeypatch.setattr("gossamer.peers.runtime.health._kinds._look_up", lambda _: None)
     said = await failure(ProcessCheck(os.getpid()), CheckTarget("127.0.0.1", 1))
     assert "cannot see process" in said

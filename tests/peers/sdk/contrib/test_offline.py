@@ -13,7 +13,7 @@ from real.web_servers import servers_in
 
 from gossamer import ConfigError, PeerConfig, start_peer
 
-pytestmark = [pytest.mark.processes, pytest.mark.long]
+pytestmark = [pytest.mark.processes, pytest.mark.long, pytest.mark.extras]
 
 
 @pytest.mark.extras

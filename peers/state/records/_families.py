@@ -64,7 +64,7 @@ class RecordUnknown(ValueError):
 class Family(Protocol):
     """Reads the records of one family."""
 
-    def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
+    def apply(self, owner: str, key: str, value: bytes | None, now: float, /) -> None:
         """Handle the present value under `key` in the part of `owner`; None if it was withdrawn.
 
         Called once for each change.

@@ -262,6 +262,16 @@ async def test_the_own_zone_comes_alone_while_it_has_enough(peer: Peer) -> None:
     assert await open_resolver(peer).records(ORDERS) == everybody[1:]
 
 
+async def test_answers_leave_a_zone_while_its_instances_are_failing(peer):
+    addresses = [f"10.1.0.{number}" for number in range(1, 5)]
+    for address, zone in zip(addresses, ("z1", "z1", "z2", "z2"), strict=True):
+        peer.register("orders", id=address, address=address, port=80, zone=zone)
+    peer.mark_failing("orders", addresses[0], expires=600)
+    assert await open_resolver(peer).records(ORDERS) == addresses[1:]
+    peer.clear_failing("orders", addresses[0])
+    assert await open_resolver(peer).records(ORDERS) == addresses[:2]
+
+
 async def test_the_own_zone_is_enough_only_with_what_is_asked_for(peer: Peer) -> None:
     """Instances in the peer's zone count only if they have an address and match the query."""
     peer.register("orders", id="a", address="10.1.0.1", port=80, zone="z1")

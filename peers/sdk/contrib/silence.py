@@ -60,7 +60,7 @@ _MAX_PROBES = 127
 _STATE_CLOSED = 7
 
 
-def read_silence_limits(option: object) -> SilenceLimits:
+def read_silence_limits(option: Any) -> SilenceLimits:
     """Return the limits for the clients' argument; raises `BadInput`."""
     if option is None:
         return SilenceLimits(None, None)

@@ -59,7 +59,7 @@ class HTTPConnection(connection.HTTPConnection):
         self._set_limit()
         super().request(*args, **kwargs)
 
-    def getresponse(self) -> Any:  # type: ignore[override]
+    def getresponse(self) -> Any:
         """Read the head of the response."""
         sending = current_sending.get()
         if sending is None:

@@ -204,3 +204,16 @@ async def test_a_key_that_may_be_on_a_disk_is_not_denied(autojump_clock, tmp_pat
             assert await responses() == (True, [500, 500])
             await until(lambda: not empty.kv.degraded, 90)
             assert await responses() == (False, [404, 404])
+
+
+@pytest.mark.long
+async def test_a_ready_seed_of_a_new_mesh_tells_consul_that_a_key_is_missing(autojump_clock):
+    seeds = [f"10.0.0.{number}:{PORT}" for number in (1, 2)]
+    async with open_town() as town:
+        await town.start(1, join=seeds)
+        seed = await town.start(2, join=seeds)
+        await seed.joined()
+        async with open_client(seed) as consul:
+            replies = [await consul.get(f"kv/absent{query}") for query in ("", "?recurse")]
+            assert [reason.code for reason in seed.kv.reasons] == ["catching-up"]
+            assert [reply.status for reply in replies] == [404, 404]

@@ -59,8 +59,9 @@ from gossamer.peers.system.http import (
     required_tag,
     translating,
 )
+from gossamer.peers.system.process import GroupCommit
 
-from ._bodies import TogetherJson, WrittenJson, read_content_type, read_items
+from ._bodies import KeyWrite, TogetherJson, WrittenJson, read_content_type, read_items
 from ._json_cache import EncodedList, ListCache, ListQuery, encode_event
 
 WHY = (
@@ -167,8 +168,10 @@ class KeyValueMount:
         body_bytes=KV_VALUE_BYTES,
     )
 
-    def __init__(self, kv: KeyValueAccess) -> None:
+    def __init__(self, kv: KeyValueAccess, group_commit: GroupCommit | None = None) -> None:
+        """Without the peer's `group_commit`, each item of a batch has its own commit."""
         self._kv = kv
+        self._group_commit = group_commit or GroupCommit(lambda: None)
         self._lists = ListCache(kv)
 
     def routes(self, catalog: Catalog) -> list[Route]:
@@ -354,7 +357,7 @@ class KeyValueMount:
                     "kv_batch",
                 )
         if request.fields.get("items") is not None:
-            return secured(json_response(self._write_items(request)))
+            return Pending(partial(self._write_items, request, secured), abandoned=False)
         values = request.fields.get("values")
         if not isinstance(values, dict) or not all(
             value is None or isinstance(value, str) for value in values.values()
@@ -367,28 +370,37 @@ class KeyValueMount:
         )
         return secured(_list(written, ()))
 
-    def _write_items(self, request: Request) -> WrittenJson:
+    async def _write_items(
+        self, request: Request, secured: Callable[[Response], Response | Pending]
+    ) -> Response:
         """Write keys as single requests would, so that no commit marker uses up capacity."""
         if request.fields.get("values") is not None:
             raise HttpError(400, "Give either values or items, not both.", "items")
         ttl = _read_ttl(request.arguments.get("ttl"))
-        written: list[KeyValueJson] = []
-        for item in read_items(request.fields["items"]):
+        result: WrittenJson = {"items": []}
+
+        def write(items: Sequence[KeyWrite]) -> bool:
             try:
-                value = self._kv.put(
-                    item.key,
-                    item.value,
-                    content_type=item.content_type,
-                    ttl=ttl if item.ttl is None else item.ttl,
-                    instance=request.arguments.get("instance"),
-                )
+                for item in items:
+                    value = self._kv.put(
+                        item.key,
+                        item.value,
+                        content_type=item.content_type,
+                        ttl=ttl if item.ttl is None else item.ttl,
+                        instance=request.arguments.get("instance"),
+                    )
+                    result["items"].append(value.to_json())
             except (GossamerError, HttpError) as error:
-                if not written:
+                if not result["items"]:
                     raise
                 # An error status would tell clients that nothing has changed.
-                return {"items": written, "refused": str(error)}
-            written.append(value.to_json())
-        return {"items": written}
+                result["refused"] = str(error)
+                return False
+            return True
+
+        await self._group_commit.handle_in_groups(write, read_items(request.fields["items"]))
+        answer = secured(json_response(result))
+        return await answer.wait() if isinstance(answer, Pending) else answer
 
     def _delete(self, catalog: Catalog, request: Request) -> Answer:
         """Delete a key."""

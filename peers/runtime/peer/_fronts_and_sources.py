@@ -67,7 +67,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
             kv=peer.kv,
             given_up_regions=partial(_given_up_regions, peer),
         ),
-        KeyValueMount(access.guard_keys(peer.kv)),
+        KeyValueMount(access.guard_keys(peer.kv), peer._life.group_commit),
         FollowMount(
             peer.name,
             access.guard_keys(peer.kv),

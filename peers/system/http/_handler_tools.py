@@ -110,7 +110,7 @@ SECURING = (
         Annotated[int, ("minimum", 0), ("maximum", 100)],
     ),
 )
-Secured = Callable[[Response], Answer]
+Secured = Callable[[Response], Response | Pending]
 
 
 class DurabilityWaiter(Protocol):

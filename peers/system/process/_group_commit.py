@@ -4,7 +4,7 @@ A write takes effect at once. Its commit hands it to the other peers, the histor
 Only a server defers commits, and it responds after them, so no caller sees a difference.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 import trio
@@ -33,6 +33,16 @@ class GroupCommit:
             if self._subjects:
                 await trio.lowlevel.cancel_shielded_checkpoint()
                 self._flush()
+
+    async def handle_in_groups(
+        self, handler: Callable[[Sequence[Request]], bool], writes: Sequence[Request]
+    ) -> None:
+        """Handle one group at a time until the handler returns False; other tasks run between."""
+        for first in range(0, len(writes), MAX_GROUP):
+            if first:
+                await trio.lowlevel.checkpoint()
+            if not await self.handle(handler, writes[first : first + MAX_GROUP]):
+                return
 
     def join(self, subject: str | None) -> bool:
         """Call this before a write; return whether its commit is deferred.

@@ -16,6 +16,7 @@ from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.fronts.kv import KeyValueMount, NoLocks
 from gossamer.peers.model import KV_VALUE_BYTES, Reason
 from gossamer.peers.runtime.access import Authenticator
+from gossamer.peers.runtime.peer._fronts_and_sources import http_front
 from gossamer.peers.system.http import HttpFront
 
 TOKENS = """
@@ -402,3 +403,24 @@ async def test_a_value_is_changed_and_read_on_condition(wire: Wire) -> None:
     assert (await wire.ask("PUT", path, b"3", If_None_Match=second)).status == 412
     assert (await wire.ask("DELETE", path, If_Match=first)).status == 412
     assert (await wire.ask("DELETE", path, If_Match="*")).status == 204
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("valid", [16, 40, 64])
+async def test_other_tasks_run_between_the_items_of_a_batch(peer, valid):
+    items = [{"key": "a//b" if index == valid else f"k{index}", "data": ""} for index in range(64)]
+    counts = set()
+
+    async def count_keys():
+        while True:
+            counts.add(len(peer.kv.items()))
+            await trio.lowlevel.checkpoint()
+
+    async with serve_lab(http_front(peer).server(peer)) as lab, trio.open_nursery() as nursery:
+        nursery.start_soon(count_keys)
+        body = json.dumps({"items": items}).encode()
+        reply = await lab.connect().ask("POST", "/v1/kv", body, Content_Type="application/json")
+        nursery.cancel_scope.cancel()
+
+    assert (len(reply.json["items"]), "refused" in reply.json) == (valid, valid < 64)
+    assert counts == {*range(0, valid, 16), valid}

@@ -297,7 +297,7 @@ def history(name: str, restore: str | None, peer: PeerAt, as_json: bool) -> None
         before = next((each for each in writes if each.get("stamp") == restore), None)
         if before is None or before.get("value") is None:
             command = suggest("kv history", name)
-            raise NegativeAnswer(f"{name} has no value with this stamp; see '{command}'.")
+            raise NegativeAnswer(f"The key {name} has no value with this stamp; see '{command}'.")
         content_type = str(before.get("content_type"))
         written = PeerClient(peer).ask(
             routes.kv_put(name), decode_value(before), content_type=content_type
@@ -309,7 +309,7 @@ def history(name: str, restore: str | None, peer: PeerAt, as_json: bool) -> None
     elif as_json:
         print_json(found)
     elif not writes:
-        raise NegativeAnswer(f"{name} has no history here; see '{suggest('kv ls')}'.")
+        raise NegativeAnswer(f"The key {name} has no history here; see '{suggest('kv ls')}'.")
     else:
         show(_HISTORY, writes)
 

@@ -288,7 +288,7 @@ def _show(peer: PeerAt, service: str | None, *, as_json: bool) -> None:
         return
     rows = [each for each in rows if str(each.get("value")).strip() != _NONE]
     if not rows and wanted is not None:
-        raise NegativeAnswer(f"{wanted} has no traffic rules.")
+        raise NegativeAnswer(f"The service {wanted} has no traffic rules.")
     if not rows:
         note("No service has traffic rules.")
         return

@@ -14,6 +14,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterator
 from typing import Annotated, Literal, NotRequired, TypedDict
 
+from gossamer.peers.inputs.event_text import split_event
 from gossamer.peers.model import HistoryEvent, show_moment
 
 Severity = Literal["error", "warning", "ok", "info"]
@@ -298,8 +299,8 @@ def _say_one(event: HistoryEvent) -> Iterator[PartJson]:
     elif event.why == "replaced" and "status" in event.changed:
         rest += f"; it is {event.status}"
     if event.service is not None:
-        name, found, after = rest.partition(f" of {event.service} ")
-        if found:
+        name, after = split_event(rest, event.service, event.instance)
+        if after:
             rest = f" {after}"
             if name.startswith(f"{event.service}-"):  # `orders-2` says its service
                 yield {"text": name, "service": event.service}

@@ -67,7 +67,7 @@ def forget(gossip: Gossip, name: str | None, now: float, *, dead: bool, never_he
 
 def _forget_one(gossip: Gossip, name: str, now: float) -> None:
     if name == gossip.name:
-        raise Conflict(f"{name} is this peer itself: let it leave instead", field="name")
+        raise Conflict(f"the member {name} is this peer itself: let it leave instead", field="name")
     member = gossip.members.get(name)
     if member is None:
         wanted = bare(name)
@@ -79,7 +79,7 @@ def _forget_one(gossip: Gossip, name: str, now: float) -> None:
         remedy = "is suspected, and may be alive: wait until it is alive or dead"
     else:
         remedy = "is alive: let it leave, or stop it and wait until it is dead"
-    raise Conflict(f"{name} {remedy}", field="name")
+    raise Conflict(f"the member {name} {remedy}", field="name")
 
 
 def _read_plans(fields: ServiceFields) -> tuple[CheckPlan, ...]:

@@ -211,3 +211,9 @@ def test_the_log_spares_causes_from_their_effects_and_says_what_it_lost() -> Non
     assert read(last=5) == kept[-5:]
     assert read(since="a-0") == ["missed", *kept]
     assert read(since="a-20") == kept[10:]
+
+
+async def test_an_id_that_contains_its_service_stays_whole(wire, peer):
+    peer.register("web", id="web-copy of web 2", address="10.77.0.5", port=80)
+    (line,) = (await wire.get(f"{SUMMARY}?kind=instance")).json["lines"]
+    assert line["parts"][0] == {"text": "web-copy of web 2", "service": "web"}

@@ -5,12 +5,12 @@ needs more. So each connection here is one of the library's transports, which se
 a time, and is found by its origin. The other limits are the library's, for the whole client.
 """
 
-import queue
+import threading
 from collections import OrderedDict, deque
 from collections.abc import AsyncIterator, Callable, Hashable, Iterator
+from contextlib import suppress
 from functools import cache, partial
 from math import inf
-from threading import Lock
 from time import monotonic
 from typing import Any
 
@@ -29,7 +29,7 @@ class _IdleConnections:
 
     def __init__(self) -> None:
         self._limit = max_idle_connections(_MAX_IDLE)
-        self._lock = Lock()
+        self._lock = threading.Lock()
         # Both have the oldest first.
         self._by_origin: dict[Hashable, list[Any]] = {}
         self._by_age = OrderedDict[Any, tuple[Hashable, float]]()
@@ -68,6 +68,54 @@ class _IdleConnections:
             del self._by_origin[origin]
         del self._by_age[transport]
         return transport
+
+
+class _FairSemaphore:
+    """Serves threads in the order of their arrival.
+
+    With `threading.Semaphore`, a busy thread takes its slot back before a waiting one wakes up.
+    `release` never blocks, since the garbage collector may call it anywhere.
+    """
+
+    def __init__(self, slots: int) -> None:
+        self._free = deque([None] * slots)
+        # Each waiting thread sleeps on a lock of its own.
+        self._waiters = deque[threading.Lock]()
+
+    def acquire(self, timeout: float | None) -> bool:
+        """Take a slot; return False if none became free in time."""
+        if not self._waiters and self._take():
+            return True
+        deadline = None if timeout is None else monotonic() + timeout
+        wakeup = threading.Lock()  # looked up now, since gevent may patch it after the import
+        wakeup.acquire()
+        self._waiters.append(wakeup)
+        try:
+            while True:
+                if self._waiters[0] is wakeup and self._take():
+                    return True
+                seconds = -1 if deadline is None else max(deadline - monotonic(), 0)
+                if not wakeup.acquire(timeout=seconds):
+                    return False
+        finally:
+            self._waiters.remove(wakeup)
+            self._wake_first()
+
+    def release(self) -> None:
+        self._free.append(None)
+        self._wake_first()
+
+    def _take(self) -> bool:
+        try:
+            self._free.pop()
+        except IndexError:
+            return False
+        return True
+
+    def _wake_first(self) -> None:
+        if self._waiters:
+            with suppress(IndexError, RuntimeError):  # it has just left, or was woken already
+                self._waiters[0].release()
 
 
 class _Pool:
@@ -148,18 +196,13 @@ class SyncPool(_Pool):
     def __init__(self, library: Any, new_transport: Callable[[], Any]) -> None:
         super().__init__(library, new_transport)
         self._stream_class = _stream_class(_SyncStream, library.SyncByteStream)
-        # Unlike a semaphore, it is reentrant for the garbage collector.
-        self._slots: queue.SimpleQueue[None] = queue.SimpleQueue()
-        self._free_slot = partial(self._slots.put, None)
-        for _ in range(_MAX_REQUESTS):
-            self._free_slot()
+        self._slots = _FairSemaphore(_MAX_REQUESTS)
+        self._free_slot = self._slots.release
 
     def handle_request(self, request: Any) -> Any:
         """Send a request, as soon as the client has fewer than the limit in flight."""
-        try:
-            self._slots.get(timeout=_pool_timeout(request))
-        except queue.Empty:
-            raise self._library.PoolTimeout(_POOL_IS_FULL) from None
+        if not self._slots.acquire(_pool_timeout(request)):
+            raise self._library.PoolTimeout(_POOL_IS_FULL)
         transport, release = self._lend(request.url)
         try:
             for surplus in iter(self._idle.take_surplus, None):

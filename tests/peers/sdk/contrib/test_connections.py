@@ -3,6 +3,7 @@
 import os
 import resource
 import socket
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
@@ -101,6 +102,30 @@ def test_the_limit_of_httpx_holds_for_the_whole_client(library, peer, certificat
             server.resume.set()
         assert {call.result(30) for call in calls} == {b"first", b"second"}
         assert site.client.statistics()["failures"] == 0
+
+
+def test_threads_get_a_connection_in_the_order_of_their_requests(monkeypatch):
+    def respond(request):
+        served.append(request.url.path)
+        return httpx.Response(200, stream=httpx.ByteStream(b""))
+
+    def send(path, seconds=10):
+        extensions = {"timeout": {"pool": seconds}}
+        return pool.handle_request(httpx.Request("GET", path, extensions=extensions))
+
+    served = []
+    monkeypatch.setattr(httpx_pool, "_MAX_REQUESTS", 1)
+    pool = httpx_pool.SyncPool(httpx, lambda: httpx.MockTransport(respond))
+    with ThreadPoolExecutor(3) as threads:
+        response = send("/0")
+        for count in (1, 2, 3):
+            with pytest.raises(httpx.PoolTimeout):
+                send("/impatient", 0)
+            threads.submit(lambda path: send(path).close(), f"/{count}")
+            eventually(lambda count=count: len(pool._slots._waiters) == count, 5)
+        response.close()
+        send("/4").close()
+    assert served == ["/0", "/1", "/2", "/3", "/4"]
 
 
 @pytest.mark.parametrize("library", ["httpx-asyncio", "httpx-trio"])

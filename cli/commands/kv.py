@@ -353,7 +353,9 @@ def _read_value(file: BinaryIO) -> bytes:
 
     data = file.read(KV_VALUE_BYTES + 1)
     if len(data) > KV_VALUE_BYTES:
-        raise UserError(f"{file.name} is too large: a value has at most {KV_VALUE_BYTES} bytes.")
+        raise UserError(
+            f"The file {file.name} is too large: a value has at most {KV_VALUE_BYTES} bytes."
+        )
     return data
 
 

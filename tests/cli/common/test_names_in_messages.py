@@ -33,3 +33,15 @@ def test_an_id_is_not_taken_for_a_part_of_the_event(peer, name):
     gossamer("deregister", "web", name, http=peer.http)
     causes.refresh()
     assert causes.of("web", name) == "was deregistered at a"
+
+
+@pytest.mark.parametrize(
+    ("command", "content"),
+    [("import", b"x"), ("import", b"\x1f\x8b"), ("put key --file", bytes(600_000))],
+    ids=["not JSON", "compressed", "too large"],
+)
+def test_a_file_name_is_not_capitalized(peer, tmp_path, monkeypatch, command, content):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "application").write_bytes(content)
+    result = gossamer("kv", *command.split(), "application", http=peer.http)
+    assert " application is " in result.err

@@ -172,6 +172,26 @@ def test_peers_may_start_before_the_tunnel_to_their_seed(lab, app_joins):
     assert not peer.logged("reach this peer at 10.0.2.15")
 
 
+@outside_ci
+def test_the_check_of_an_attached_program_moves_with_its_host(lab):
+    host = lab.host()
+    peer = host.peer("a")
+    program = (
+        "import socket, gossamer.client\n"
+        "peer = gossamer.client.attach(first_wait=20)\n"
+        "peer.register('orders', port=8000, check=gossamer.TcpCheck(), every=0.2)\n"
+        "print(flush=True)\n"
+        "server = socket.create_server((input(), 8000))\n"
+        "print(peer.wait_for('orders', timeout=15)[0].address)\n"
+    )
+    moved = host.address.rpartition(".")[0] + ".99"
+    with host.start(sys.executable, "-c", program) as process:
+        process.stdout.readline()
+        host.interfaces[0].set_addresses(moved)
+        assert process.communicate(moved, timeout=30)[0].strip() == moved
+    assert peer.member("a")["address"] == f"{moved}:7940"
+
+
 # Two IP versions
 
 

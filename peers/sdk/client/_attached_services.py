@@ -381,6 +381,8 @@ class AttachedServices:
                 leases.keep(Lease(instance, kept, earlier.life), None, is_change=True)
             elif not is_change:
                 lease = Lease(instance, {**given, "service": service}, life)
+                if given.get("address") is None:
+                    lease.address_from = link.peer
                 leases.keep(lease, plan, is_change=False)
         return instance, is_new
 

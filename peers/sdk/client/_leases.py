@@ -4,6 +4,7 @@
 - It is registered again at each new peer, and when a peer has lost it, with its last status.
 - It follows its instance. So it notices a loss at once, can set an override again that a restart
   of the peer has ended, and leaves the instance to other programs that renew it too.
+- A default address follows the peer that supplied it, through its moves and restarts.
 - A check of the program runs here, and reports to a check with a `ttl` at the peer. So the peer
   decides the status by its usual rules, and all peers show the result.
 - Changes hold `lock`, so that no renewal brings back an instance that has just been deregistered.
@@ -14,6 +15,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from time import monotonic
 from typing import Any
@@ -75,6 +77,8 @@ class Lease:
         self.fields.update(zone=instance.zone, stamp=None, durable=None, replicas=None)
         self.fields.pop("owner", None)
         self.zone_from = instance.zone_from
+        self.address_from: str | None = None
+        """The peer whose address the instance has by default."""
         self.life = life
         """The peer at which it is registered; empty if that has lost it."""
         self.due = monotonic() + self.period
@@ -88,6 +92,20 @@ class Lease:
     def put(self, names: Iterable[str]) -> None:
         """Note that the peer has sent the instance, or its end."""
         self.changed(self)
+
+    def update(self, instance: Instance) -> None:
+        """Use this instance's address for the check, and at the next peer."""
+        self.instance = instance
+        self.fields["address"] = instance.address
+        if self.check is not None:
+            self.check.instance = instance
+
+    def follow_move(self, listed: Instance) -> None:
+        """Take the listed address if the peer has moved, rather than got another registration."""
+        if listed.owner != self.address_from or listed.address == self.instance.address:
+            return
+        if listed.registered_at == (self.seen or self.instance).registered_at:
+            self.update(replace(self.instance, address=listed.address))
 
     @property
     def period(self) -> float:
@@ -138,6 +156,8 @@ class Leases:
         earlier = self.own.get(subject)
         if is_change and earlier is not None:
             lease.due = min(lease.due, earlier.due)  # an edit does not renew the lease
+            if lease.instance.address == earlier.instance.address:
+                lease.address_from = earlier.address_from
         self.own[subject] = lease
         if earlier is not None and earlier.life != self._link.life and earlier.seen is not None:
             lease.life, lease.seen = earlier.life, earlier.seen  # its override may be missing
@@ -149,6 +169,7 @@ class Leases:
         check = None if earlier is None else earlier.check
         if check is not None and (is_change or check.plan == plan):
             lease.check = check
+            check.instance = lease.instance
         else:
             if check is not None:
                 check.stop()
@@ -222,6 +243,8 @@ class Leases:
         topic = lease.topic
         if topic is None or topic.doubt is not None or lease.life != self._link.life:
             return
+        if topic.instance is not None:
+            lease.follow_move(topic.instance)
         found, own = topic.instance, lease.instance
         is_own = found is not None and (found.address, found.port) == (own.address, own.port)
         # In maintenance, peers before 0.14.0 do not show the instance's own override.
@@ -313,15 +336,20 @@ class Leases:
             if lease.zone_from is not None:  # only its supplier knows the present zone
                 is_supplier = lease.zone_from == self._link.peer
                 fields["zone"] = None if is_supplier else lease.instance.zone
+            if lease.address_from is not None and lease.address_from == self._link.peer:
+                fields["address"] = None
             try:
                 if lease.seen is not None and (override := own_override(lease.seen)):
                     self._restore(lease.seen, override, service, fields)
-                lease.instance = self._ask(registration(service, fields))[0]
+                instance = self._ask(registration(service, fields))[0]
             except GossamerError as error:
                 self._note_failure(lease, error)
                 if self._link.peer is not None:
                     self._replica.disown(*subject)
             else:
+                # After a failover during the request, the address may be another host's.
+                if self._link.life == life:
+                    lease.update(instance)
                 lease.life, lease.has_failed = life, False
                 lease.due = 0.0 if lease.check is not None else monotonic() + lease.period
                 with self._replica.lock:
@@ -391,7 +419,8 @@ class LocalCheck:
         self.result: tuple[CheckStatus, str] | None = None
         """The status and its output; None until the check has decided."""
         self.is_stopped = False
-        self._call = partial(ProgramCheck(plan.check, plan.timeout).run, instance)
+        self.instance = instance
+        self._call = ProgramCheck(plan.check, plan.timeout).run
         self._changed = changed
         self._stopped = threading.Event()
         self._running: threading.Thread | None = None
@@ -419,7 +448,9 @@ class LocalCheck:
         # A thread cannot be stopped: while the last call lasts, each run fails.
         if self._running is None or not self._running.is_alive():
             self._running = threading.Thread(
-                target=lambda: results.append(self._call()), name="gossamer check", daemon=True
+                target=lambda: results.append(self._call(self.instance)),
+                name="gossamer check",
+                daemon=True,
             )
             self._running.start()
         self._running.join(self.plan.timeout)

@@ -1,12 +1,13 @@
 """An attached program returns to its first peer, and follows only that peer's maintenance."""
 
+import socket
 from contextlib import ExitStack
 
 import pytest
 from real.ports import free_address
 from real.processes import eventually
 
-from gossamer import PeerConfig, run_in_thread
+from gossamer import PeerConfig, TcpCheck, run_in_thread
 from gossamer.client import attach
 from gossamer.peers import format_address
 from gossamer.peers.sdk.client import _first_peer
@@ -25,13 +26,13 @@ class Hosts:
         self.program = stack.enter_context(attach(self._http.values(), first_wait=20))
 
     def start(self, name, **settings):
-        settings |= {"bind": "127.0.0.1:0", "http": self._http[name], "profile": "local"}
+        settings = {"bind": "127.0.0.1:0", "http": self._http[name], "profile": "local"} | settings
         peer = self._stack.enter_context(run_in_thread(PeerConfig(name=name, **settings)))
         peer.joined(20)
         return peer
 
-    def start_own(self):
-        self.own = self.start("own", join=[format_address(self.other.address)])
+    def start_own(self, **settings):
+        self.own = self.start("own", join=[format_address(self.other.address)], **settings)
 
     def listed(self):
         return [(one.owner, one.status) for one in self.other.lookup("orders", all=True)]
@@ -96,3 +97,19 @@ def test_it_does_not_return_to_a_peer_that_its_mesh_has_not_found(hosts, monkeyp
     assert not hosts.program._attachment.link._probe._can_serve()
     own.join([format_address(hosts.other.address)])
     hosts.expect("own", "UP")
+
+
+def test_a_default_address_follows_the_peer_that_supplied_it(monkeypatch):
+    monkeypatch.setattr(_first_peer, "_PROBE_INTERVAL", 0.02)
+    with ExitStack() as stack, socket.create_server(("127.0.0.2", 0), backlog=1024) as server:
+        hosts = Hosts(stack)
+        hosts.program.register("fixed", address="127.0.0.1", port=80)
+        hosts.program.register("orders", port=server.getsockname()[1], check=TcpCheck(), every=0.1)
+        hosts.own.close()
+        hosts.start_own(bind="127.0.0.2:0")
+        hosts.expect("own", "UP")
+        assert hosts.own.choose("orders").address == "127.0.0.2"
+        assert hosts.own.choose("fixed").address == "127.0.0.1"
+        hosts.own.close()
+        hosts.expect("other", "UP")
+        assert hosts.other.choose("orders").address == "127.0.0.2"

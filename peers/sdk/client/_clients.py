@@ -28,7 +28,13 @@ import httpx
 
 from gossamer.gossip import Backoff, set_module
 from gossamer.peers.api_client import ApiRequest, Failure, Reply
-from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName, explain_timeout
+from gossamer.peers.balancing.policies import (
+    Chooser,
+    Policy,
+    PolicyName,
+    explain_timeout,
+    with_statuses,
+)
 from gossamer.peers.inputs import Credentials, Json, Server, clean_token, routes
 from gossamer.peers.model import (
     FAILOVER,
@@ -42,6 +48,7 @@ from gossamer.peers.model import (
     Instance,
     KeyValue,
     Lookup,
+    NoInstanceError,
     Unavailable,
     WaitTimeout,
     check_whole,
@@ -403,7 +410,13 @@ class Client(_Methods, Handle):
         asked: dict[str, Any] = {**filters, "nearest": policy == "nearest"}
         region = asked.pop("region", None)
         lookup = self._lookup_for_caller(service, region, **asked)
-        return self._choose(lookup, policy, region)
+        try:
+            return self._choose(lookup, policy, region)
+        except NoInstanceError as error:
+            listed = lookup
+            with suppress(GossamerError):
+                listed = self._lookup_for_caller(service, region, **asked | {"all": True})
+            raise with_statuses(error, lookup, lookup.filter, lambda *_, **__: listed) from None
 
     def _lookup_for_caller(self, service: str, region: str | None, **filters: Any) -> Lookup:
         try:
@@ -534,7 +547,13 @@ class AsyncClient(_Methods, AsyncHandle):
         asked: dict[str, Any] = {**filters, "nearest": policy == "nearest"}
         region = asked.pop("region", None)
         lookup = await self._lookup_for_caller(service, region, **asked)
-        return self._choose(lookup, policy, region)
+        try:
+            return self._choose(lookup, policy, region)
+        except NoInstanceError as error:
+            listed = lookup
+            with suppress(GossamerError):
+                listed = await self._lookup_for_caller(service, region, **asked | {"all": True})
+            raise with_statuses(error, lookup, lookup.filter, lambda *_, **__: listed) from None
 
     async def _lookup_for_caller(self, service: str, region: str | None, **filters: Any) -> Lookup:
         try:

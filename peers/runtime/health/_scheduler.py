@@ -86,6 +86,8 @@ _AT_ONCE = 256
 _LOGGED = 200
 # In seconds: how far a stored timestamp may be ahead of the clock.
 _CLOCK_ERROR = 1.0
+# In seconds: for this long, it is normal that an instance that is `STARTING` fails its checks.
+_STARTUP_TIME = 10.0
 
 _Subject = tuple[str, str]
 
@@ -282,10 +284,11 @@ class CheckScheduler:
             self.end(*subject)  # another instance has the id
             ward = None
         if ward is None:
-            chart = CheckStates(_OwnInstance(self._owner, instance), instance.checks)
+            own = _OwnInstance(self._owner, instance)
+            chart = CheckStates(own, instance.checks)
             runners: dict[str, _Running] = {}
             trial = CheckTrial(self._owner, subject, runners)
-            ward = _InstanceChecks(chart, runners, [], trial, {}, {})
+            ward = _InstanceChecks(own, chart, runners, [], trial, {}, {})
             self._wards[subject] = ward
         ward.resumed.clear()
         before = dict(ward.running)
@@ -399,6 +402,8 @@ class CheckScheduler:
     def _on_result(self, subject: _Subject, plan: CheckPlan, result: CheckResult) -> None:
         self._count(result)
         if (ward := self._wards.get(subject)) is not None:
+            if result.status == "critical":
+                ward.instance.warn_if_start_is_slow()
             is_first_result = ward.checked_at.pop(plan.name, None) is not None
             if is_first_result or was_redirected(plan):
                 self._store(subject, ward)
@@ -449,6 +454,8 @@ class _OwnInstance:
         self._owner = owner
         self._service, self._id = instance.service, instance.id
         self.target = self._place(instance)
+        self._quiet_until = trio.current_time() + _STARTUP_TIME
+        self._deferred_warning: Callable[[], None] | None = None
 
     def status(self) -> InstanceStatus | None:
         """Return what the service has said last; None if this peer does not have it any more."""
@@ -483,10 +490,21 @@ class _OwnInstance:
         said = f": {decisive.output.splitlines()[0][:_LOGGED]}" if decisive.output else ""
         name = "" if decisive.name == UNNAMED else f" {decisive.name}"
         log = logger.info if decisive.status == "passing" else logger.warning
+        self._deferred_warning = None
         if before != status:
             log("%s is %s, as its check%s says%s", what, status, name, said, extra=extra)
-        else:
-            log("check%s of %s is %s%s", name, what, decisive.status, said, extra=extra)
+            return
+        line = "check%s of %s is %s%s", name, what, decisive.status, said
+        if status == "STARTING" and trio.current_time() < self._quiet_until:
+            self._deferred_warning = partial(log, *line, extra=extra)
+            log = logger.info
+        log(*line, extra=extra)
+
+    def warn_if_start_is_slow(self) -> None:
+        """Repeat a failure at the start as a warning, once it has lasted."""
+        if self._deferred_warning is not None and trio.current_time() >= self._quiet_until:
+            self._deferred_warning()
+            self._deferred_warning = None
 
 
 class _Running(NamedTuple):
@@ -499,6 +517,7 @@ class _Running(NamedTuple):
 class _InstanceChecks(NamedTuple):
     """An instance with its checks, by their names."""
 
+    instance: _OwnInstance
     chart: CheckStates
     running: dict[str, _Running]
     resumed: list[CheckDefinition]

@@ -57,6 +57,8 @@ _INTERRUPT_AGAIN = 0.05
 _PAUSE_LEAST, _PAUSE_MOST = 0.05, 1.0
 # Before a return to a first peer that has refused a request, for example because it is full.
 _RETURN_AFTER_REFUSAL = 10.0
+# A peer that starts with this program may need this long to join a mesh, or to found one.
+_JOIN_TIME = 15.0
 # Topics that one request adds or drops; their names fit into a body of 64 KiB.
 _NAMES_BYTES = 24 * 1024
 _NAMES_MOST = 256
@@ -122,6 +124,8 @@ class PeerConnection:
         self._first = peers.configured[0]
         self._probe: ReturnProbe | None = None
         self._return_delay = 0.0
+        self._quiet_until = monotonic() + _JOIN_TIME
+        self._failure_level = logging.NOTSET
         self.life = ""
         """Differs for each peer, and after its restart."""
         self.peer: str | None = None
@@ -273,8 +277,12 @@ class PeerConnection:
         for kind in (EarlierRelease, AccessDenied):
             if all(isinstance(error, kind) for _, error in errors):
                 failure = kind(f"cannot attach to {_describe(errors)}")
-        if str(failure) != str(self.failure):
-            log.warning("%s", failure)
+        is_starting = not self.life and monotonic() < self._quiet_until
+        are_joining = all(type(error) is Unavailable for _, error in errors)
+        level = logging.INFO if is_starting and are_joining else logging.WARNING
+        if str(failure) != str(self.failure) or level != self._failure_level:
+            log.log(level, "%s", failure)
+        self._failure_level = level
         self.failure = failure
         self._replica.detach(Reason("detached", str(failure)))
         self._fail_all(failure)

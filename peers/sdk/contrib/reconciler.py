@@ -61,6 +61,10 @@ _LOADING_CHECK = {"name": "application-loaded", "ttl": 86_400.0}
 _EDITABLE = tuple(name for name in ChangedFields.__annotations__ if name not in {"status", "stamp"})
 
 
+class _Detached(Unavailable):
+    """An attached handle has no peer at the moment."""
+
+
 class Reconciler:
     """Keeps one instance in its desired state. Thread-safe."""
 
@@ -137,11 +141,14 @@ class Reconciler:
                 self._apply_mark(now)
                 self.is_fault_shared = self._all_are_failing()
             except Exception as error:  # noqa: BLE001 - nothing else would register the server
-                self._log(f"cannot update its registration, and keeps trying: {error}")
+                # The connection logs why it has had no peer yet.
+                if self.instance is not None or not isinstance(error, _Detached):
+                    self._log(f"cannot update its registration, and keeps trying: {error}")
                 return self._backoff.next_delay()
             if self._backoff.last:
                 self._backoff.reset()
-                self._log("has updated its registration")
+                if self._logged:
+                    self._log("has updated its registration")
             return self._poll_interval(now)
 
     def update(self, source: PeerSource, spec: Spec, *, grace: float, is_reload: bool) -> None:
@@ -266,7 +273,7 @@ class Reconciler:
                 self.maintain(self.decisions.maintenance)
         # A request would wait for its whole timeout.
         if peer.is_running and getattr(peer, "attached_to", "") is None:
-            raise Unavailable("; ".join(reason.text for reason in peer.condition().reasons))
+            raise _Detached("; ".join(reason.text for reason in peer.condition().reasons))
         return peer
 
     def _release(self, handles: "list[tuple[PeerSource, ThreadedPeer]]") -> None:

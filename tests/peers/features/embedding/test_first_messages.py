@@ -1,13 +1,23 @@
 """The first error of a caller names the cause and the remedy."""
 
+import asyncio
+
 import pytest
 import trio
 from real.ports import free_address
+from real.processes import eventually
 from virtual.whole_peers import open_town
 
 from gossamer import NoInstanceError, PeerConfig, WaitTimeout, run_in_thread
 from gossamer.balance import Balancer
-from gossamer.client import Client, attach
+from gossamer.client import AsyncClient, Client, attach
+from gossamer.contrib.asgi import lifespan
+from gossamer.peers.sdk.client import _peer_connection
+
+
+async def choose_async(http):
+    async with AsyncClient(http) as client:
+        return await client.choose("orders")
 
 
 @pytest.mark.long
@@ -19,9 +29,12 @@ def test_each_handle_names_an_instance_that_is_starting():
     with run_in_thread(PeerConfig(bind="127.0.0.1:0", http=http)) as peer:
         peer.register("orders", address="10.0.0.7", port=8000, status="STARTING")
         with attach(http) as attached, Client(http) as client:
-            for handle in (peer, attached):
+            for handle in (peer, attached, client):
                 with pytest.raises(NoInstanceError, match=expected):
                     handle.choose("orders")
+            with pytest.raises(NoInstanceError, match=expected):
+                trio.run(choose_async, http)
+            for handle in (peer, attached):
                 with (
                     pytest.raises(NoInstanceError, match=expected),
                     Balancer(handle, "orders").call(),
@@ -85,3 +98,43 @@ async def test_the_first_seed_to_start_warns_only_if_the_other_stays_away(autoju
         assert not caplog.text
         await trio.sleep(2)
         assert "refused the connection" in caplog.text
+
+
+@pytest.mark.parametrize(("startup_time", "warnings"), [(8, 0), (100, 1)])
+async def test_a_check_warns_only_of_a_slow_start(autojump_clock, caplog, startup_time, warnings):
+    caplog.set_level("WARNING", "gossamer")
+    async with open_town() as town:
+        peer = await town.start(1)
+        ready_at = trio.current_time() + startup_time
+
+        async def is_ready():
+            return trio.current_time() >= ready_at
+
+        peer.register("orders", port=80, check=is_ready, every=1)
+        await peer.wait_for("orders")
+        assert ["is critical" in line for line in caplog.messages] == [True] * warnings
+
+
+@pytest.mark.long
+@pytest.mark.sockets
+@pytest.mark.extras
+@pytest.mark.parametrize("is_slow", [False, True])
+def test_an_attached_helper_warns_only_if_its_peer_is_slow_to_join(caplog, monkeypatch, is_slow):
+    caplog.set_level("INFO", "gossamer")
+    monkeypatch.setattr(_peer_connection, "_JOIN_TIME", 0 if is_slow else 600)
+    http, seed = free_address(), free_address()
+
+    async def serve(attached):
+        async with lifespan(attached, "orders", port=80, status="UP", grace=0)(None):
+            eventually(lambda: "no peer is ready" in caplog.text, 20)
+            with run_in_thread(PeerConfig(bind=seed)) as other:
+                other.wait_for("orders", timeout=20)
+
+    with (
+        run_in_thread(PeerConfig(bind="127.0.0.1:0", http=http, join=[seed])),
+        attach(http, first_wait=0.1) as attached,
+    ):
+        asyncio.run(serve(attached))
+    warnings = "".join(line.message for line in caplog.records if line.levelname == "WARNING")
+    assert ("no peer is ready" in warnings) == is_slow
+    assert "its registration" not in warnings

@@ -243,8 +243,10 @@ def _shares(tables: Mapping[str, Table], sizes: Mapping[str, float]) -> dict[str
     in_percent = [name for name in tables if read_percent(tables[name].values.get("share"))]
     if not in_percent:
         return shares
-    taken = sum(shares[name] for name in in_percent)
-    others = {name: share for name, share in shares.items() if name not in in_percent}
+    # Beside a percentage, 0.25 means 25% too.
+    fixed = [name for name, share in shares.items() if name in in_percent or share < 1]
+    taken = sum(shares[name] for name in fixed)
+    others = {name: share for name, share in shares.items() if name not in fixed}
     # Three times 33% is all.
     fits = taken < 1 if others else abs(taken - 1) <= 0.005 * len(shares)
     if not fits:

@@ -49,6 +49,7 @@ def test_zones_without_a_percentage_divide_the_rest():
 
     assert sizes("25%", 1, 2) == sizes("25%", "25%", "50%") == [5, 5, 10]
     assert sizes("33%", "33%", "33%") == sizes(1, 1, 1)
+    assert sizes("50%", 0.25, 1) == sizes("50%", 0.25, 0.25) == [10, 5, 5]
     with pytest.raises(ScenarioError, match="add up to 75%"):
         sizes("25%", "25%", "25%")
 

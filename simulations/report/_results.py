@@ -687,7 +687,8 @@ class SimulationReport:
 
     # IPython and notebooks display a value by these two.
     def _repr_pretty_(self, printer: Any, _cycle: bool) -> None:
-        printer.text(str(self))
+        is_in_container = len(printer.stack) > 1
+        printer.text(repr(self) if is_in_container else str(self))
 
     def _repr_html_(self) -> str:
         return f'<pre style="white-space: pre-wrap">{escape(str(self))}</pre>'

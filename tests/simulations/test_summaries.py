@@ -3,6 +3,7 @@
 import csv
 import re
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import example, given, settings, strategies as st
@@ -329,3 +330,13 @@ def test_a_notebook_runs_a_file_or_a_name_and_displays_the_summary(tmp_path):
 def test_the_first_simulation_fails_no_call_by_design(seed):
     report = simulate(load_scenario("partition", {"peers": 6, "duration": 35, "seed": seed}))
     assert verdict(report) == ("OK", "the mesh converged; no call failed")
+
+
+def test_ipython_shows_a_list_of_reports_with_one_line_for_each():
+    report = simulate(from_document({"peers": 2, "duration": 2}, "tiny"))
+    texts = []
+    for enclosing in ([], [id(texts)]):
+        printer = SimpleNamespace(stack=[*enclosing, id(report)], text=texts.append)
+        report._repr_pretty_(printer, False)
+
+    assert texts == [str(report), repr(report)]

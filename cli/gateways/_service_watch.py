@@ -289,7 +289,7 @@ class ServiceWatch:
             for document in history["events"]:
                 self.pools.removals.note(HistoryEvent.from_json(document))
                 has_news = True
-        self.pools.removals.cursors = cursors
+        self.pools.removals.advance(cursors)
         if has_news:
             self._note_change()
         return has_news

@@ -203,3 +203,35 @@ def test_a_removal_of_many_covers_only_earlier_instances_of_that_owner():
     pools.removals.note(replace(ending(ONE, "deregistered"), instance=None, count=20))
     pools.store_lookup(orders(reason=CUT_OFF))
     assert list(pools.lookup("orders")) == [later, other]
+
+
+@pytest.mark.parametrize("is_loss_of_many", [False, True])
+@pytest.mark.parametrize("why", ["peer-left", "deregistered"])
+def test_an_instance_that_outlived_a_removal_stays_in_a_kept_pool(why, is_loss_of_many):
+    """Its peer restarted with a disk, or the removal was that of many other instances."""
+    removal = ending(ONE, why)
+    loss = replace(removal, why="peer-died", at=removal.at + 60)
+    pools = Pools()
+    pools.store_lookup(orders(ONE))
+    pools.lookup("orders")
+    if why == "peer-left":
+        pools.removals.note(removal)
+        pools.removals.note(replace(removal, change="found", why=None, at=removal.at + 1))
+    else:
+        pools.removals.note(replace(removal, instance=None, count=20))
+    pools.removals.note(replace(loss, instance=None, count=20) if is_loss_of_many else loss)
+    pools.store_lookup(orders(reason=CUT_OFF))
+    assert list(pools.lookup("orders")) == [ONE]
+
+
+def test_a_removal_from_an_earlier_doubt_does_not_empty_a_pool():
+    """Nobody reads the history between two doubts, so the instance's return is unknown."""
+    pools = Pools()
+    pools.removals.note(ending(ONE, "peer-left"))
+    pools.removals.advance({"orders": "1"})
+    pools.store_lookup(orders(ONE))
+    pools.lookup("orders")
+    pools.removals.advance({})
+    pools.store_lookup(orders(reason=CUT_OFF))
+    assert list(pools.lookup("orders")) == [ONE]
+    assert not pools.removals.was_emptied("orders")

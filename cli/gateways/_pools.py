@@ -209,7 +209,11 @@ class Pools:
     def kept(self) -> dict[str, str]:
         """Return the services of all regions that have a kept pool, each with the reason."""
         held = [service for pools in self.regions.values() for service in pools._held]
-        degraded = {pool.service: pool.reasons[0].text for pool in self.doubted.values() if pool}
+        degraded = {
+            pool.service: pool.reasons[0].text
+            for pool in self.doubted.values()
+            if not all(map(self.removals.has_ended, pool))
+        }
         return dict.fromkeys(held, "the peer may have just started") | degraded
 
     def store_rules(self, lookup: Lookup, rules: Traffic | None) -> bool:

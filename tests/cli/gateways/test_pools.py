@@ -235,3 +235,13 @@ def test_a_removal_from_an_earlier_doubt_does_not_empty_a_pool():
     pools.store_lookup(orders(reason=CUT_OFF))
     assert list(pools.lookup("orders")) == [ONE]
     assert not pools.removals.was_emptied("orders")
+
+
+def test_a_pool_that_the_next_rendering_empties_is_not_reported_as_kept():
+    pools = Pools()
+    for lookup in (orders(ONE), orders(reason=CUT_OFF)):
+        pools.store_lookup(lookup)
+        pools.lookup("orders")
+    pools.removals.note(ending(ONE, "deregistered"))
+    assert not pools.kept()
+    assert pools.in_doubt() == {"orders"}

@@ -203,4 +203,35 @@ def test_event_handlers_run_as_without_the_helper(peer, place):
             events.append("serving")
         return events
 
-    assert asyncio.run(events_with(helper)) == asyncio.run(events_with(no_helper))
+    expected = asyncio.run(events_with(no_helper))
+    if place == "alone" and expected.count("router") == 2:  # FastAPI repeats it
+        expected.remove("router")
+    assert asyncio.run(events_with(helper)) == expected
+
+
+@pytest.mark.sockets
+def test_handlers_of_included_routers_run_once_and_in_order(peer):
+    fastapi = pytest.importorskip("fastapi")
+    events = []
+
+    def add_handlers(router, name):
+        router.add_event_handler("startup", lambda: events.append(name))
+        router.add_event_handler("shutdown", lambda: events.append(name))
+        return router
+
+    router = add_handlers(fastapi.APIRouter(), "router")
+    router.include_router(add_handlers(fastapi.APIRouter(), "nested"))
+    app = fastapi.FastAPI(lifespan=lifespan(peer, "events", port=1))
+    app.include_router(router)
+    add_handlers(app.router, "app")
+
+    async def events_of(served):
+        events.clear()
+        async with served.lifespan_context(app):
+            events.append("serving")
+        return events.copy()
+
+    alone = asyncio.run(events_of(router))
+    handlers = ["router", "nested", "app"]
+    assert asyncio.run(events_of(app.router)) == [*handlers, "serving", *handlers]
+    assert asyncio.run(events_of(router)) == alone

@@ -231,6 +231,13 @@ def preloading() -> Any:
     return None
 
 
+def is_loading_server() -> bool:
+    """Return whether this process or its workers are known to serve the application later."""
+    # Flask loads it in the same way for all its commands.
+    is_command = any(module == "flask.cli" for module, _ in _callers())
+    return preloading() is not None or (find_role().is_server and not is_command)
+
+
 def is_under_test() -> bool:
     """Return whether pytest is among the callers."""
     return any(module.startswith("_pytest.") for module, _ in _callers())

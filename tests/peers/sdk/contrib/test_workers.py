@@ -283,3 +283,33 @@ create_app(**{settings})
         output = python("-c", _FACTORY + program)
     assert "before use: 0\ninstances: [1, 1, 1] 1\n" in output
     assert "and not the server, set GOSSAMER_OFFLINE=1" in output
+
+
+def in_task(body):
+    """Return the output of statements that a task worker runs, with `create_app` defined."""
+    task = (
+        f"import celery\ndef work(): exec({body!r})\ncelery.Celery().task(work).apply(throw=True)"
+    )
+    return python("-c", _FACTORY + task)
+
+
+def test_a_task_worker_registers_if_its_status_is_up(seed):
+    body = """
+config = PeerConfig(bind="127.0.0.1:0", join=[os.environ["SEED"]], region="eu")
+peer = register(Flask("jobs"), config, "jobs", port=1, status="UP")
+print("instances:", len(peer.lookup("jobs")), "in", peer.region)
+"""
+    assert "instances: 1 in eu" in in_task(body)
+
+
+def test_a_task_worker_uses_the_only_public_port_if_it_is_free(seed):
+    """On a host of its own, a firewall may let no other port pass."""
+    public = free_port()
+    local = free_port()
+    body = f"""
+print("free:", create_app("a", bind="0.0.0.0:{public}").address[1] == {public})
+print("in use:", create_app("b", bind="0.0.0.0:{public}").address[1] == {public})
+print("loopback:", create_app("c", bind="127.0.0.1:{local}").address[1] == {local})
+"""
+    lines = in_task(body).splitlines()
+    assert {"free: True", "in use: False", "loopback: False"} <= {*lines}, lines

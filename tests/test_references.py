@@ -2,6 +2,7 @@
 
 import json
 import re
+from contextlib import suppress
 from dataclasses import fields
 from pathlib import Path
 
@@ -14,6 +15,10 @@ from scopes import COMMAND_SCOPES, scope_kind
 from gossamer import PeerConfig, run_in_thread
 from gossamer.peers import format_address
 from gossamer.peers.runtime.settings._variables import variable_for
+
+# Its import binds a socket to detect IPv6, which a test here may not do.
+with suppress(ImportError):
+    import urllib3  # noqa: F401
 
 _ROOT = Path(__file__).resolve().parents[1]
 

@@ -194,7 +194,7 @@ def test_the_reference_has_every_public_name() -> None:
     """When you add a name to a public module, add it in tests/support/python_reference."""
     pages = "".join(page.read_text() for page in _PAGES if page.name.startswith("python-"))
     headings = re.findall(r"^### `(gossamer\.\S+)`", pages, re.MULTILINE)
-    others = ("gossamer.simulations.", "gossamer.PeerConfig.")
+    others = ("gossamer.simulations.", "gossamer.peers.", "gossamer.PeerConfig.")
     listed = [name for name in headings if not name.startswith(others)]
     # The package itself lists each name twice, once for type checkers.
     public = {f"{module}.{name}" for module, tree in _public_modules() for name in _exported(tree)}

@@ -38,7 +38,9 @@ class DeregisterFields(_Placed, total=False):
     owner: Annotated[str | None, "Deregister only the instance that this peer has registered."]
     stamp: Annotated[str | None, "Deregister the instance only if it still has this stamp."]
     drain: Annotated[float | None, "The seconds to drain it before it is deregistered."]
-    failed: Annotated[bool, "It has crashed: if it is the last instance, its service is lost."]
+    failed: Annotated[
+        bool, "It has crashed: if it is the last instance, its service is lost. Not with `drain`."
+    ]
 
 
 class EndFields(TypedDict, total=False):

@@ -54,6 +54,16 @@ def _parameters(method, implementations):
     return parameters
 
 
+def _without_timeout(method, implementations):
+    """Return the kinds of handles that lack the `timeout` in the entry's signature."""
+    if not inspect.iscoroutinefunction(method) or "thread" not in implementations:
+        return []
+    arguments = {kind: parameters_of(function) for kind, function in implementations.items()}
+    if "kwargs" in arguments.get("attached", ()):  # it forwards the request of a client
+        arguments["attached"] = arguments["remote"]
+    return [kind for kind, names in arguments.items() if "timeout" not in names]
+
+
 def _availability(name, method, implementations):
     kinds = "all" if len(implementations) == len(HANDLES) else ", ".join(implementations)
     lines = [f"*Handles: {kinds}.*"]
@@ -62,8 +72,10 @@ def _availability(name, method, implementations):
     lines += [
         f"*With {row.handles.replace(' ', ' and ')}: {row.why}.*"
         for row in _differences(name)
-        if not row.is_absent
+        if not row.is_absent and "`timeout`" not in row.why
     ]
+    if without_timeout := _without_timeout(method, implementations):
+        lines.append(f"*With {', '.join(without_timeout)}: no `timeout`.*")
     return "\n".join(lines)
 
 

@@ -4,12 +4,13 @@ import ast
 import inspect
 import re
 import sys
+import tomllib
 from dataclasses import is_dataclass
 from functools import cache, cached_property
 from itertools import pairwise
 from pathlib import Path
 from pkgutil import resolve_name
-from typing import get_args, get_origin, is_typeddict
+from typing import Literal, get_args, get_origin, is_typeddict
 
 from .markdown import (
     argument_list,
@@ -29,6 +30,11 @@ _KEYWORDS_OF = {
 }
 # Programs create these classes; they get the others as results.
 _CONSTRUCTED = re.compile(r".+Check|.*Client|Balancer|ValueKeys|WeightedRandom|EventLog|Costs|Loss")
+_ATTRIBUTES = tomllib.loads(Path(__file__).with_name("attributes.toml").read_text("utf-8"))
+# Only Gossamer calls these methods.
+_INTERNAL = re.compile(
+    r"Lookup\.(only|doubt)|Balancer\.(begin|end)|AttachedWatch\.put|Drain\.(en|de)code|.+Check\..+"
+)
 
 
 @cache
@@ -53,15 +59,27 @@ def _own_classes(cls):
     return [base for base in reversed(cls.__mro__) if base.__module__.startswith("gossamer")]
 
 
+def _field_type(annotation, module):
+    """Return the type of a field, with the values of each `Literal` in place of its alias."""
+
+    def expand(name):
+        alias = vars(module).get(name[0])
+        return type_text(alias) if get_origin(alias) is Literal else name[0]
+
+    return re.sub(r"\b[A-Z]\w+", expand, ast.unparse(annotation).strip("'"))
+
+
 def declared_fields(cls):
     """Return the type and the docstring of each public field of a class."""
     fields = {}
+    meanings = _ATTRIBUTES["common"] | _ATTRIBUTES["classes"].get(cls.__name__, {})
     for base in _own_classes(cls):
         body = _class_nodes(_home(base))[base.__name__].body
         for node, below in pairwise([*body, None]):
             if isinstance(node, ast.AnnAssign) and not node.target.id.startswith("_"):
-                text = below.value.value if isinstance(below, ast.Expr) else ""
-                fields[node.target.id] = ast.unparse(node.annotation).strip("'"), text
+                name = node.target.id
+                text = below.value.value if isinstance(below, ast.Expr) else meanings.get(name, "")
+                fields[name] = _field_type(node.annotation, _home(base)), text
     return fields
 
 
@@ -106,6 +124,8 @@ def _class_text(cls):
 def _members(cls):
     fields, methods = declared_fields(cls), {}
     for name in (name for base in _own_classes(cls) for name in vars(base) if name[0] != "_"):
+        if _INTERNAL.fullmatch(f"{cls.__name__}.{name}"):
+            continue
         member = getattr(cls, name)
         if isinstance(member, property | cached_property):
             getter = member.fget if isinstance(member, property) else member.func

@@ -9,7 +9,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 from functools import partial
 from importlib import import_module
 from typing import Any, Generic, Protocol, TypeVar
-from weakref import WeakSet
+from weakref import WeakKeyDictionary
 
 import trio
 
@@ -194,13 +194,13 @@ class Closable(Protocol):
         """End the peer; a second call has no effect."""
 
 
-_open: WeakSet[Closable] = WeakSet()
+_open: WeakKeyDictionary[Closable, None] = WeakKeyDictionary()  # an ordered set
 _patched: set[type] = set()
 
 
 def close_when_reloading(one: Closable) -> None:
     """Close a peer if Werkzeug's reloader makes this the process that does not serve."""
-    _open.add(one)
+    _open[one] = None
     if "werkzeug" not in sys.modules:
         return
     # Werkzeug has no hook for this.
@@ -214,8 +214,8 @@ def close_when_reloading(one: Closable) -> None:
     _patched.add(loop)
 
     def close_and_restart(self: object) -> Any:
-        for each in list(_open):
-            each.close()
+        for closable in reversed(list(_open)):  # a helper before the peer that it uses
+            closable.close()
         return restart(self)
 
     loop.restart_with_reloader = close_and_restart

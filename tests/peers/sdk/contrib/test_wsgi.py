@@ -7,6 +7,7 @@ from functools import partial
 from inspect import iscoroutinefunction
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 from urllib.request import urlopen
 
 import pytest
@@ -24,6 +25,7 @@ from gossamer import PeerConfig, ThreadedPeer
 from gossamer.contrib.django import register as django_register
 from gossamer.contrib.flask import register
 from gossamer.peers.sdk.contrib.keeper_protocol import NoKeeper, keeper_settings
+from gossamer.peers.sdk.embedding import _thread, close_when_reloading
 
 pytestmark = [pytest.mark.extras, pytest.mark.sockets]
 
@@ -208,6 +210,22 @@ def test_a_server_that_reloads_has_one_peer(
     with servers_in(tmp_path) as start:
         start("shop")
         eventually(is_alone, 60)
+
+
+def test_the_reloader_closes_a_helper_before_its_peer(monkeypatch) -> None:
+    """A helper that outlives its peer warns that it cannot update its registration."""
+
+    class Loop:
+        restart_with_reloader = Mock()
+
+    monkeypatch.setattr("werkzeug._reloader.ReloaderLoop", Loop)
+    monkeypatch.setattr(_thread, "_open", type(_thread._open)())  # spares the peers of fixtures
+    closed = []
+    opened = [Mock(close=partial(closed.append, index)) for index in range(20)]
+    for closable in opened:
+        close_when_reloading(closable)
+    Loop().restart_with_reloader()
+    assert closed == list(reversed(range(20)))
 
 
 _ASYNC_URLS = """

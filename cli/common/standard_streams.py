@@ -108,6 +108,13 @@ def finish_streams() -> None:
             stream.finish(ends_at - time.monotonic())
 
 
+def reset_streams() -> None:
+    """After a fork, leave the queued lines to the parent, or both processes would write them."""
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, NonBlockingStream):
+            stream.reset()
+
+
 class NonBlockingStream(io.TextIOBase):
     """A text stream that never blocks, since a thread writes to the descriptor."""
 
@@ -118,6 +125,10 @@ class NonBlockingStream(io.TextIOBase):
         self._encoding = encoding
         self.describe: Callable[[int], str] = _describe
         """Returns the line that replaces a number of dropped ones."""
+        self.reset()
+
+    def reset(self) -> None:
+        """Begin with an empty queue, a free lock and no thread."""
         self._waiting: deque[bytes] = deque()
         self._size = 0
         self._dropped = 0

@@ -42,7 +42,7 @@ from gossamer.cli.common.failures import (
     UserError,
 )
 from gossamer.cli.common.output import note
-from gossamer.cli.common.standard_streams import finish_streams
+from gossamer.cli.common.standard_streams import finish_streams, reset_streams
 from gossamer.peers.inputs.stop_signals import RepeatFilter
 from gossamer.peers.model import NORMAL_EXIT_CODES
 
@@ -252,6 +252,7 @@ def supervise(spec: CommandSpec) -> int:
     ours, theirs = socket.socketpair()
     pid = os.fork()
     if pid == 0:
+        reset_streams()
         ours.close()
         passed.close()
         _be_companion(spec, theirs)

@@ -15,6 +15,17 @@ from gossamer.cli.exec import _local_peer
 _local_peer.DEFAULT_HTTP, _local_peer._DEFAULT_GOSSIP = sys.argv[1:3]
 main(["exec", "orders", "--port", "80", "--bind", "127.0.0.1:0", *sys.argv[3:], "--", "true"])
 """
+# The thread that writes the log gets its first turn after the fork, and the child logs too.
+LATE_WRITER = """
+import os, threading
+from gossamer.cli.common.standard_streams import NonBlockingStream
+forked = threading.Semaphore(0)
+serve = NonBlockingStream._serve
+parent = os.getpid()
+NonBlockingStream._serve = lambda self: (os.getpid() != parent or forked.acquire()) and serve(self)
+os.register_at_fork(after_in_parent=forked.release)
+os.environ["GOSSAMER_LOG_LEVEL"] = "info"
+"""
 
 
 @pytest.mark.processes
@@ -34,6 +45,6 @@ def test_it_warns_only_of_a_peer_that_it_does_not_join(listens, has_seed):
             http.listen()
         addresses = [f"127.0.0.1:{port.getsockname()[1]}" for port in (http, gossip)]
         seeds = ["--join", addresses[1]] if has_seed else []
-        command = [sys.executable, "-c", SCRIPT, *addresses, *seeds]
+        command = [sys.executable, "-c", LATE_WRITER + SCRIPT, *addresses, *seeds]
         done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
-    assert (f"add --http {addresses[0]}\n" in done.stderr) == (listens and not has_seed)
+    assert done.stderr.count(f"add --http {addresses[0]}\n") == (listens and not has_seed)

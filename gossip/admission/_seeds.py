@@ -388,6 +388,10 @@ class Seeds(Component):
         seed.retry = min(2 * seed.retry, _RETRY_LAST)
         self._wait(seed, wait, now)
 
+    def is_found(self, address: Address) -> bool:
+        """Whether this peer has no seeds but a port scan or discovery, which yields an address."""
+        return address in self._seeds and all(seed.is_optional for seed in self._given.values())
+
     def is_vacant(self, address: Address) -> bool:
         """Whether an address is only a port to try, and has no other peer that matters."""
         seed = self._seeds.get(address)

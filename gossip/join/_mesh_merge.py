@@ -63,7 +63,8 @@ class MeshMerge(Component):
         if had_ids:
             self._events.append(MeshChanged())
             if merges:
-                self._events.append(MeshesMerged(row.address if is_strange else None))
+                is_expected = any(map(self._seeds.is_found, (row.address, exchange.address)))
+                self._events.append(MeshesMerged(row.address if is_strange else None, is_expected))
         if len(ids.all) > 1 and self._table.living > 2:
             self._start_contacts(now)
 

@@ -322,6 +322,8 @@ class MeshesMerged:
     """
 
     address: Address | None = None
+    is_expected: bool = False
+    """Whether the peers find each other without given addresses, and so may begin apart."""
 
 
 @slotted

@@ -267,13 +267,13 @@ def _mesh_sentence(event: Event) -> tuple[int, str] | None:
             then = "" if begins_in is None else _beginning(begins_in)
             level = logging.INFO if is_expected else logging.WARNING
             return level, f"this peer {state} after {_time(seconds)}: {why}{then}"
-        case MeshesMerged(address):
+        case MeshesMerged(address, is_expected):
             other = "another mesh" if address is None else f"the mesh of {format_address(address)}"
             sentence = (
                 f"{other} and this peer's mesh have merged; if that is a mistake, split them: see"
                 " 'gossamer part --help'"
             )
-            return logging.WARNING, sentence
+            return logging.INFO if is_expected else logging.WARNING, sentence
         case PartingOrdered(_, members, by, _, seeds):
             others = len(members) - 1
             sentence = (

@@ -5,7 +5,7 @@ import random
 import pytest
 import trio
 from real.needed import sampled
-from virtual.whole_peers import open_town, until
+from virtual.whole_peers import alive, open_town, schedule_by_seed, until
 
 from gossamer import ConfigError, PeerConfig
 
@@ -78,3 +78,22 @@ async def test_another_project_on_the_machine_causes_no_warning(autojump_clock, 
         assert not first.condition().reasons
         assert not second.condition().reasons
     assert not [record for record in caplog.records if record.levelname == "WARNING"]
+
+
+@pytest.mark.long
+async def test_meshes_of_slow_programs_merge_without_a_warning(autojump_clock, caplog, monkeypatch):
+    # On a busy machine, the start takes longer than the time in which merges are not reported.
+    monkeypatch.setattr("gossamer.gossip.join._mesh_merge._BEGINNING", 0)
+    caplog.set_level("INFO", "gossamer")
+    for seed in range(12):
+        schedule_by_seed(monkeypatch, seed)
+        async with open_town(seed) as town:
+            async with trio.open_nursery() as nursery:
+                for number in range(1, 6):
+                    nursery.start_soon(start, town, number)
+            await until(lambda: all(alive(peer) == 5 for peer in town.peers), 30)
+            await trio.sleep(1)
+        if "have merged" in caplog.text:
+            break
+    assert "have merged" in caplog.text
+    assert "WARNING" not in caplog.text

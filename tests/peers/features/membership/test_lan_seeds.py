@@ -256,3 +256,19 @@ async def test_an_announced_newcomer_is_no_seed_that_has_returned(lan, autojump_
         for peer in small_side:
             with pytest.raises(Unavailable):
                 await peer.kv.put("leader", peer.name, cas=0)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("other", ["mdns:shop", "mdns:blog"])
+async def test_only_a_merge_with_another_group_warns(other, lan, caplog, autojump_clock):
+    caplog.set_level("INFO", "gossamer")
+    async with open_town() as town:
+        lan.cut(town, 3, 4)
+        peers = await start_all(town, 1, 2) + await start_all(town, 3, 4, join=[other])
+        await trio.sleep(10)
+        lan.heal(town)
+        if other not in SHOP:
+            await peers[2].join([f"10.0.0.1:{PORT}"])
+        await until(lambda: caplog.text.count("have merged") == 4, 60)
+    warned = {record.peer for record in caplog.records if record.levelno >= logging.WARNING}
+    assert not warned if other in SHOP else warned >= {"p1", "p3"}

@@ -36,6 +36,7 @@ _IN_LINE = 16
 _UNTRIED = "was not tried yet"
 _AWAITED = "responds, but has not sent its registry yet"
 _NOBODY = "it has found no other peer"
+_STAY_APART = ", or keep two projects apart with PeerConfig.local(cluster=...)"
 _NO_SEEDS = "it has no seeds, and no member of its earlier mesh has contacted it"
 
 
@@ -267,10 +268,12 @@ class JoinDiagnosis(Component):
         if cause == REFUSAL:
             seeds = (seed for seed in self._seeds.given.values() if address in seed.addresses)
             return next(seeds).port_hint or "check that a peer runs at the seed's port"
+        is_scanned = self._seeds.is_found(address) and self._seeds.is_configured(address)
+        alternative = _STAY_APART if is_scanned else ""
         if cause == "plain text":
-            return "start that peer with the mesh's key file"
+            return f"start that peer with the mesh's key file{alternative}"
         if cause in ("key", "key refused"):
-            return "give this peer the mesh's key file"
+            return f"give this peer the mesh's key file{alternative}"
         return ""
 
     def _failures(self) -> Iterator[tuple[str, Address | None, str]]:

@@ -5,9 +5,11 @@ import random
 import pytest
 import trio
 from real.needed import sampled
+from samples.keys import key, ring
 from virtual.whole_peers import alive, open_town, schedule_by_seed, until
 
 from gossamer import ConfigError, PeerConfig
+from gossamer.peers.runtime.encryption import write_key_file
 
 
 async def start(town, number, **overrides):
@@ -78,6 +80,25 @@ async def test_another_project_on_the_machine_causes_no_warning(autojump_clock, 
         assert not first.condition().reasons
         assert not second.condition().reasons
     assert not [record for record in caplog.records if record.levelname == "WARNING"]
+
+
+@pytest.mark.long
+async def test_beside_an_encrypted_mesh_it_names_both_remedies(autojump_clock, caplog, tmp_path):
+    """Nothing tells another project from a program that lacks its own project's key."""
+    write_key_file(tmp_path / "keys", ring(key(1)))
+    async with open_town() as town:
+        await start(town, 1, key_file=tmp_path / "keys")
+        apart = await start(town, 2, cluster="shop")
+        await trio.sleep(5)
+        assert not apart.condition().reasons
+        assert "WARNING" not in caplog.text
+        keyless = await start(town, 3)
+        await trio.sleep(5)
+        [reason] = keyless.condition().reasons
+    assert reason.code == "not-joined"
+    for text in (reason.text, caplog.text):
+        assert "the mesh's key file" in text
+        assert "local(cluster=" in text
 
 
 @pytest.mark.long

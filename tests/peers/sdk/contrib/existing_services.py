@@ -1,4 +1,4 @@
-"""Applications that were not written for Gossamer; with `SEED`, each gets two helpers.
+"""Applications that were not written for Gossamer; with `MESH_SEED`, each gets two helpers.
 
 They append what happens to them to `events.txt`, which `test_with_and_without.py` compares.
 """
@@ -11,7 +11,7 @@ import threading
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-HAS_HELPER = "SEED" in os.environ
+HAS_HELPER = "MESH_SEED" in os.environ
 FIELDS = {"port": int(os.environ["PORT"]), "linger": 1}
 urlpatterns = []
 
@@ -23,7 +23,7 @@ def config():
         return attach(os.environ["ATTACH"])
     from gossamer import PeerConfig
 
-    return PeerConfig(bind="127.0.0.1:0", join=[os.environ["SEED"]])
+    return PeerConfig(bind="127.0.0.1:0", join=[os.environ["MESH_SEED"]])
 
 
 def record(event):

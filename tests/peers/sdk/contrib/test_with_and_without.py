@@ -153,7 +153,7 @@ def test_helpers_change_nothing_else(name, tmp_path, monkeypatch):
     without = record_life(server, tmp_path / "without")
     assert [status for status, *_ in without["responses"]] == [200, 500, 404]
     with run_in_thread(PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")) as seed:
-        monkeypatch.setenv("SEED", "{}:{}".format(*seed.address))
+        monkeypatch.setenv("MESH_SEED", "{}:{}".format(*seed.address))
         if server.needs == "gevent":
             monkeypatch.setenv("ATTACH", "{}:{}".format(*seed.addresses["http"][0]))
         assert record_life(server, tmp_path / "with", seed) == without

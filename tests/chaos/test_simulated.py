@@ -56,7 +56,6 @@ def test_histories_with_clock_faults_that_once_broke_a_promise(seed):
 
 
 @pytest.mark.long
-@pytest.mark.outside_ci
 def test_an_earlier_edit_does_not_beat_a_repeated_registration_after_a_restart():
     assert main([*options_of(63360), "--no-shrink"]) == 0
 

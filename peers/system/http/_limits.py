@@ -11,7 +11,8 @@ from typing import Protocol, Self
 import trio
 
 from gossamer.gossip import late_dataclass
-from gossamer.peers.system.process import RAISE, descriptor_limit, spare_descriptors, warn
+from gossamer.peers.inputs.descriptors import descriptor_limit
+from gossamer.peers.system.process import RAISE, spare_descriptors, warn
 
 from ._messages import HttpError
 

@@ -14,7 +14,6 @@ from ._resource_shortage import (
     RAISE as RAISE,
     PatientListener as PatientListener,
     at_once as at_once,
-    descriptor_limit as descriptor_limit,
     gives_back as gives_back,
     none_left as none_left,
     open_listeners as open_listeners,

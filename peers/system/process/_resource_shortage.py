@@ -13,6 +13,7 @@ from contextlib import contextmanager, suppress
 
 import trio
 
+from gossamer.peers.inputs.descriptors import descriptor_limit
 from gossamer.peers.model import ConfigError
 
 from ._process import close_when_forked
@@ -25,20 +26,8 @@ RAISE = "raise the limit (ulimit -n, or LimitNOFILE of systemd)"
 _OWN = 24
 # With fewer, a peer could not serve any client.
 _LEAST = 20
-# Represents no limit.
-_PLENTY = 1 << 20
 # macOS reports no limit, but accepts at most this one (OPEN_MAX).
 _MACOS = 10_240
-
-
-def descriptor_limit() -> int:
-    """Return the number of descriptors that this process may have."""
-    try:
-        import resource
-    except ImportError:  # Windows
-        return _PLENTY
-    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-    return _PLENTY if limit == resource.RLIM_INFINITY else limit
 
 
 def spare_descriptors() -> int:

@@ -17,7 +17,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 define HELP
 make demo      install in .venv, and run a live demo
-make test      ruff, the tests on a virtual clock, and a few with real processes (3 minutes)
+make test      ruff, the tests on a virtual clock, and a few with real processes (4 minutes)
 make test-all  mypy and the longer tests: real processes, extras, large meshes
 make lint      only ruff, import-linter and mypy
 make format    fix and format the code with ruff

@@ -22,7 +22,7 @@ class CostError(ValueError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Costs:
-    """Seconds of processor time for each kind of work."""
+    """Seconds of CPU time for each kind of work."""
 
     wake: float = 0.0
     """Wake a sleeping process."""

@@ -361,7 +361,7 @@ class FailOver:
     after: float | None
     """The time since the region's last instance had ended; None if that was not the cause."""
     until: float | None
-    """The last of these calls; None if no later call reached the own region."""
+    """The last of these calls; None if no later call reached the local region."""
     back_after: float | None
     """The time from the start of an instance in the region until calls stayed there."""
     missed_return: bool = False
@@ -584,7 +584,7 @@ class Work:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProcessorTime:
-    """The peers' processor time by a table of costs; the same for the same seed and table."""
+    """The peers' CPU time by a table of costs; the same for the same seed and table."""
 
     measured: str
     """Where and when the table was measured."""
@@ -642,7 +642,7 @@ class SimulationReport:
     paths: tuple[ZonePath, ...] = ()
     """The latency between zones, where the scenario sets it."""
     processor: ProcessorTime | None = None
-    """None if the peers' work took no processor time."""
+    """None if the peers' work took no CPU time."""
     keys: KeyWrites | None = None
     """None if the scenario has no writes."""
     version: str = ""

@@ -130,7 +130,7 @@ def test_a_run_without_the_writes_of_its_scenario_is_a_warning():
 
 
 def test_changes_stop_in_time_to_arrive():
-    """A change takes 0.1 s here, so one of the last would be under way at the end."""
+    """A change takes 0.1 s here, so one of the last would be in flight at the end."""
     changes = {"peers": 12, "duration": 5, "network": {"latency": {"low_ms": 40, "high_ms": 60}}}
     scenario = from_document({**changes, "workload": {"registrations": 36}}, "test")
     assert simulate(scenario, model="fast").converged

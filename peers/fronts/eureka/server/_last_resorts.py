@@ -33,7 +33,7 @@ class LastResorts:
         return instances | {key: copy for key, (_, copy) in copies.items()}
 
     def show(self, app: str, instance: Instance) -> Instance:
-        """Return an instance of the own region as clients see it."""
+        """Return an instance of the local region as clients see it."""
         original, copy = self._copies.get((app, ""), {}).get(instance.id, (None, instance))
         return copy if original is not None and original.stamp == instance.stamp else instance
 

@@ -33,15 +33,13 @@ from gossamer.peers.model import (
     fail_over_subset,
     full_name,
     has_effect,
-    is_drained,
     may_lack,
     one_name,
     read_region,
     split_name,
     without_effect,
 )
-
-from ._removals import Removals
+from gossamer.peers.model.removals import Removals, is_drained
 
 LookupQuery = tuple[str, str | None, Filter, bool]
 """Service, region, filter, and whether to include instances that are not `UP`."""
@@ -70,7 +68,9 @@ class PoolUncertain(Exception):
     """A peer with degraded answers shows no instance, and there is no earlier pool."""
 
     def __init__(self, service: str, reasons: Sequence[Reason]) -> None:
-        super().__init__(f"{service!r} has no instance here, but {reasons[0].text}")
+        # `loss` outlasts other reasons, and its text names the command that ends it.
+        reason = next((reason for reason in reasons if reason.code == "loss"), reasons[0])
+        super().__init__(f"{service!r} has no instance here, but {reason.text}")
         self.service = service
         self._reasons = reasons
 
@@ -190,7 +190,7 @@ class Pools:
         held = [
             drained.get(instance.id, instance)
             for instance in before
-            if not self.removals.has_ended(instance, is_early=True)
+            if instance.id in drained or not self.removals.has_ended(instance, is_early=True)
         ]
         self._answers[service] = Lookup(service, held, reasons=before.reasons, links=before.links)
         self._held.add(service)
@@ -287,9 +287,7 @@ class Pools:
         service, region, wanted, _ = question
         before = self.remembered.get(question)
         if before is None:
-            is_local = region in {None, FAILOVER}
-            was_emptied = is_local and not latest and self.removals.was_emptied(latest.service)
-            if was_emptied or not may_lack(wanted.select(latest[:]), is_degraded=True):
+            if region in {None, FAILOVER} and self._is_surely_empty(latest, wanted):
                 return ()
             self.doubted.keep(question, Lookup(latest.service, reasons=latest.reasons))
             raise PoolUncertain(service, latest.reasons)
@@ -308,3 +306,13 @@ class Pools:
         if kept:
             self.doubted.keep(question, Lookup(latest.service, kept, reasons=latest.reasons))
         return kept
+
+    def _is_surely_empty(self, latest: Lookup, wanted: Filter) -> bool:
+        """Whether a degraded peer knew all instances of a pool, and saw each of them end."""
+        if has_effect(latest.reasons, Effect.WITHOUT_MESH | Effect.BEHIND):
+            return False
+        may_be_cut_off = has_effect(latest.reasons, Effect.MAYBE_PARTITIONED)
+        if may_be_cut_off and not self.removals.has_seen_death:
+            return False
+        is_all_drained = all(map(is_drained, wanted.select(latest[:])))
+        return is_all_drained and self.removals.was_emptied(latest.service)

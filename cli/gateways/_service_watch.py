@@ -279,7 +279,7 @@ class ServiceWatch:
         has_news = False
         for service in [*services, None] if services else []:
             since = self.pools.removals.cursors.get(service)
-            kind = "instance" if service else "member"
+            kind = None if service else "member"
             line = routes.events(service=service, kind=kind, since=since)
             try:
                 history = await self._in_thread(client.ask, line)

@@ -261,7 +261,7 @@ from ._registration import (
     Registration as Registration,
     RegistrationFields as RegistrationFields,
 )
-from ._restart_grace import is_drained as is_drained, is_removal as is_removal, may_lack as may_lack
+from ._restart_grace import may_lack as may_lack
 from ._sidecar_ports import (
     PROGRAM_PORTS as PROGRAM_PORTS,
     TCP_SCHEMES as TCP_SCHEMES,

@@ -33,6 +33,7 @@ from gossamer.peers.system.http import EVERYTHING, HttpError, shorten
 
 from ._clusters import read_features
 from ._encoding import CLUSTER, ENDPOINTS, LISTENER, ROUTE, Resource, pack
+from ._kept_pools import pools_in, with_pools, without_pools
 from ._listings import Listing
 from ._mutual_tls import TLS_KEYS, read_mutual_tls
 from ._ports import read_upstreams
@@ -91,6 +92,10 @@ class Subscription:
         """The one with which these were last compared, if it follows all."""
         self.former: set[str] = set()
         """The resources that it keeps from an earlier stream, since this peer is in doubt."""
+        self.returned_versions: dict[str, str] = {}
+        """For the endpoints in `former`: a version that may carry them."""
+        self.pools: dict[str, Resource] = {}
+        """In the older form: the endpoints that the client has, which its version carries."""
         self.is_new = True
         """Whether the client waits for a first response, also if that has nothing."""
         self.has_asked = False
@@ -103,6 +108,10 @@ class Subscription:
         self.forget(name)
         self.sent[name] = version
         self.version ^= digest(version)
+
+    def keep(self, name: str, pool: Resource) -> None:
+        """Note the endpoints that the client keeps of a cluster in `former`."""
+        self.returned_versions[name] = with_pools("", {name: pool})
 
     def forget(self, name: str) -> None:
         """Note that it does not have the resource, or wants it again."""
@@ -265,6 +274,11 @@ class XdsClient:
         # waits for an answer nevertheless.
         if is_first and request.version_info:
             await self._note_return(kind, known, known.names, request.version_info)
+            if kind == ENDPOINTS:
+                for name, pool in pools_in(request.version_info).items():
+                    if name in known.former:
+                        known.keep(name, pool)
+                        known.pools[name] = pool
 
     async def _note_return(
         self, kind: str, known: Subscription, names: Iterable[str], version: str
@@ -370,6 +384,8 @@ class XdsClient:
         for name in names:
             await self._pace.step()
             service = known.names.pop(name)
+            known.pools.pop(name, None)
+            known.returned_versions.pop(name, None)
             self._followers.remove(kind, service, self, name)
             namespace, _ = split_name(service)
             self._namespaces[namespace] -= 1
@@ -387,6 +403,7 @@ class XdsClient:
             for each in self.kinds.values():
                 each.stale |= each.former
                 each.former = set()
+                each.returned_versions.clear()
             self._former, self._earlier = set(), set()
             self._needs_listing = True
         if self._earlier:
@@ -513,7 +530,9 @@ class XdsClient:
         self, kind: str, known: Subscription, names: set[str]
     ) -> tuple[dict[str, Resource], list[str]]:
         """Return the resources whose versions the client lacks, and names that cannot exist."""
-        changed, impossible, size = {}, [], 0
+        changed: dict[str, Resource] = {}
+        impossible = []
+        size = 0
         for name in sorted(names):
             await self._pace.step()
             if name in known.names and not can_exist(name, self._place.namespace):
@@ -521,13 +540,26 @@ class XdsClient:
                 continue
             if kind == ENDPOINTS and name in known.former:
                 if self._grace.covers(known.names[name]):
+                    changed |= await self._prune(known, name)
                     continue
                 known.former.discard(name)
+                known.returned_versions.pop(name, None)
             resource = await self._get(kind, name)
             if known.sent.get(name) != resource.version:
                 changed[name] = resource
                 check_answer(size := size + resource.size)
         return changed, impossible
+
+    async def _prune(self, known: Subscription, name: str) -> dict[str, Resource]:
+        """Return the update of a kept pool, if some of its endpoints have ended."""
+        pool = pools_in(known.returned_versions.get(name, "")).get(name)
+        if pool is None:
+            return {}
+        pruned = await self._grace.prune(known.names[name], pool, self._pace)
+        if pruned is pool:
+            return {}
+        known.keep(name, pruned)
+        return {name: pruned}
 
     async def _send_changes(
         self, kind: str, known: Subscription, changed: dict[str, Resource], gone: set[str]
@@ -619,6 +651,9 @@ class XdsClient:
         /,
     ) -> Any:
         version = f"{known.version:012x}{self._mark if _has_table(kind, known) else ''}"
+        if kind == ENDPOINTS:
+            known.pools.update(changed)
+            version = with_pools(version, known.pools)
         response = DiscoveryResponse(version_info=version, type_url=kind, nonce=known.nonce)
         for name in sorted(known.sent) if kind in _WHOLE else changed:
             await self._pace.step()
@@ -669,7 +704,9 @@ class DeltaXdsClient(XdsClient):
         for name in versions:
             await self._pace.step()
             if kind != ENDPOINTS or name not in self._warming:
-                known.note(name, versions[name][:_VERSION_LENGTH])
+                known.note(name, without_pools(versions[name])[:_VERSION_LENGTH])
+            if kind == ENDPOINTS and name in known.names:
+                known.returned_versions[name] = versions[name]
         self._has_services |= kind in {CLUSTER, ENDPOINTS} and bool(versions)
         has_table = kind == ROUTE and is_whole(versions.get(ALL_SERVICES, ""))
         if has_table and self._has_services and HOSTS not in self.kinds:
@@ -699,7 +736,8 @@ class DeltaXdsClient(XdsClient):
         )
         for name, found in changed.items():
             await self._pace.step()
-            response.resources.add(name=name, version=found.version, resource=found.packed)
+            version = with_pools(found.version, {name: found} if kind == ENDPOINTS else {})
+            response.resources.add(name=name, version=version, resource=found.packed)
         return response
 
 

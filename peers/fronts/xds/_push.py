@@ -2,6 +2,7 @@
 
 import logging
 from collections import Counter
+from contextlib import closing
 
 import trio
 from google.protobuf.message import DecodeError
@@ -82,7 +83,15 @@ class Discovery:
         async with trio.open_nursery() as nursery:
             for prefix in RULE_KEYS:
                 nursery.start_soon(self._follow_rules, prefix)
+            nursery.start_soon(self._follow_accepted_losses)
             await self._follow_services()
+
+    async def _follow_accepted_losses(self) -> None:
+        """They empty kept pools, and may change no lookup."""
+        with closing(unguarded(self._catalog).watch_events(kind="peer", last=0)) as history:
+            async for event in history:
+                if event.service is not None:
+                    self._followers.tell(ENDPOINTS, event.service)
 
     async def _follow_rules(self, prefix: str) -> None:
         watch = self._keys.watch(prefix)

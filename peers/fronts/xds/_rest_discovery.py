@@ -52,6 +52,7 @@ from ._requests import (
 from ._restart_grace import RestartGrace
 
 if TYPE_CHECKING:
+    from ._encoding import Resource
     from ._resources import ClientLocality, Resources
 
 # The share of its time-out for which a request is held, and the longest time in seconds.
@@ -174,6 +175,8 @@ class XdsMount:
         assert resources is not None, "they are loaded first"
         assert grace is not None, "it comes with the routes"
         type_url = (CLUSTER, ENDPOINTS, LISTENER, ROUTE)[kind]
+        if type_url == ENDPOINTS:
+            return await self._show_endpoints(request, place)
         names, known = request.fields["names"], request.fields["version"]
         client = request.fields["node"], place.namespace
         has_all = type_url == CLUSTER and (not names or "*" in names)
@@ -192,16 +195,12 @@ class XdsMount:
         peers = request.fields["texts"].get("peers_cluster") or host
         source = source_of_endpoints("REST", shorten(peers)) if type_url == CLUSTER else b""
         found: list[Callable[[], Awaitable[str]]] = []
-        content, size, is_whole = blake2b(digest_size=8), 0, True
+        content = blake2b(digest_size=8)
+        size = 0
         for name in names:
             await resources.pace.step()
             if name == "*" or not can_exist(name, place.namespace):
                 continue
-            if type_url == ENDPOINTS and known:
-                grace.note_asked(client, place.namespace, name)
-                if not grace.is_own(known) and grace.covers(service_of(name, place.namespace)):
-                    is_whole = False
-                    continue
             if listing is not None and (type_url, name) == (ROUTE, ALL_SERVICES):
                 resource = await resources.route(listing, place.outside)
                 found.append(partial(resources.route_as_json, listing, place.outside))
@@ -210,14 +209,57 @@ class XdsMount:
                 found.append(partial(resources.as_json, resource))
             check_answer(size := size + resource.size)
             content.update(resource.version.encode())
-        version = content.hexdigest() + (mark if is_whole else "-part")
-        if type_url == ENDPOINTS and is_whole:
+        version = content.hexdigest() + mark
+        return None if version == known else await _document(version, type_url, found)
+
+    async def _show_endpoints(self, request: Request, place: "ClientLocality") -> bytes | None:
+        """As `_show`; a pool that the client keeps is left out, unless it has shrunk."""
+        from ._encoding import ENDPOINTS
+        from ._kept_pools import pools_in, with_pools, without_pools
+
+        resources = self._resources
+        grace = self._grace
+        assert resources is not None, "they are loaded first"
+        assert grace is not None, "it comes with the routes"
+        known = without_pools(request.fields["version"])
+        returned = {} if grace.is_own(known) else pools_in(request.fields["version"])
+        current: dict[str, Resource] = {}
+        kept: dict[str, Resource] = {}
+        content = blake2b(digest_size=8)
+        size = 0
+        is_whole = True
+        for name in request.fields["names"]:
+            await resources.pace.step()
+            if name == "*" or not can_exist(name, place.namespace):
+                continue
+            if known:
+                grace.note_asked((request.fields["node"], place.namespace), place.namespace, name)
+            service = service_of(name, place.namespace)
+            if grace.is_own(known) or not grace.covers(service):
+                current[name] = resources.get(ENDPOINTS, name, place)
+                check_answer(size := size + current[name].size)
+                content.update(current[name].version.encode())
+                continue
+            is_whole = False
+            if name in returned:
+                kept[name] = await grace.prune(service, returned[name], resources.pace)
+        version = content.hexdigest() + ("" if is_whole else "-part")
+        if is_whole:
             grace.note_own(version)
-        if version == known or not (found or is_whole):
+        shrunk = [pool for name, pool in kept.items() if pool is not returned[name]]
+        has_news = version != known and (current or is_whole)
+        if not (has_news or shrunk):
             return None
-        shown = ",".join([await each() for each in found])
-        head = f'"version_info":"{version}","type_url":"{type_url}"'
-        return f'{{{head},"resources":[{shown}]}}'.encode()
+        parts = [partial(resources.as_json, pool) for pool in (*current.values(), *shrunk)]
+        return await _document(with_pools(version, current | kept), ENDPOINTS, parts)
+
+
+async def _document(
+    version: str, type_url: str, parts: Sequence[Callable[[], Awaitable[str]]]
+) -> bytes:
+    resources = ",".join([await as_json() for as_json in parts])
+    head = f'"version_info":"{version}","type_url":"{type_url}"'
+    return f'{{{head},"resources":[{resources}]}}'.encode()
 
 
 async def _await_sure(grace: RestartGrace, *, is_table: bool) -> None:

@@ -3,7 +3,7 @@
 A peer that restarts without others lists no service until its instances register again, and one
 that starts in a partition hears nothing of the services on the other side. If it sent that to its
 clients, all their calls would fail. So a client that returns keeps each service that it has, as
-long as `may_lack` says so, unless this peer is degraded and saw its last instance removed.
+long as `may_lack` says so, apart from the endpoints that `_kept_pools.py` takes out.
 
 A table has all services: the list of clusters, or the route `gossamer`. A client gets a new one
 only when this peer knows which services are in its old one. One stream for all types shows them,
@@ -22,20 +22,15 @@ from weakref import WeakKeyDictionary
 
 import trio
 
-from gossamer.peers.model import (
-    FAILOVER,
-    RESTART_GRACE,
-    HistoryEvent,
-    is_removal,
-    may_lack,
-    split_name,
-)
-from gossamer.peers.model.api import BoundedMap, Catalog
+from gossamer.peers.model import FAILOVER, RESTART_GRACE, may_lack, split_name
+from gossamer.peers.model.api import BoundedMap, Catalog, unguarded
 from gossamer.peers.system.http import Pacer
 
 from ._requests import service_of
 
 if TYPE_CHECKING:
+    from ._encoding import Resource
+    from ._kept_pools import KeptPools
     from ._listings import Listing
 
 # Beyond these limits, a client keeps all that it has until this peer is sure.
@@ -73,8 +68,10 @@ class RestartGrace:
         self._returned: dict[Hashable, _Returned] = {}
         self._names = 0
         self._tables = BoundedMap[str, AbstractSet[str]](_TABLES)
-        # By service: its index, and its last event at that index.
-        self._last_events = BoundedMap[str, tuple[int, HistoryEvent | None]](_NAMES)
+        with closing(unguarded(catalog).watch_events(last=1)) as history:
+            event = history.take()
+        self._history_start = None if event is None else event.id
+        self._kept_pools: KeptPools | None = None
         self._logged = BoundedMap[str, None](_NAMES)
 
     def covers(self, service: str) -> bool:
@@ -89,27 +86,24 @@ class RestartGrace:
         condition = catalog.condition()
         if not may_lack(known, is_early=is_early, is_degraded=condition.degraded):
             return False
-        # A client's endpoints are unknown; after a restart, they may be about to register again.
-        awaits_instances = is_early and (bool(known) or not condition.degraded)
-        event = None if awaits_instances else self._last_event(service)
-        if event is not None and is_removal(event, is_early=is_early):
-            return False
         if service not in self._logged:
             self._logged.keep(service, None)
             why = condition.reasons[0].text if condition.reasons else "this peer has just started"
             _log.info(
-                "xDS clients keep their endpoints of %r, though none is UP here: %s", service, why
+                "xDS clients keep their endpoints of %r, unless drained or removed: %s",
+                service,
+                why,
             )
         return True
 
-    def _last_event(self, service: str) -> HistoryEvent | None:
-        index = self._catalog.index(service)
-        read_at, event = self._last_events.get(service, (None, None))
-        if read_at != index:
-            with closing(self._catalog.watch_events(service=service, last=1)) as history:
-                event = history.take()
-            self._last_events.keep(service, (index, event))
-        return event
+    async def prune(self, service: str, pool: "Resource", pace: Pacer) -> "Resource":
+        """Return what a client keeps of its endpoints of a service that this grace covers."""
+        if self._kept_pools is None:
+            from ._kept_pools import KeptPools  # it needs the extra
+
+            self._kept_pools = KeptPools(unguarded(self._catalog), self._history_start)
+        is_early = trio.current_time() < self._early_until
+        return await self._kept_pools.prune(service, pool, pace, is_early=is_early)
 
     def is_sure(self) -> bool:
         """Whether a service without instances here has none."""
@@ -117,7 +111,7 @@ class RestartGrace:
             return False
         self._returned.clear()
         self._tables.clear()
-        self._last_events.clear()
+        self._kept_pools = None
         self._logged.clear()
         self._names = 0
         return True

@@ -407,6 +407,7 @@ class HistoryRecorder:
         self._others: list[dict[str, Any]] = []
         registry.follow(self._instances.extend)
         registry.maintenances.notify = self._note_maintenance
+        registry.lost_services.on_accepted = self._note_accepted_loss
 
     def follow_keys(self, kv: "KeyValueStore") -> None:
         """Write the changes of the key-value store too, from its start on."""
@@ -511,6 +512,12 @@ class HistoryRecorder:
 
     def _note_maintenance(self, member: str, found: Maintenance | None) -> None:
         self._others.append(describe_maintenance(member, found))
+
+    def _note_accepted_loss(self, service: str) -> None:
+        text = f"an operator has accepted that {service} is lost"
+        self._others.append(
+            {"kind": "peer", "change": "loss-accepted", "service": service, "text": text}
+        )
 
     def _note_key(self, key: str) -> None:
         self._keys[key] = None

@@ -118,6 +118,8 @@ class LostServices:
         self._published: dict[str, None] = {}
         # These may have been deregistered while this peer was down.
         self._only_on_disk: set[str] = set()
+        self.on_accepted: Callable[[str], None] = lambda _: None
+        """Called with a service without instances, whose loss an operator has accepted by name."""
         self.changed_at = inf
         """When `to_report` first changed since its last call."""
         self.reconnected_at = -inf
@@ -175,6 +177,7 @@ class LostServices:
         is_own = shown.owner == self._mesh.name
         if not (is_stated or shown.verified) and self.is_accepted(service, time - _SLACK * 1000):
             why = "accepted"
+            self._report_acceptance(service)
         if why not in _DECISIONS and (is_stated or is_own or is_current):
             self._note_failure(Ending(service, time, why, shown.owner, time))
         if is_last:
@@ -289,6 +292,11 @@ class LostServices:
             slack = _SLACK if adopted_at == -inf else 0
             if name in ("", accepted_name(loss.service)) and loss.since <= time + slack * 1000:
                 self._merge(KnownEnding(self._acceptance(loss)), now)
+                self._report_acceptance(loss.service)
+
+    def _report_acceptance(self, service: str) -> None:
+        if accepted_name(service) in self._accepted_at and not self._is_listed(service):
+            self.on_accepted(service)
 
     def is_accepted(self, service: str, since: float) -> bool:
         """Whether an operator has accepted a service's loss since a time in milliseconds."""

@@ -10,7 +10,7 @@ import trio
 from trio.testing import MockClock
 from vendors.xds_streams import ENDPOINTS, ROUTE, discovering
 from virtual.http_wire import Reply, Wire, serve_lab
-from virtual.whole_peers import open_town, vanish
+from virtual.whole_peers import open_town
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount
@@ -165,27 +165,11 @@ async def test_a_node_that_requires_tls_gets_no_plain_cluster(
     assert "transportSocket" in reply.json["resources"][0]
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("end", ["drain", "removal", "expiry"])
-async def test_a_degraded_peer_empties_a_kept_pool_only_for_a_known_end(
-    autojump_clock, caplog, end
+@pytest.mark.parametrize("version", ["of-0.15", "1~", "1~é", "1~AAAA", "1~eJxjYPr_HwADBgIB"])
+async def test_a_pool_stays_whole_if_its_version_does_not_carry_it(
+    autojump_clock, caplog, peer, wire, version
 ):
     caplog.set_level("INFO", "gossamer.xds")
-    async with open_town() as town:
-        peer, other = await town.start_many(2)
-        async with serve_lab(HttpFront([XdsMount(peer.kv)]).server(peer)) as lab:
-            vanish(town.network, other)
-            await trio.sleep(70)
-            assert peer.condition().degraded
-            peer.register("orders", id="a", port=1, ttl=1 if end == "expiry" else None)
-            await trio.sleep(3)
-            if end == "drain":
-                peer.set_status("orders", "a", "OUT_OF_SERVICE")
-            elif end == "removal":
-                peer.deregister("orders", "a")
-            response = await ask(lab.connect(), "of-another-peer")
-    assert ("keep their endpoints of 'orders'" in caplog.text) == (end == "expiry")
-    if end == "expiry":
-        assert response.status == 304
-    else:
-        assert not response.json["resources"][0].get("endpoints")
+    peer.deregister("orders", "a")
+    assert (await ask(wire, version)).status == 304
+    assert "keep their endpoints of 'orders'" in caplog.text

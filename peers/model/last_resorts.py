@@ -36,4 +36,4 @@ def last_resorts(
 
 def _may_change_owner(instance: Instance) -> bool:
     # These clients cache a list for up to a minute, so they would overload the first that moves.
-    return not instance.verified and (instance.permanent or instance.handover is not None)
+    return instance.handover is not None or (instance.permanent and not instance.failing)

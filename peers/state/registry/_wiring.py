@@ -59,7 +59,7 @@ from gossamer.peers.state.records import (
     renewal_ms,
     report_key,
 )
-from gossamer.peers.state.registry.entries import InstanceTombstones, Maintenances
+from gossamer.peers.state.registry.entries import InstanceTombstones, Maintenances, hosts_of
 from gossamer.peers.state.registry.losses import (
     AcceptedLosses,
     LossReports,
@@ -312,7 +312,8 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
             if cause == "clocks" and renewal_ms(seconds * 1000):
                 inside.reconciler.renew_remote_ops(now)
         case DoubtChanged(owner, doubt):
-            inside.view.services.set_doubt(owner, doubt, inside.view.instances_of(owner))
+            hosts = hosts_of(inside.mesh.members.get(owner))
+            inside.view.services.set_doubt(owner, doubt, inside.view.instances_of(owner), hosts)
         case LeasesRenewed():
             inside.own.renew_marked(event, now)
         case RenewalsHeard():

@@ -25,6 +25,7 @@ from ._conflict_resolution import (
     handover_of as handover_of,
     rank as rank,
     resolve as resolve,
+    shares_fate as shares_fate,
     shown_until as shown_until,
 )
 from ._drains import Drains as Drains
@@ -35,6 +36,7 @@ from ._entry import (
     Owner as Owner,
     OwnerStatus as OwnerStatus,
     Variants as Variants,
+    hosts_of as hosts_of,
     make_wait as make_wait,
     plain as plain,
     registration_stamp as registration_stamp,

@@ -13,7 +13,7 @@ Status and override are registers of their own: see `Entry.report` and `Entry.de
 All functions are pure, and no result depends on the order in which records arrived.
 """
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Mapping, Sequence
 from enum import Enum, auto
 from math import inf
 from typing import NamedTuple
@@ -136,11 +136,16 @@ def handover_of(owner: Owner, record: Record, now: float) -> Handover | None:
     if owner.status is OwnerStatus.HERE or not record.leased or now >= shown_until(owner, record):
         return None
     ip = numeric(record.address) or record.ip_at(owner.name)
-    shares_fate = record.source == "process" or ip in (*owner.hosts, "127.0.0.1", "::1")
     tail = read_tail(record.tail)
-    if shares_fate or (tail.failing_by == owner.name and tail.mark.is_failing):
+    is_failing = tail.failing_by == owner.name and tail.mark.is_failing
+    if is_failing or shares_fate(record.source, ip, owner.hosts):
         return None
     return "expected" if owner.has_stopped and owner.hosts and ip else "possible"
+
+
+def shares_fate(source: str, ip: str | None, hosts: Sequence[str]) -> bool:
+    """Whether an instance runs in its owner's process, or on the host with these addresses."""
+    return source == "process" or ip in (*hosts, "127.0.0.1", "::1")
 
 
 def rank(owner: Owner, record: Record, editor: str = "") -> Rank:

@@ -88,7 +88,7 @@ class Owner:
             return
         self.has_stopped = self.status is OwnerStatus.GONE or member.definite
         if member.epoch <= self.epoch:  # a later life may run on another host
-            self.hosts = tuple(at[0] for at in (member.told, member.about.second) if at)
+            self.hosts = hosts_of(member)
 
     def grace_for(self, source: str) -> float:
         """Return the restart grace of the instances from a source, or 0."""
@@ -116,6 +116,12 @@ class Owner:
 
 # The death of an older life says nothing about the life that wrote the part, so it does not make
 # the status LOST.
+def hosts_of(member: Member | None) -> tuple[str, ...]:
+    """Return the IP addresses of a member's host."""
+    addresses = () if member is None else (member.told, member.about.second)
+    return tuple(address[0] for address in addresses if address)
+
+
 def _status_of(member: Member | None, epoch: int) -> OwnerStatus:
     if member is None or member.epoch > epoch:
         return OwnerStatus.GONE

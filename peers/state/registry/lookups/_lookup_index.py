@@ -319,9 +319,15 @@ class LookupIndex:
             self.instances += len(service.shown) - instances
             self.unverified += service.unverified - unverified
 
-    def set_doubt(self, owner: str, doubt: Doubt, instances: Iterable[InstanceKey]) -> None:
+    def set_doubt(
+        self,
+        owner: str,
+        doubt: Doubt,
+        instances: Iterable[InstanceKey],
+        hosts: tuple[str, ...] = (),
+    ) -> None:
         """Update the marks `suspect` in the services of an owner with these instances."""
-        self.suspects.set_doubt(owner, doubt)
+        self.suspects.set_doubt(owner, doubt, hosts)
         for name in dict.fromkeys(one_name(service) for service, _ in instances):
             service = None if name in self._dirty else self._services.get(name)
             if service is not None and self.suspects.update(name, service.up.freeze()):

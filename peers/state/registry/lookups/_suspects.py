@@ -12,6 +12,7 @@ from typing import NamedTuple
 from gossamer.gossip import Doubt, Quarantine
 from gossamer.peers.inputs.ranking import tier_of
 from gossamer.peers.model import Instance
+from gossamer.peers.state.registry.entries import shares_fate
 
 from ._packed import Shown, unpacked
 
@@ -28,14 +29,17 @@ class Suspects:
     def __init__(self, quarantine: Quarantine) -> None:
         self._quarantine = quarantine
         self._doubts: dict[str, Doubt] = {}
+        self._hosts: dict[str, Sequence[str]] = {}
         self._marks: dict[str, dict[str, _Mark]] = {}
 
-    def set_doubt(self, owner: str, doubt: Doubt) -> None:
-        """Note the doubt about a member; call `update` for each of its services afterwards."""
+    def set_doubt(self, owner: str, doubt: Doubt, hosts: Sequence[str]) -> None:
+        """Note the doubt about a member with these IP addresses; then `update` its services."""
         if doubt:
             self._doubts[owner] = doubt
+            self._hosts[owner] = hosts
         else:
             self._doubts.pop(owner, None)
+            self._hosts.pop(owner, None)
 
     def is_shared(self, owner: str) -> bool:
         """Whether a member is doubted for more than this peer's own path to it."""
@@ -65,7 +69,11 @@ class Suspects:
         is_shared = self.is_shared(instance.owner)
         if before is not None and before.source is instance and before.is_shared == is_shared:
             return before
-        return _Mark(instance, replace(unpacked(instance), suspect=True), is_shared)
+        marked = replace(unpacked(instance), suspect=True)
+        is_apart = not shares_fate(marked.source, marked.ip, self._hosts[marked.owner])
+        if marked.ttl is not None and is_apart and not marked.failing:
+            marked = replace(marked, handover="possible")
+        return _Mark(instance, marked, is_shared)
 
     def marked(self, service: str, instance: Shown) -> Shown:
         """Return an instance with its mark, if it has one."""

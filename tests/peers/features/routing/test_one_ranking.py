@@ -146,6 +146,19 @@ async def test_leases_on_other_hosts_outlast_their_peer(end, autojump_clock):
         assert "handover" in fetched.keys() - stored.json.keys()
 
 
+async def test_a_suspect_peer_hides_only_the_leases_of_its_own_host(autojump_clock):
+    async with open_town() as town:
+        first, _, central = await town.start_many(3)
+        for ip in (HOSTS[2], *CLIENTS):
+            await register(central, ip)
+        await trio.sleep(2)
+        async with open_interfaces(first) as clients:
+            vanish(town.network, central)
+            await until(lambda: any(instance.suspect for instance in first.lookup("orders")), 30)
+            offers = await clients.offers("orders")
+            assert offers["eureka"] == offers["nacos"] == set(CLIENTS)
+
+
 async def test_a_last_resort_does_not_hide_a_better_instance_at_its_address(autojump_clock):
     async with open_town() as town, open_interfaces(peer := await town.start(1)) as clients:
         for name in ("old", "new"):

@@ -11,22 +11,25 @@ self-preservation is over, no response is degraded, and only alarms remain that 
 
 import json
 import re
-from contextlib import suppress
+from contextlib import closing
 from functools import partial
 from itertools import count, product
 
 import trio
+from vendors.xds_streams import discovering
 from virtual.offers import open_interfaces
+from virtual.pools import Gateway, XdsCaller
 from virtual.resolvers import open_resolver
-from virtual.whole_peers import PORT, ids, status, until, vanish
+from virtual.whole_peers import PORT, alive, ids, status, until, vanish
 
 from campaigns import operator_history
 from campaigns.operator_history import Host, Site, request
-from gossamer.cli.gateways._pools import Pools, PoolUncertain
 from gossamer.peers.model import RegistryConfig
 
 _MAX_HOSTS = 7
 _LEASE = 90
+# In seconds: a verdict takes several, and reading all member tables is costly.
+_POLL = 0.1
 # Programs on hosts without a peer, which send their heartbeats to any peer.
 _CLIENTS = ("10.0.9.1", "10.0.9.2", "10.0.9.3")
 
@@ -51,11 +54,15 @@ async def interfaces_offer_what_runs(site):
     running = [host.ip for host in site.hosts if "orders" in host.files]
     await site.callers.assert_offer("orders", running)
     await site.callers.assert_offer("cart", _CLIENTS)
+    assert await site.envoy.pool("orders") == set(running)
+    assert await site.envoy.pool("cart") == set(_CLIENTS)
     for host in site.hosts:
         if host.own_service in host.files and host.own_service not in site.ended:
-            assert site.gateway_pool(host.own_service) == [host.ip]
+            assert site.gateway_pool(host.own_service) == {host.ip}
+            assert await site.returning_pool(host.own_service) == {host.ip}
     for service in sorted(site.ended):
         assert not site.gateway_pool(service), f"the gateway still calls {service}"
+        assert not await site.returning_pool(service), f"an xDS client still calls {service}"
         await site.callers.assert_offer(service, ())
 
 
@@ -66,7 +73,7 @@ async def all_doubts_end(site):
         }
 
     with trio.move_on_after(RegistryConfig().preserve_for + 60):
-        await until(lambda: not doubts(), float("inf"))
+        await until(lambda: not doubts(), float("inf"), 1)
     assert not doubts(), doubts()
     await trio.sleep(RegistryConfig().preserve_settle)
     site.ended |= {host.own_service for host in site.vanished}
@@ -111,8 +118,10 @@ class Fleet(Site):
         self.callers = None
         self.central = None
         """The host whose peer gets the heartbeats of the clients."""
-        self._gateway = Pools()
-        self._last_event = None
+        self._gateway = Gateway()
+        self.envoy = XdsCaller("delta", "orders", "cart")
+        self._returning = {}
+        self._open_stream = None
 
     @property
     def workers(self):
@@ -142,7 +151,8 @@ class Fleet(Site):
     async def serve_callers(self, task_status):
         """Keep the first peer's interfaces open until it stops."""
         peer = self.hosts[0].peer
-        async with open_interfaces(peer) as self.callers:
+        async with open_interfaces(peer) as self.callers, discovering(peer) as self._open_stream:
+            await self.envoy.connect(self._open_stream)
             task_status.started()
             await peer.left()
 
@@ -200,19 +210,27 @@ class Fleet(Site):
         await self.converge()
         pairs = list(product(self.peers, gone))
         await until(
-            lambda: all(status(peer, other.name) != "suspect" for peer, other in pairs), 120
+            lambda: all(status(peer, other.name) != "suspect" for peer, other in pairs), 120, _POLL
         )
 
+    async def converge(self):
+        await until(lambda: all(alive(peer) == len(self.hosts) for peer in self.peers), 120, _POLL)
+
     def gateway_pool(self, service):
-        """Update the gateway as `ServiceWatch` does, and return the addresses of a pool."""
-        peer = self.hosts[0].peer
-        for event in peer.events(since=self._last_event):
-            self._gateway.removals.note(event)
-            self._last_event = event.id
-        self._gateway.store_lookup(peer.lookup(service, all=True))
-        with suppress(PoolUncertain):
-            return [instance.ip for instance in self._gateway.lookup(service)]
-        return []
+        return self._gateway.pool(self.hosts[0].peer, service)
+
+    async def returning_pool(self, service):
+        """Return the pool of an xDS client that has been disconnected since the last check."""
+        form = ("delta", "whole")[len(self._returning) % 2]
+        client = self._returning.setdefault(service, XdsCaller(form, service))
+        await client.connect(self._open_stream)
+        with closing(client):
+            return await client.pool(service)
+
+    def restart_returning_clients(self):
+        """Drop the pools of vanished hosts: a restart erases the history that could empty them."""
+        for host in self.vanished:
+            self._returning.pop(host.own_service, None)
 
     async def take_step(self):
         await super().take_step()
@@ -261,6 +279,7 @@ async def scale_in(site):
     site.renew(_CLIENTS[:1])
     await trio.sleep(1)
     await site.callers.assert_offer("cart", _CLIENTS)
+    assert await site.envoy.pool("cart") == set(_CLIENTS)
     site.renew(_CLIENTS)
     return f"host {host.number} leaves"
 
@@ -330,6 +349,7 @@ async def kill_job(site):
 async def stop_together(site):
     """All peers stop; the last one lists from its disk what it listed, until the others return."""
     first, *others = site.hosts
+    site.restart_returning_clients()
     site.renew(_CLIENTS)
     central = site.central
     site.central = None

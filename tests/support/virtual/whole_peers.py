@@ -56,14 +56,14 @@ async def open_town(seed: int = 1) -> AsyncIterator[Town]:
         yield Town(mesh)
 
 
-async def until(condition: Callable[[], object], within: float) -> float:
+async def until(condition: Callable[[], object], within: float, interval: float = 0.005) -> float:
     """Wait until `condition` is true; return the virtual seconds, or fail after `within`."""
     began = trio.current_time()
     while not condition():
         passed = trio.current_time() - began
         assert passed < within, f"not within {within} s"
         # A condition may cost a millisecond, so long waits check it less often.
-        await trio.sleep(max(0.005, passed / 200))
+        await trio.sleep(max(interval, passed / 200))
     return trio.current_time() - began
 
 

@@ -71,7 +71,7 @@ async def end(peer, ip, how):
     await trio.sleep(3)
 
 
-@pytest.mark.parametrize("seed", sampled(range(30), in_ci=range(6)))
+@pytest.mark.parametrize("seed", sampled(range(30), in_ci=[0, 1, 11]))
 async def test_only_the_ended_instances_leave(autojump_clock, seed):
     rng = random.Random(seed)
     is_early, is_degraded = [(False, True), (True, True), (True, False)][seed % 3]

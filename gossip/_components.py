@@ -40,7 +40,7 @@ from gossamer.gossip.membership import (
     Prober,
     Relays,
 )
-from gossamer.gossip.paths import OutOfReach, PathFaults, SelfReachability
+from gossamer.gossip.paths import AddressTrial, OutOfReach, PathFaults, SelfReachability
 from gossamer.gossip.replication import (
     AbsentOwners,
     HeartbeatForwarder,
@@ -129,6 +129,9 @@ class Components:
             stand_ins=self.probe_order.stand_ins,
             renew=self.local_member.renew,
         )
+        self.address_trial = AddressTrial(
+            context, self.broadcaster, sequence, renew=self.local_member.renew
+        )
         self.relays = Relays(context, self.broadcaster, sequence)
         self.coordinates = Coordinates(context)
         self.responder = PingResponder(
@@ -154,7 +157,7 @@ class Components:
         self.name_claims = NameClaims(
             context, self.broadcaster, sequence, self.membership.round_trips
         )
-        self.handshake = Handshake(context, self.name_claims)
+        self.handshake = Handshake(context, self.name_claims, self.address_trial)
         self.mesh_ids = mesh_ids
         self.seeds = Seeds(context, earlier_mesh, now)
         self.visits = MeshVisits(context, mesh_ids, self.seeds)
@@ -244,6 +247,7 @@ class Components:
             self.replicas,
             self.write_acks,
             self.heartbeat_forwarder,
+            self.address_trial,
         )
         self.prober.start(now)
 

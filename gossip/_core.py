@@ -461,6 +461,23 @@ class Gossip:
         """
         self._components.local_member.move(address, second, now)
 
+    def doubt_address(self, own_hosts: Collection[str], now: float) -> None:
+        """Announce that the address is a guess among `own_hosts`, and let other hosts try it.
+
+        While `is_address_doubted`, call it again after members have appeared or moved.
+        `AddressFailed` follows if the guess was wrong.
+        """
+        self._components.address_trial.doubt(own_hosts, now)
+
+    @property
+    def is_address_doubted(self) -> bool:
+        """Whether the address is a guess that no other host has confirmed yet."""
+        return self._components.address_trial.is_open
+
+    def is_testing_address(self) -> bool:
+        """Return whether members of other hosts are about to decide on a doubted address."""
+        return self._components.address_trial.has_witnesses
+
     def lose_address(self, present: Address | None, now: float) -> None:
         """Announce that others cannot reach this peer, because its host has lost the address.
 

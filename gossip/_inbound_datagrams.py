@@ -34,6 +34,7 @@ from gossamer.gossip.messages import (
     decode_body,
     decode_update,
 )
+from gossamer.gossip.paths import AddressTrial
 from gossamer.gossip.replication import HeartbeatForwarder, Replicas, WriteAcks
 from gossamer.gossip.state import Address, Member, MemberUpdate, Status, format_address
 from gossamer.gossip.sync import AntiEntropy, ContactPings
@@ -72,6 +73,7 @@ class InboundDatagrams(Component):
         replicas: Replicas,
         write_acks: WriteAcks,
         heartbeat_forwarder: HeartbeatForwarder,
+        address_trial: AddressTrial,
     ) -> None:
         super().__init__(context)
         self._digest = context.digest
@@ -91,6 +93,7 @@ class InboundDatagrams(Component):
         self._replicas = replicas
         self._write_acks = write_acks
         self._heartbeat_forwarder = heartbeat_forwarder
+        self._address_trial = address_trial
         self._unknown = UnknownUpdates(context, broadcaster)
         self._rates = RateLimits(context.config, context.table.lives_at)
         self._seen: set[bytes] = set()
@@ -243,6 +246,7 @@ class InboundDatagrams(Component):
                 self._relays.on_ping_req(message, sender, epoch, now)
             case Nack(sequence, digest):
                 self._prober.on_nack(sequence, source)
+                self._address_trial.on_failure(message, source)
                 self._compare_digest(digest, row, now)
             case Relayed(sequence, digest):
                 self._prober.on_relayed(sequence, source, now)
@@ -259,6 +263,7 @@ class InboundDatagrams(Component):
                 self._heartbeat_forwarder.on_renew(message, source, sender, epoch)
             case Gone(sequence):
                 self._prober.on_gone(sequence, source, now)
+                self._address_trial.on_failure(message, source)
             case NotMe(sequence):
                 self._handle_not_me(sequence, packet, row, sender, now)
             case QueryRequest() | QueryReply():

@@ -10,6 +10,7 @@ from dataclasses import replace
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.membership import NameClaims, NameVerdict
 from gossamer.gossip.messages import Busy, Denial, Denied, EpochRefused, Greeting
+from gossamer.gossip.paths import AddressTrial
 from gossamer.gossip.state import (
     Address,
     AddressShared,
@@ -27,6 +28,8 @@ _NOTICED = 1.0
 Refusal = EpochRefused | Denied
 # In milliseconds. A claimant of a name returns after this time; by then the other life may answer.
 _CLAIMANT_WAITS = 100
+# In milliseconds. The driver replaces an address within this time.
+_TIME_TO_MOVE = 500
 # In seconds. A smaller difference between the two clocks does not count.
 _BIRTH_DIFFERS = 2.0
 
@@ -39,8 +42,11 @@ def may_read(refusal: Refusal | Busy) -> bool:
 class Handshake(Component):
     """Checks the update that a peer sends about itself in OPEN or HELLO."""
 
-    def __init__(self, context: Context, name_claims: NameClaims) -> None:
+    def __init__(
+        self, context: Context, name_claims: NameClaims, address_trial: AddressTrial
+    ) -> None:
         super().__init__(context)
+        self._address_trial = address_trial
         self._name_claims = name_claims
         self._isolation = context.isolation
         self._clock = context.clock
@@ -100,6 +106,8 @@ class Handshake(Component):
 
     def check_peer(self, update: MemberUpdate, where: Address, now: float) -> Refusal | Busy | None:
         """Return why the peer at `where` is not admitted, or how long it should wait; else None."""
+        if self._address_trial.refute(update.address, where):
+            return Busy(_TIME_TO_MOVE)  # two hosts with one address could not reach each other
         self._note_address(update)
         return (
             self.check_epoch(update, now)

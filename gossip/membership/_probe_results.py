@@ -19,6 +19,9 @@ None of these signs is enough alone. The target is declared dead if, during one 
 Soon after other deaths at the same host, a refused stream and a relay without an answer are enough
 (`RecentDeaths`).
 
+Refusals at an address that the target has only guessed (paths/_address_trial.py) are no evidence,
+unless this peer knows that the address leads to the target's host.
+
 If a relay turns out to be gone itself, the prober asks another one.
 
 Silence can also be the prober's own fault: see `LocalHealth` and `Isolation`.
@@ -29,10 +32,11 @@ if the target's zone has a suspect, and is silent as a whole.
 
 from collections.abc import Iterator
 from dataclasses import field
+from math import inf
 
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.paths import PathFaults
-from gossamer.gossip.state import Address, ConditionChanged, IsolationChanged, Member
+from gossamer.gossip.state import Address, ConditionChanged, IsolationChanged, Member, MemberFlags
 from gossamer.gossip.util import BoundedMap, Timer, slotted
 
 from ._extra_probes import RecentDeaths, UrgentProbes
@@ -128,6 +132,7 @@ class ActiveProbe:
 
 # With the target that is enough silent members to conclude isolation (context/_local_health.py).
 _SILENT_RELAYS = 2
+_CONFIRMED_LIMIT = 256
 
 
 class ProbeResults(Component):
@@ -150,6 +155,8 @@ class ProbeResults(Component):
         self._deaths = deaths
         self._paths = paths
         self._urgent = urgent
+        # Guessed addresses at which their members have answered this peer.
+        self._confirmed = BoundedMap[str, Address](_CONFIRMED_LIMIT)
         self.firewall = OwnFirewall(context)
 
     def answered(self, probe: ActiveProbe, now: float) -> None:
@@ -158,6 +165,8 @@ class ProbeResults(Component):
         row = self._table.get(probe.target)
         if row is not None:
             self._mark_verified(row)
+            if probe.by_datagram and MemberFlags.UNCONFIRMED in row.about.marks:
+                self._confirmed.keep(row.name, probe.address)
         if probe.in_turn:
             self._health.note(-1)
         self._update_isolation(probe, True, now)
@@ -170,7 +179,7 @@ class ProbeResults(Component):
     def weigh(self, probe: ActiveProbe, now: float) -> bool:
         """Declare the target dead if there is enough evidence; return whether there is."""
         target = self._table.get(probe.target)
-        if self._isolation.isolated or target is None:
+        if self._isolation.isolated or target is None or self._may_be_elsewhere(target):
             return False
         # Members that share no IP version with the target cannot be witnesses.
         alone = not any(
@@ -232,6 +241,15 @@ class ProbeResults(Component):
             each is not None and each.heard >= probe.began_at for each in members
         )
 
+    def _may_be_elsewhere(self, row: Member) -> bool:
+        """Whether a member's address may lead to another host than its own."""
+        is_guess = MemberFlags.UNCONFIRMED in row.about.marks
+        if not is_guess or self._confirmed.get(row.name) == row.address:
+            return False
+        # If all members have one IP address, only those of this host can be heard.
+        hosts = {member.address[0] for member in self._table if member.status.living}
+        return hosts != {self._me.address[0]} or row.heard == -inf
+
     def _mark_verified(self, row: Member) -> None:
         if row.hearsay:
             self._membership.unverified_members.verified(row)
@@ -242,6 +260,7 @@ class ProbeResults(Component):
             self._counters.add("accusations_withheld")
             return
         refused = evidence.refused_stream and self._deaths.are_likely_at(row.address[0], now)
+        refused = refused and not self._may_be_elsewhere(row)
         if refused and probe.nacks:
             self._declare_dead(probe, now)
         else:

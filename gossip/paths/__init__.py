@@ -1,5 +1,6 @@
 """Paths between peers: which packets pass, and whether members reach announced addresses."""
 
+from ._address_trial import AddressTrial as AddressTrial
 from ._path_faults import PathFaults as PathFaults
 from ._path_test import Pass as Pass, PathProbes as PathProbes, Transport as Transport
 from ._reachability import (

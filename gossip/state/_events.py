@@ -214,10 +214,13 @@ class MemberOutOfReach:
 
 @slotted
 class AddressFailed:
-    """Members see this peer at another address, and none of them reaches the announced one.
+    """Members of other hosts do not reach this peer at the address that it announces.
 
-    `ReachChanged` follows in a moment, unless the driver moves the peer.
+    `ReachChanged` follows, unless the driver moves the peer.
     """
+
+    witness: Address | None = None
+    """A peer that has refuted a guessed address; None if members report another source address."""
 
 
 @slotted

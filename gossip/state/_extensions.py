@@ -73,6 +73,8 @@ class MemberFlags(IntFlag):
     """The member has a data directory, so its records outlive a restart."""
     AWAITS_OWNERS = 32
     """The member has restarted, and its disk has instances whose owners it has not met yet."""
+    UNCONFIRMED = 64
+    """The member has guessed its address, and no other host has reached it there yet."""
 
 
 OWN_CAPABILITIES = ~Capability(0)

@@ -67,6 +67,7 @@ class RunningPeer:
         self._began = trio.current_time()
         # None until it is registered.
         self._id: str | None = None
+        self._owner = ""
         self.default_address = ""
         # The address in the other IP version, if the command listens only there.
         self._address: str | None = None
@@ -124,12 +125,9 @@ class RunningPeer:
             body["address"] = address
         name = self._id or body.get("id")
         found = await self._ask(routes.register(self._spec.service, name), body)
-        self._id = found["id"]
         self._address = address
         self._sent = reported[0], ""
-        if address is None:
-            self.default_address = found["address"]
-        self.target = CheckTarget(found["address"], found["port"])
+        self._note_listing(found)
 
     async def mark_running(self) -> None:
         """Make the instance `UP`, or start its health check."""
@@ -213,6 +211,22 @@ class RunningPeer:
                 await self.register()
         if self._sent != self._said and not self._is_leaving:
             await self._send_status()
+        if "address" not in self._spec.fields:
+            await self._follow_peer()
+
+    async def _follow_peer(self) -> None:
+        """Take over the address and the id that the instance has after a move of its peer."""
+        async with self._relocating:
+            listed = await self._ask(routes.find(*self._names()))
+            if listed["owner"] == self._owner:
+                self._note_listing(listed)
+
+    def _note_listing(self, instance: Json) -> None:
+        self._id = instance["id"]
+        self._owner = instance["owner"]
+        if self._address is None:
+            self.default_address = instance["address"]
+        self.target = CheckTarget(instance["address"], instance["port"])
 
     def _names(self) -> tuple[str, str]:
         assert self._id is not None

@@ -118,6 +118,19 @@ def test_groups_with_two_peers_on_a_host_merge_when_a_cable_is_plugged_in(lab):
 
 
 @outside_ci
+def test_hosts_that_start_apart_at_one_address_all_get_calls(lab):
+    lan = lab.network()
+    hosts = [make_host(lab, name, lan, "two interfaces") for name in "abc"]
+    for host in hosts:
+        host.interfaces[-1].set_carrier(False)
+    services = [start_service(lab.stack, host) for host in hosts]
+    assert [responses(service) for service in services] == [["a"], ["b"], ["c"]]
+    for host in hosts:
+        host.interfaces[-1].set_carrier(True)
+    eventually(lambda: all(responses(service) == ["a", "b", "c"] for service in services), 30)
+
+
+@outside_ci
 def test_announcements_follow_a_new_address_and_end_with_the_peer(lab):
     one, two = lab.hosts(2, lab.network())
     first = one.peer("a", *SHOP, program=GOSSAMER_ON_MACOS)

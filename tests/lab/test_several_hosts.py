@@ -101,6 +101,10 @@ def assert_calls_succeed(host, seeds, servers):
         return json.loads(caller.communicate(timeout=30)[0])
 
 
+def warnings_in(log):
+    return [line for line in log.read_text().splitlines() if "INFO" not in line]
+
+
 def vagrant_hosts(lab):
     """Return three hosts that all have the same address on the interface of their default route."""
     hosts = [lab.host(network=network, gateway=False) for network in [lab.network()] * 3]
@@ -147,11 +151,61 @@ def test_a_peer_without_seeds_corrects_its_address_beside_another_peer(lab):
 def test_applications_that_join_the_peer_of_their_host_correct_their_addresses(lab, form):
     *servers, client = vagrant_hosts(lab)
     seeds = [host.seed for host in servers]
-    for host in servers:
-        host.peer(host.name, "--join", seeds[0], "--join", seeds[1])
-    for host in servers:
-        serve_as(form, lab, host, ["127.0.0.1:7940"])
+    peers = [host.peer(host.name, "--join", seeds[0], "--join", seeds[1]) for host in servers]
+    logs = [serve_as(form, lab, host, ["127.0.0.1:7940"]) for host in servers]
     assert_calls_succeed(client, seeds, servers)
+    assert [line for log in logs for line in warnings_in(log)] == []
+    assert [line for peer in peers for line in peer.logged("(?i)warn")] == []
+
+
+@outside_ci
+@pytest.mark.parametrize(
+    "form", ["attached helper", "attached helper check", "attached exec check"]
+)
+def test_hosts_that_start_apart_do_not_share_a_default_id(lab, form):
+    first, second, client = vagrant_hosts(lab)
+    second.interfaces[0].set_carrier(False)
+    logs = []
+    for host in (first, second):
+        logs.append(serve_as(form, lab, host, ["mdns:shop"]))
+        lookup = partial(host.run, *GOSSAMER, "lookup", "orders")
+        eventually(lambda lookup=lookup: "orders-10.0.2.15-8000" in lookup().stdout, 30)
+    second.interfaces[0].set_carrier(True)
+    assert assert_calls_succeed(client, [f"{first.address}:7941"], [first, second]) == {
+        "orders-10.0.2.15-8000": first.address,
+        f"orders-{second.address}-8000": second.address,
+    }
+    assert [line for log in logs for line in warnings_in(log)] == []
+
+
+@outside_ci
+def test_an_attached_program_ends_its_renamed_instance_by_the_former_id(lab):
+    first, second, _ = vagrant_hosts(lab)
+    peer = first.peer("a")
+    peer.gossamer("register", "orders", "--port=8000")
+    joiner = second.peer("b")
+    program = (
+        "import gossamer.client\n"
+        "peer = gossamer.client.attach(first_wait=20)\n"
+        "instance = peer.register('orders', port=8000)\n"
+        "print(instance.id, flush=True)\n"
+        "peer.wait_for('orders', count=2, timeout=30)\n"
+        "print(peer.deregister('orders', instance.id).id, flush=True)\n"
+        "input()\n"
+    )
+
+    def lists_only_the_first():
+        output = peer.gossamer("lookup", "orders").out
+        return f"{first.address}:8000" in output and second.address not in output
+
+    with second.start(sys.executable, "-c", program) as process:
+        assert process.stdout.readline() == "orders-10.0.2.15-8000\n"
+        joiner.gossamer("join", first.seed)
+        assert process.stdout.readline() == f"orders-{second.address}-8000\n"
+        eventually(lists_only_the_first, 10)
+        throughout(lists_only_the_first, 5)  # longer than a renewal takes
+        process.communicate("\n", timeout=30)
+    assert lists_only_the_first()
 
 
 @outside_ci

@@ -316,6 +316,18 @@ class CheckScheduler:
             ward.running[plan.name] = running = _Running(course, trio.CancelScope())
             self._nursery.start_soon(self._follow, subject, running)
 
+    def rename(self, former_id: str, instance: Instance) -> None:
+        """Continue the checks of an instance under its new id."""
+        subject = instance.service, instance.id
+        former = self._wards.get((instance.service, former_id))
+        self.end(instance.service, former_id)
+        if former is None or subject in self._wards:
+            return
+        self.start_checks(instance, [running.course.plan for running in former.running.values()])
+        ward = self._wards[subject]
+        ward.definitions.update(former.definitions)
+        self._store(subject, ward)
+
     def resumed(self, service: str, id: str) -> Sequence[CheckDefinition]:
         """Return the definitions of an instance's checks, if they have come from the disk."""
         ward = self._wards.get((one_name(service), one_name(id)))

@@ -94,6 +94,14 @@ class OwnAddress:
         """Return the addresses that this host has now."""
         return [each.host for each in self._network.addresses() if each.host]
 
+    def is_guess(self, address: Address, others: Iterable[Address]) -> bool:
+        """Whether this host has alternatives to an address, and none of `others` is elsewhere."""
+        if not self.is_free or is_loopback(address[0]):
+            return False
+        hosts = self.hosts()
+        choices = {host for host in self._usable(hosts) if family_of(host) == family_of(address[0])}
+        return len(choices) > 1 and all(is_loopback(host) or host in hosts for host, _ in others)
+
     async def find(self, others: Sequence[Address], *, seen: Address | None = None) -> OwnAddresses:
         """Return the addresses to announce.
 

@@ -3,6 +3,7 @@
 The peer reads the addresses of its host when the system reports a change, or every few seconds on a
 system without such reports, and when other peers cannot reach it.
 Until it has met a peer of another host, it follows the route to its seeds, which may appear late.
+Without such seeds it has to guess among several addresses, and the core tests that guess.
 If its address is gone, or no other peer reaches it there, it chooses and advertises another one.
 An IP address that the operator configured stays, and the log names the problem.
 
@@ -11,8 +12,8 @@ So a peer that may choose, and has no other members yet, follows the first peer 
 host.
 """
 
-from collections.abc import Callable, Sequence
-from itertools import islice
+from collections.abc import Callable, Iterator, Sequence
+from itertools import chain, islice
 from math import inf
 
 import trio
@@ -26,6 +27,9 @@ from gossamer.gossip import (
     IsolationChanged,
     LoopbackMet,
     MemberFailed,
+    MemberJoined,
+    MemberReturned,
+    MemberUpdated,
     ReachChanged,
     Refuted,
     SeenElsewhere,
@@ -79,7 +83,7 @@ class AddressWatch:
         # An address that the operator gave may belong to a router in front of this host.
         self._was_here = found.address[0] in self._hosts
         self._unreached = False
-        self._has_failed = False
+        self._failure: AddressFailed | None = None
         # Addresses at which no other peer reached this one, since its host's addresses changed.
         self._tried: set[str] = set()
         # Whether this peer advertises loopback because another one of its host does.
@@ -87,6 +91,9 @@ class AddressWatch:
         self._met: LoopbackMet | None = None
         self._met_at = BoundedMap[str, float](_MET_LIMIT)
         self._woken = trio.Event()
+        if registry is not None:
+            registry.shared_ids.own_hosts = self._hosts
+            registry.shared_ids.may_move = gossip.is_testing_address
 
     # As a follower of the core
 
@@ -100,13 +107,16 @@ class AddressWatch:
                 case LoopbackMet():
                     self._met = event
                 case AddressFailed():
-                    self._has_failed = self._own.is_free
+                    self._failure = event if self._own.is_free else None
                 case ReachChanged(reason):
                     self._unreached = reason is not None
                 case IsolationChanged() | Refuted() | SeenElsewhere():
                     pass
                 case MemberFailed() if self._is_provisional:
                     pass
+                case MemberJoined() | MemberReturned() | MemberUpdated():
+                    if not self._gossip.is_address_doubted:
+                        continue
                 case _:
                     continue
             self._wake()
@@ -135,7 +145,8 @@ class AddressWatch:
                 await self._woken.wait()
                 await trio.sleep(_SETTLE)
                 self._woken = trio.Event()
-                if await self._look():
+                has_moved = await self._look()
+                if self._test_guess() or has_moved:
                     moved()
 
     async def _listen(self) -> None:
@@ -158,6 +169,8 @@ class AddressWatch:
         changed = before != self._hosts
         if changed:
             self._tried.clear()
+            if self._registry is not None:
+                self._registry.shared_ids.own_hosts = self._hosts
         met, self._met = self._met, None
         if met is not None and is_loopback(met.told[0]) != self._is_loopback:
             moved = await self._meet(met)
@@ -167,25 +180,44 @@ class AddressWatch:
             return False
         return await self._check_address(changed=changed)
 
+    def _test_guess(self) -> bool:
+        """Have the core test the address if it is a guess; return whether it is."""
+        others = chain(self._seeds.addresses, self._met_addresses())
+        if self._gossip.is_address_doubted or self._own.is_guess(self._gossip.address, others):
+            self._gossip.doubt_address(self._hosts, trio.current_time())
+            return True
+        return False
+
     async def _check_address(self, *, changed: bool) -> bool:
         """Correct the address if necessary; `changed` says that the host's addresses have."""
         address, fixed = self._gossip.address, self._own.setting
-        if self._has_failed:
-            self._has_failed = False
-            return await self._replace_address(address[0], has_failed=True)
+        if self._failure is not None:
+            return await self._handle_failure(self._failure)
         if fixed and not self._is_here:
             present = await self._own.choose(self._others)
             self._gossip.lose_address(present.address, trio.current_time())
             return True
-        if self._is_good and self._is_provisional:
-            routed = await self._own.reroute(address, self._seeds.addresses)
-            if routed != address and routed[0] not in self._tried:
-                return self._move(await self._own.pair(routed, self._others))
+        if self._is_good and self._is_provisional and await self._reroute(self._seeds.addresses):
+            return True
         if fixed == "bind" or ((fixed or self._own.is_free) and self._is_good and not changed):
             return False
         if fixed or (self._own.is_free and self._is_good):
             return self._move(await self._own.pair(address, self._others))
         return await self._replace_address(address[0], has_failed=self._unreached)
+
+    async def _handle_failure(self, failure: AddressFailed) -> bool:
+        self._failure = None
+        if failure.witness is not None:
+            return self._gossip.is_address_doubted and await self._reroute([failure.witness])
+        return await self._replace_address(self._gossip.address[0], has_failed=True)
+
+    async def _reroute(self, targets: Sequence[Address]) -> bool:
+        """Move to the address at which the route to `targets` begins; return whether it is new."""
+        address = self._gossip.address
+        routed = await self._own.reroute(address, targets)
+        if routed == address or routed[0] in self._tried:
+            return False
+        return self._move(await self._own.pair(routed, [*targets, *self._others]))
 
     async def _replace_address(self, present: str, *, has_failed: bool) -> bool:
         """Move to another address of this host, unless there is no better one."""
@@ -288,10 +320,11 @@ class AddressWatch:
         """Whether this peer has seeds on other hosts, but has not reached any such host yet."""
         if not self._own.is_free or all(map(self._is_local, self._seeds.addresses)):
             return False
-        met = (
-            row for row in self._gossip.members.values() if row.status.living or row.heard > -inf
-        )
-        return all(self._is_local(row.address) for row in met)
+        return all(map(self._is_local, self._met_addresses()))
+
+    def _met_addresses(self) -> Iterator[Address]:
+        members = self._gossip.members.values()
+        return (row.address for row in members if row.status.living or row.heard > -inf)
 
     @property
     def _may_move(self) -> bool:

@@ -46,6 +46,7 @@ from ._address_watch import AddressWatch
 from ._bind_errors import bind_error, is_taken
 from ._driver import PauseSwitch
 from ._fronts_and_sources import check_fronts
+from ._id_changes import rename_shared_ids
 from ._instance_dns_refresh import HostNameWatch
 from ._lazy_checks import LazyChecks
 from ._lifecycle import Lifecycle
@@ -85,6 +86,7 @@ class PeerComponents(NamedTuple):
     life: Lifecycle
     checks: LazyChecks
     host_names: HostNameWatch
+    rename_ids: Callable[[], Awaitable[None]]
 
 
 T = TypeVar("T")
@@ -128,7 +130,7 @@ async def build_peer(
         resources = await _open_resources(config, network, wall, on_failure)
         gossip, life_id = _begin_life(config, resources, wall, rng, seal)
         # Before anything can ask whether the peer has joined.
-        gossip.join(resources.seeds.resolved, trio.current_time())
+        _join(gossip, resources)
 
         supervisor = Supervisor(config.name, wall)
         quarantine = SupervisedPoison(config.name, supervisor)
@@ -251,8 +253,16 @@ async def build_peer(
             keys=keys,
         )
         host_names = HostNameWatch(gossip, registry, life, resolve)
+        rename_ids = partial(rename_shared_ids, config.name, registry, life, checks)
         on_failure.pop_all()
-        return PeerComponents(peer, life, checks, host_names)
+        return PeerComponents(peer, life, checks, host_names, rename_ids)
+
+
+def _join(gossip: Gossip, resources: _Resources) -> None:
+    now = trio.current_time()
+    if resources.own_address.is_guess(gossip.address, resources.seeds.addresses):
+        gossip.doubt_address(resources.own_address.hosts(), now)
+    gossip.join(resources.seeds.resolved, now)
 
 
 def check_durable(config: PeerConfig, registry_config: RegistryConfig) -> None:

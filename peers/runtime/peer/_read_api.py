@@ -244,7 +244,7 @@ class Lookups(Reading):
         self, service: str, id: str, *, owner: str | None = None, namespace: str | None = None
     ) -> Instance:
         service = full_name(service, namespace)
-        current = id if owner else self._registry.current_id(service, id)
+        current = self._registry.current_id(service, id, owner)
         return self._registry.get(service, current, owner)
 
     def peek(

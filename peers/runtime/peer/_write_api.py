@@ -178,9 +178,9 @@ class Actions(Changing, Operator):
         return instance, is_new
 
     def check_runs(self, service: str, id: str) -> tuple[CheckRun, ...]:
-        instance = self._registry.get(service, id)
+        instance = self._registry.get(service, self._registry.shared_ids.current(service, id))
         checks = self._checks.started
-        found = () if checks is None else checks.runs(service, id)
+        found = () if checks is None else checks.runs(service, instance.id)
         if not found and instance.checks:
             raise NotFound(
                 f"peer {instance.owner} runs the checks of instance {shorten(id)!r}: ask it",
@@ -205,14 +205,15 @@ class Actions(Changing, Operator):
     ) -> None:
         if status not in ("passing", "warning", "critical"):
             raise BadInput("status", "status of a check must be passing, warning or critical")
-        self._checks.start().hear(service, id, check, status, clean_output(output))
+        current = self._registry.shared_ids.current(service, id)
+        self._checks.start().hear(service, current, check, status, clean_output(output))
 
     @spelled_out()
     def deregister(self, service: str, id: str, **fields: Unpack[DeregisterFields]) -> Instance:
         check_arguments(fields, DeregisterFields.__annotations__)
         service = full_name(service, fields.get("namespace"))
         owner, stamp, drain = fields.get("owner"), fields.get("stamp"), fields.get("drain")
-        current = id if owner else self._registry.current_id(service, id)
+        current = self._registry.current_id(service, id, owner)
         failed: object = fields.get("failed", False)
         if not isinstance(failed, bool) or (failed and drain is not None):
             raise BadInput("failed", "failed must be true or false, and excludes drain")
@@ -239,7 +240,7 @@ class Actions(Changing, Operator):
     def heartbeat(self, service: str, id: str, *, namespace: str | None = None) -> None:
         service = full_name(service, namespace)
         with self._life.acting() as now:
-            self._registry.heartbeat(service, id, now)
+            self._registry.heartbeat(service, self._registry.shared_ids.current(service, id), now)
 
     def report(
         self,

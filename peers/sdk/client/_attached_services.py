@@ -365,7 +365,7 @@ class AttachedServices:
             if is_change:
                 present = self.find(service, given.get("id", ""), namespace=given.get("namespace"))
                 given["owner"] = present.owner
-                earlier = leases.own.get((present.service, present.id))
+                earlier = leases.own.get(leases.key_of(present.service, present.id))
             else:
                 self._complete(given, has_check=plan is not None)
             # After a failover during the request, the lease registers again.
@@ -416,12 +416,11 @@ class AttachedServices:
         subject = check_subject(full_name(service, namespace), id)
         leases = self._attachment.begin_leases()
         with leases.lock:
-            is_held = (
-                status in get_args(KnownStatus) and subject in leases.own and leases.are_held_back
-            )
+            is_own = leases.key_of(*subject) in leases.own
+            is_held = status in get_args(KnownStatus) and is_own and leases.are_held_back
             sent = "OUT_OF_SERVICE" if is_held else status
             instance = self._attachment.ask(requests.report(*subject, sent, output=output))
-            if (lease := leases.own.get((instance.service, instance.id))) is not None:
+            if (lease := leases.own.get(leases.key_of(instance.service, instance.id))) is not None:
                 lease.fields["status"] = status
         return instance
 

@@ -5,6 +5,7 @@
 - It follows its instance. So it notices a loss at once, can set an override again that a restart
   of the peer has ended, and leaves the instance to other programs that renew it too.
 - A default address follows the peer that supplied it, through its moves and restarts.
+  If the peer renames the instance, both ids name the lease.
 - A check of the program runs here, and reports to a check with a `ttl` at the peer. So the peer
   decides the status by its usual rules, and all peers show the result.
 - Changes hold `lock`, so that no renewal brings back an instance that has just been deregistered.
@@ -94,14 +95,16 @@ class Lease:
         self.changed(self)
 
     def update(self, instance: Instance) -> None:
-        """Use this instance's address for the check, and at the next peer."""
+        """Use this instance's id and address for the check, and at the next peer."""
         self.instance = instance
-        self.fields["address"] = instance.address
+        self.fields.update(id=instance.id, address=instance.address)
         if self.check is not None:
             self.check.instance = instance
 
     def follow_move(self, listed: Instance) -> None:
         """Take the listed address if the peer has moved, rather than got another registration."""
+        if listed.id != self.instance.id and listed.owner == self.instance.owner:
+            self.update(replace(self.instance, id=listed.id, address=listed.address))
         if listed.owner != self.address_from or listed.address == self.instance.address:
             return
         if listed.registered_at == (self.seen or self.instance).registered_at:
@@ -142,6 +145,8 @@ class Leases:
     def __init__(self, link: PeerConnection, replica: Replica, timeout: float) -> None:
         self.lock = threading.RLock()
         self.own: dict[tuple[str, str], Lease] = {}
+        # The keys in `own` of renamed instances, by their new ids.
+        self._first_keys: dict[tuple[str, str], tuple[str, str]] = {}
         self._link = link
         self._replica = replica
         self._followed = 0
@@ -150,9 +155,13 @@ class Leases:
         self._is_closed = False
         threading.Thread(target=self._run, name="gossamer renews", daemon=True).start()
 
+    def key_of(self, service: str, id: str) -> tuple[str, str]:
+        """Return the key that an instance has, or would get, in `own`."""
+        return self._first_keys.get((service, id), (service, id))
+
     def keep(self, lease: Lease, plan: CheckPlan | None, *, is_change: bool) -> None:
         """Renew a registration from now on, in place of the one with its id."""
-        subject = lease.instance.service, lease.instance.id
+        subject = self.key_of(lease.instance.service, lease.instance.id)
         earlier = self.own.get(subject)
         if is_change and earlier is not None:
             lease.due = min(lease.due, earlier.due)  # an edit does not renew the lease
@@ -179,10 +188,11 @@ class Leases:
 
     def end(self, service: str, id: str) -> None:
         """Stop renewing a registration, if it is this program's."""
-        lease = self.own.pop((service, id), None)
+        subject = self.key_of(service, id)
+        lease = self.own.pop(subject, None)
         if lease is not None:
             self._unfollow(lease)
-            self._replica.disown(service, id)
+            self._replica.disown(*subject)
             if lease.check is not None:
                 lease.check.stop()
 
@@ -244,7 +254,9 @@ class Leases:
         if topic is None or topic.doubt is not None or lease.life != self._link.life:
             return
         if topic.instance is not None:
+            subject = self.key_of(lease.instance.service, lease.instance.id)
             lease.follow_move(topic.instance)
+            self._note_id(subject, lease)
         found, own = topic.instance, lease.instance
         is_own = found is not None and (found.address, found.port) == (own.address, own.port)
         # In maintenance, peers before 0.14.0 do not show the instance's own override.
@@ -253,6 +265,10 @@ class Leases:
         if found is None:
             lease.due = 0.0
             self.wake()
+
+    def _note_id(self, subject: tuple[str, str], lease: Lease) -> None:
+        if lease.instance.id != subject[1]:
+            self._first_keys[subject[0], lease.instance.id] = subject
 
     def wake(self) -> None:
         """Look at all registrations now."""
@@ -350,6 +366,7 @@ class Leases:
                 # After a failover during the request, the address may be another host's.
                 if self._link.life == life:
                     lease.update(instance)
+                    self._note_id(subject, lease)
                 lease.life, lease.has_failed = life, False
                 lease.due = 0.0 if lease.check is not None else monotonic() + lease.period
                 with self._replica.lock:

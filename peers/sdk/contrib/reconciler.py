@@ -496,6 +496,10 @@ class Reconciler:
     def _deregister_all(self, peer: "ThreadedPeer", but: Instance | None = None) -> None:
         kept = set() if but is None else {(but.service, but.id)}
         for subject in sorted(self._registered - kept):
+            if but is not None and _is_former_id(peer, subject, but):
+                self._registered.remove(subject)
+                self._registered |= kept
+                continue
             # A new token may not cover a former name, whose lease then expires.
             with suppress(NotFound, AccessDenied):
                 peer.deregister(*subject, drain=self._grace)
@@ -592,6 +596,13 @@ class Reconciler:
         """Return the last runs of the instance's checks."""
         peer, service, instance_id = self._target()
         return peer.check_runs(service, instance_id)
+
+
+def _is_former_id(peer: "ThreadedPeer", subject: tuple[str, str], instance: Instance) -> bool:
+    """Return whether the peer has renamed an instance, because another host had its id too."""
+    with suppress(NotFound, AccessDenied):
+        return subject[0] == instance.service and peer.find(*subject).id == instance.id
+    return False
 
 
 def _is_default(peer: "ThreadedPeer", address: str) -> bool:

@@ -44,9 +44,9 @@ from gossamer.peers.state.records import (
     Replication,
     raising_unavailable,
 )
-from gossamer.peers.state.registry.entries import Manner
+from gossamer.peers.state.registry.entries import Decision, Manner
 from gossamer.peers.state.registry.lookups import Shown, Snapshot
-from gossamer.peers.state.registry.ownership import Notify
+from gossamer.peers.state.registry.ownership import Notify, SharedIds
 from gossamer.peers.state.registry.writes import check_stamp, read_override, read_registration
 from gossamer.peers.state.subscribers import (
     Subscription,
@@ -213,9 +213,17 @@ class Registry:
         found = self.finding.shown(subject) if owner is None else self.finding.at(subject, owner)
         return replace(found, verified=False) if self._services.is_frozen else found
 
-    def current_id(self, service: str, id: str) -> str:
-        """Return the id of the web server that `SERVICE-PEER` names; any other id is unchanged."""
-        return self.finding.current_id(service, id, self._mesh.members)
+    @property
+    def shared_ids(self) -> SharedIds:
+        """The default ids that other hosts have too."""
+        return self._inside.shared_ids
+
+    def current_id(self, service: str, id: str, owner: str | None = None) -> str:
+        """Return the id that a former id or `SERVICE-PEER` stands for; any other is unchanged."""
+        if owner and owner != self._mesh.name:
+            return id
+        current = self.shared_ids.current(service, id)
+        return current if owner else self.finding.current_id(service, current, self._mesh.members)
 
     def silence(self, service: str, id: str, now: float) -> float | None:
         """Return the seconds since the last heartbeat of an instance that this peer owns."""
@@ -299,6 +307,8 @@ class Registry:
             portable_checks=portable_checks,
         )
         subject = self._inside.home.name(subject, record, wanted)
+        if record.address in self.shared_ids.own_hosts:
+            subject = subject[0], self.shared_ids.current(*subject)
         subject = self._view.spelled(subject, self._mesh.name)
         with self._write(now), raising_unavailable():
             before = None if subject in self._view.draining else self._view.find(subject)
@@ -619,6 +629,28 @@ class Registry:
         """Publish the IP address of a host name of own instances; None if the lookup found none."""
         with self._write(now):
             self._own.locate(name, ip, now)
+
+    def rename_shared(self, service: str, id: str, now: float) -> Instance | None:
+        """Rename an instance that is due in `shared_ids`, and return it; None if it keeps its id.
+
+        Raises `Unavailable` when this peer is full.
+        """
+        former = service, id
+        with self._write(now), raising_unavailable():
+            mine = self._own.get(former)
+            renamed = None if mine is None else self.shared_ids.renamed(former, mine)
+            if renamed is None:
+                return None
+            subject, record = renamed
+            if subject not in self._own:
+                if record.override is not None:
+                    decision = Decision(record.override_stamp, record.override)
+                    self._own.provenance.set(subject, inherited=decision)
+                self._actions.register(subject, record, now)
+                self._inside.home.rename(former, subject)
+            self._own.withdraw(former, now)
+            self.shared_ids.remember(former, subject[1])
+        return self.finding.at(subject, self._mesh.name)
 
     def move(self, address: str, now: float) -> None:
         """Give this peer's new address to the instances that were registered without one."""

@@ -78,6 +78,7 @@ from gossamer.peers.state.registry.ownership import (
     OwnRecords,
     Provenances,
     Rivals,
+    SharedIds,
 )
 from gossamer.peers.state.registry.upkeep import (
     InstanceRecovery,
@@ -217,7 +218,8 @@ class RegistryObjects:
         queues = {REMOTE_OPS: remote_ops, REPORTS: reports}
         self.old_disk = OldDisk(mesh, view, self.permanents, queues, config.override_kept_for)
         report_change = self.sources.hide_replica_conflicts(self.changes.wrap(notify))
-        self.rivals = rivals = Rivals(mesh.name, view, report_change)
+        self.shared_ids = SharedIds(mesh.name, view, config.instances)
+        self.rivals = rivals = Rivals(mesh.name, view, report_change, self.shared_ids)
         self.lease_expiry = LeaseExpiry(
             mesh, view, self.own,
             rivals=rivals, remote_ops=remote_ops, notify=report_change, quarantine=quarantine,

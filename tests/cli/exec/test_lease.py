@@ -25,7 +25,7 @@ class FakePeer:
             raise NegativeAnswer("no such instance")
         if body is not None:
             self.status = body["status"]
-        return {"id": "one", "address": "10.0.0.7", "port": 80}
+        return {"id": "one", "address": "10.0.0.7", "port": 80, "owner": "a"}
 
 
 @pytest.mark.long

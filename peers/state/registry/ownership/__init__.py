@@ -11,6 +11,7 @@ An `OwnChange` describes what happened to an owned instance without a call; pass
     _leases            the deadlines of leases, and heartbeats that are forwarded to other owners
     _address_contests  refuses heartbeats that might renew an outdated address
     _rivals            finds other owners' records of this peer's instances
+    _shared_ids        resolves default ids that several hosts have
     _failing_marks     sets and expires the mark `failing`
     _inherited_zones   updates the zones that instances have from a peer
     _permanent_trial   lets other peers try the checks that fail at a new owner
@@ -41,3 +42,4 @@ from ._permanent_trial import (
 )
 from ._provenance import Provenance as Provenance, Provenances as Provenances
 from ._rivals import Rivals as Rivals
+from ._shared_ids import SharedIds as SharedIds

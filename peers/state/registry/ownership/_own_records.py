@@ -11,7 +11,6 @@ from gossamer.peers.model import (
     RegistryConfig,
     Unavailable,
     numeric,
-    split_name,
 )
 from gossamer.peers.state.records import (
     Deadlines,
@@ -40,6 +39,7 @@ from gossamer.peers.state.registry.view import Readiness, RegistryView
 from ._inherited_zones import InheritedZones
 from ._leases import Leases
 from ._provenance import Provenances
+from ._shared_ids import default_id
 
 
 class HostNames:
@@ -511,6 +511,12 @@ class DefaultAddress:
         if len(self._residents) > max(_KEPT, 2 * len(self._own)):
             self._forget_gone()
 
+    def rename(self, former: InstanceKey, subject: InstanceKey) -> None:
+        """Let an instance follow this peer's address under its new id, if it did before."""
+        if former in self._residents:
+            del self._residents[former]
+            self._residents[subject] = None
+
     def move(self, address: str, now: float) -> None:
         """Publish this peer's new address in all instances that use it; their stamps stay."""
         self._forget_gone()
@@ -520,7 +526,7 @@ class DefaultAddress:
             if record is None:
                 continue
             service, name = subject
-            if name == f"{split_name(service)[1]}-{before}-{record.port}":
+            if name == default_id(service, before, record.port):
                 self._named[service, record.port] = name
         self._own.relocate(self._residents, address, now)
 

@@ -3,7 +3,8 @@
 Lookups show the later registration as long as its owner is here. The earlier one stays as a
 standby, and is shown again when the other owner is gone; so a partition loses nothing.
 If both records have the same place, one service has moved to another peer, and the standby follows
-the later record. Otherwise two services use one id, and the peers of both report that once.
+the later record. Otherwise two services use one id, and the peers of both report that once,
+unless _shared_ids.py resolves it.
 """
 
 from typing import NamedTuple
@@ -16,6 +17,7 @@ from gossamer.peers.state.records import (
 from gossamer.peers.state.registry.view import RegistryView
 
 from ._own_changes import Contested, Notify, Withdrawn
+from ._shared_ids import SharedIds
 
 
 class Rival(NamedTuple):
@@ -28,7 +30,8 @@ class Rival(NamedTuple):
 class Rivals:
     """Finds the rivals of this peer's records, and reports each new one."""
 
-    def __init__(self, me: str, view: RegistryView, notify: Notify) -> None:
+    def __init__(self, me: str, view: RegistryView, notify: Notify, shared_ids: SharedIds) -> None:
+        self.shared_ids = shared_ids
         self._me = me
         self._view = view
         self._notify = notify
@@ -56,6 +59,9 @@ class Rivals:
         """Report a rival of this peer's record, unless it was reported before."""
         above = self.above(subject)
         rival = above or self._below(subject, mine)
+        is_conflict = rival is not None and not self.are_one(mine, rival)
+        if is_conflict and self.shared_ids.resolves(subject, mine):
+            return
         state = None if rival is None else (rival.owner, above is not None)
         known = self._known.get(subject)
         if state == known:
@@ -68,7 +74,7 @@ class Rivals:
             return  # a standby, in case the other owner is lost
         if above is not None:
             self._given_up += 1
-        if not self.are_one(mine, rival):
+        if is_conflict:
             where = format_address(rival.record.place)
             contested = Contested(*subject, rival.owner, where, shown=above is None)
             self._notify(contested, now)

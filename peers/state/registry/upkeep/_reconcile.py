@@ -353,6 +353,9 @@ class OwnRecordReconciler:
 
     def _merge(self, subject: InstanceKey, entry: Entry, report: StatusReport, now: float) -> None:
         mine = entry.records[self._me]
+        if len(entry.records) > 1 and self._rivals.shared_ids.is_undecided(subject, mine):
+            self._unconfirmed[subject] = None
+            return
         self._rivals.note(subject, mine, now)
         active = self._rivals.above(subject)
         if active is not None and active.owner == self._own.provenance[subject].taken_from:

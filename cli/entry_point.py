@@ -228,7 +228,8 @@ class Commands(CommandGroup):
             sys.stdout.flush()
         except BaseException as error:  # noqa: BLE001 - users get a sentence, never a traceback
             # Completion runs while the user types: a message would garble the line.
-            code = 1 if os.environ.get("_GOSSAMER_COMPLETE") else end(error)
+            is_completing = os.environ.get("_GOSSAMER_COMPLETE")
+            code = 1 if is_completing else end(error, sys.argv[1:] if args is None else args)
         finish_streams()
         sys.exit(code if isinstance(code, int) else 0)
 
@@ -245,7 +246,7 @@ def _naming_closed_pipes() -> Iterator[None]:
         raise OutputClosed from error
 
 
-def end(error: BaseException) -> int:
+def end(error: BaseException, typed: Sequence[str] = ()) -> int:
     """Print why the command failed, and return its exit code."""
     match error:
         case SystemExit():
@@ -255,7 +256,7 @@ def end(error: BaseException) -> int:
         case OutputClosed() | BrokenPipeError():
             return _stop_writing()
         case BaseExceptionGroup() if (only := _only_kind(error)) is not None:
-            return end(only)
+            return end(only, typed)
     if os.environ.get("GOSSAMER_DEBUG"):
         import traceback
 
@@ -266,7 +267,7 @@ def end(error: BaseException) -> int:
             click.echo(asked.get_help(), err=True)
             return error.exit_code
         case click.ClickException():
-            _say(sentence(error))
+            _say(sentence(error, typed))
             return error.exit_code
         case OSError() if error.strerror:
             try:

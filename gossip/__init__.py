@@ -105,24 +105,31 @@ from .util import (
     Quarantine as Quarantine,
     SetAside as SetAside,
     SettingError as SettingError,
+    Speaker as Speaker,
     Statistic as Statistic,
     by_key as by_key,
     check_name as check_name,
+    compose as compose,
     counter as counter,
     decode as decode,
     describe_error as describe_error,
     describe_time as describe_time,
     encode as encode,
     family as family,
+    from_parts as from_parts,
     frozen as frozen,
     gauge as gauge,
+    join_clauses as join_clauses,
     join_tail as join_tail,
     late_dataclass as late_dataclass,
     measured as measured,
+    parts_of as parts_of,
     set_module as set_module,
     show_value as show_value,
     slotted as slotted,
     split_tail as split_tail,
+    the_command as the_command,
+    the_setting as the_setting,
 )
 
 if TYPE_CHECKING:
@@ -151,6 +158,7 @@ if TYPE_CHECKING:
         check_key_id as check_key_id,
         describe_key as describe_key,
         key_label as key_label,
+        key_remedy as key_remedy,
     )
     from .join import SplitFailure as SplitFailure, SplitProgress as SplitProgress
     from .messages import MARK_SIZE as MARK_SIZE
@@ -169,7 +177,7 @@ else:
         "sync": "QuestionCall",
         "envelope": (
             "FINGERPRINT_SIZE KEY_ID_MOST PLAIN PROOF_SIZE RING_LIMIT SECRET_SIZE Key KeyRing "
-            "BRIDGE_CLUSTER Seal check_key_id describe_key key_label"
+            "BRIDGE_CLUSTER Seal check_key_id describe_key key_label key_remedy"
         ),
     }
     _LAZY = {name: home for home, names in _HOMES.items() for name in names.split()}

@@ -13,7 +13,7 @@ from gossamer.cli.common.completion import suggest_every_member, suggest_keys, s
 from gossamer.cli.common.failures import UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import moment, note, print_json
-from gossamer.cli.common.suggestions import retarget
+from gossamer.cli.common.suggestions import advice
 from gossamer.peers.inputs import Json, read_duration, routes
 
 KINDS = ("instance", "member", "key", "peer", "region")
@@ -136,9 +136,9 @@ def _takes_namespace(client: PeerClient) -> bool:
 
 
 def event_text(event: Json) -> str:
-    """Return an event's sentence; only warnings and errors suggest commands."""
-    text = str(event.get("text"))
-    return text if event.get("level") == "info" else retarget(text)
+    """Return an event's sentence; of older peers, only warnings and errors suggest commands."""
+    is_plain = event.get("level") == "info" and "parts" not in event
+    return str(event.get("text")) if is_plain else advice(event)
 
 
 def _show(event: Json) -> None:

@@ -41,7 +41,7 @@ from gossamer.cli.common.output import (
     terminal,
 )
 from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_option
-from gossamer.cli.common.suggestions import retarget, suggest
+from gossamer.cli.common.suggestions import advice, suggest
 from gossamer.peers.inputs import Json, describe_end, routes
 from gossamer.peers.inputs.ranking import JsonInstance, keep_serving, tier_of
 
@@ -317,11 +317,11 @@ def address(row: Row) -> str:
 def note_doubt(found: Row) -> None:
     """Print why an answer may be out of date or incomplete."""
     if reasons := found.get("reasons"):
-        from .run import name_flags
+        from .run import FLAGS
 
         # Two codes may have the same text.
-        for text in dict.fromkeys(reason["text"] for reason in reasons):
-            long_note(f"This response is degraded: {retarget(name_flags(text))}.")
+        for text in dict.fromkeys(advice(reason, flags=FLAGS) for reason in reasons):
+            long_note(f"This response is degraded: {text}.")
 
 
 def remark(row: Row) -> str:

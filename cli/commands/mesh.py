@@ -163,10 +163,10 @@ def ready(sources: bool, peer: PeerAt, as_json: bool) -> None:
     \b
     until gossamer ready; do sleep 1; done
     """
-    from .run import name_flags
+    from .run import FLAGS
 
     client = PeerClient(peer)
-    readiness = read_readiness(client, sources=sources)
+    readiness = read_readiness(client, sources=sources, flags=FLAGS)
     name = ""
     with suppress(click.ClickException):  # only the name needs a token
         name = client.ask(routes.INFO)["name"]
@@ -174,7 +174,7 @@ def ready(sources: bool, peer: PeerAt, as_json: bool) -> None:
         print_json({"ready": not readiness.obstacle, "reasons": readiness.reasons})
     if readiness.obstacle:
         subject = f"The peer {name}".rstrip()
-        raise NegativeAnswer(f"{subject} is not ready: {name_flags(readiness.obstacle)}")
+        raise NegativeAnswer(f"{subject} is not ready: {readiness.obstacle}")
     if not as_json:
         say(f"{name or 'The peer'} is ready.")
     if readiness.failing:

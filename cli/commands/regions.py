@@ -12,7 +12,7 @@ from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.options import peer_options
 from gossamer.cli.common.output import Column, Row, brief, note, print_json, show
 from gossamer.cli.common.regions import ask_regions
-from gossamer.cli.common.suggestions import retarget
+from gossamer.cli.common.suggestions import advice
 
 from .lookup import text
 
@@ -77,11 +77,11 @@ def regions(peer: PeerAt, as_json: bool) -> None:
 
 def problems(region: Row) -> Iterator[str]:
     """Yield a clause for each thing that is wrong with a region."""
-    from .run import name_flags
+    from .run import FLAGS
 
     name = region["name"]
     for each in region["reasons"]:
-        said = retarget(name_flags(each["text"]))
+        said = advice(each, flags=FLAGS)
         is_clear = region["own"] or name in re.split(r"[^\w-]", said)
         yield said if is_clear else f"region {name}: {said}"
     if left_out := region.get("left_out"):

@@ -33,11 +33,12 @@ from gossamer.peers.inputs import (
     read_server,
 )
 from gossamer.peers.inputs.routes import RequestLine, lookup
+from gossamer.peers.inputs.sentence_parts import guess_parts
 
 from .failures import NegativeAnswer, NoPeer, UserError
 from .local_mesh import JOIN_LOCAL_MESH
 from .output import note
-from .suggestions import retarget, suggest
+from .suggestions import render, suggest
 
 if TYPE_CHECKING:
     from gossamer.peers.api_client.blocking import Connection
@@ -279,11 +280,12 @@ class PeerClient:
         said = document.pop("error", None)
         if not isinstance(said, str):
             self._stranger()
-        said = retarget(said)
+        parts = document.pop("parts", None) or guess_parts(said)
+        said = render(parts)
         if status == 401 and self._access.token is None:
             said = f"{said} For this command, set GOSSAMER_TOKEN, or give --token-file FILE."
         if error_kind(status, document) in _NEGATIVE:
-            raise NegativeAnswer(said, document)
+            raise NegativeAnswer(said, document, parts)
         if status >= 500:
             raise NoPeer(said)
         raise UserError(said)

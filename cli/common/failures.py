@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 from unicodedata import category
 
@@ -13,14 +13,20 @@ import click
 class NegativeAnswer(click.ClickException):
     """The peer answered no: no such service, no instance, or a limit is reached.
 
-    `document` is the whole answer.
+    `document` is the whole answer, and `parts` are those of the peer's sentence.
     """
 
     exit_code = 1
 
-    def __init__(self, said: str, document: Mapping[str, Any] | None = None) -> None:
+    def __init__(
+        self,
+        said: str,
+        document: Mapping[str, Any] | None = None,
+        parts: list[dict[str, str]] | None = None,
+    ) -> None:
         super().__init__(said)
         self.document = document or {}
+        self.parts = parts or [{"text": said}]
 
 
 class UserError(click.ClickException):
@@ -50,10 +56,10 @@ class CommandNotFound(CannotStart):
 INTERRUPTED = 130
 
 
-def sentence(failure: click.ClickException) -> str:
+def sentence(failure: click.ClickException, typed: Sequence[str] = ()) -> str:
     """Return the sentence for a failure; mistakes in options point to `--help`."""
     # click's messages may have several lines. Other spaces may be part of a name.
-    said = tidy(re.sub(r"\s*\n\s*", " ", failure.format_message().strip()))
+    said = tidy(re.sub(r"\s*\n\s*", " ", failure.format_message().strip()), typed)
     if isinstance(failure, click.UsageError) and failure.ctx is not None:
         usage = f"see '{failure.ctx.command_path} --help'."
         # A message with a suggestion ends with a question mark.
@@ -66,9 +72,11 @@ def sentence(failure: click.ClickException) -> str:
 _BEGINNING = re.compile(r"(a|an|another|no|peer|service|the|there|this|too|application)(?= )")
 
 
-def tidy(said: str) -> str:
-    """Return a sentence with a capital letter and a full stop."""
-    if word := _BEGINNING.match(said):
+def tidy(said: str, typed: Sequence[str] = ()) -> str:
+    """Return a sentence with a capital letter and a full stop; what the user has `typed` stays."""
+    names = {name for argument in typed for name in (argument, argument.partition("=")[2])}
+    begins_with_name = any(said.startswith((f"{name} ", f"{name}:", f"{name}/")) for name in names)
+    if not begins_with_name and (word := _BEGINNING.match(said)):
         said = word[0].capitalize() + said[word.end() :]
     return harmless(said if said[-1:] in ".?!" else f"{said}.")
 

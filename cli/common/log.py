@@ -158,9 +158,9 @@ class JsonFormatter(logging.Formatter):
 
 def _said(record: logging.LogRecord) -> tuple[str, str]:
     """Return the sentence of a message, and its remark about suppressed lines."""
-    whole = record.getMessage()
-    sentence: str = getattr(record, "sentence", whole)
-    return sentence, whole.removeprefix(sentence)
+    from gossamer.peers.system.log import sentence_of
+
+    return getattr(record, "sentence", None) or sentence_of(record), getattr(record, "remark", "")
 
 
 def _moment(record: logging.LogRecord) -> str:

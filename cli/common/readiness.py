@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from gossamer.peers.inputs import Json, routes
 
 from .client import PeerClient
 from .failures import NegativeAnswer, NoPeer
-from .suggestions import retarget
+from .suggestions import advice, render
 
 
 class Readiness(NamedTuple):
@@ -24,13 +24,16 @@ class Readiness(NamedTuple):
     """Whether the records that it cannot fetch are only instances."""
 
 
-def read_readiness(client: PeerClient, *, sources: bool = False) -> Readiness:
+def read_readiness(
+    client: PeerClient, *, sources: bool = False, flags: Mapping[str, str] = {}
+) -> Readiness:
     """Return the state of a peer, with that of its `sources`; raises `NoPeer` if none responds."""
     request = routes.READY.with_query(sources="true") if sources else routes.READY
     try:
         response = client.ask(request)
     except NegativeAnswer as error:
-        return Readiness(error.message, error.document.get("reasons", []))
+        obstacle = render(error.parts, flags=flags)
+        return Readiness(obstacle, error.document.get("reasons", []))
     except NoPeer as error:
         client.ask(routes.LIVE)  # tells a 503 from a peer that is gone
         return Readiness(error.message, [])
@@ -41,7 +44,7 @@ def read_readiness(client: PeerClient, *, sources: bool = False) -> Readiness:
 
     # The status is also 200 for a peer that cannot join, and serves data from its disk.
     has_joined = Effect.NOT_JOINED not in effects_of(reason["code"] for reason in reasons)
-    obstacle = "" if has_joined else _describe(reasons)
+    obstacle = "" if has_joined else _describe(reasons, flags)
     return Readiness(obstacle, reasons, failing, response.get("awaits_instances", False))
 
 
@@ -62,5 +65,5 @@ def require_all_keys(client: PeerClient, remedy: str) -> None:
         )
 
 
-def _describe(reasons: list[Json]) -> str:
-    return "; ".join(retarget(reason["text"]) for reason in reasons)
+def _describe(reasons: list[Json], flags: Mapping[str, str] = {}) -> str:
+    return "; ".join(advice(reason, flags=flags) for reason in reasons)

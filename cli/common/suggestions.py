@@ -8,22 +8,18 @@ token's file, never the token.
 from __future__ import annotations
 
 import os
-import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
+from typing import Any
 
 import click
 from click.core import ParameterSource
 
+from gossamer.peers.inputs.sentence_parts import Part, read_parts, word_parts
+
 from .click_classes import CONNECTION
 from .failures import harmless
-
-# What a peer suggests for itself; it suggests `keys list` and `regions` for other peers too.
-# The word before it tells a suggestion from a name that the text quotes.
-_FROM_PEERS = re.compile(
-    r"\b((?:run|see|use|when|with) '?)gossamer"
-    r" (accept-loss|forget|info|join|keys add|keys remove|members|ready|snapshot restore)(?=[' ])"
-)
 
 
 def suggest(command: str, /, *arguments: object, **options: object) -> str:
@@ -44,14 +40,17 @@ def suggest(command: str, /, *arguments: object, **options: object) -> str:
     return " ".join(["gossamer", command, *map(_quote, words)])
 
 
-def retarget(text: str, **options: object) -> str:
-    """Add the connection's options to the commands in a peer's text.
+def advice(
+    document: Mapping[str, Any], field: str = "text", *, flags: Mapping[str, str] = {}
+) -> str:
+    """Return the sentence in a field of a peer's document, as `render` does."""
+    return render(read_parts(document, field), flags=flags)
 
-    A peer cannot know how its caller reaches it, and released peers have no field for a command.
-    """
-    return _FROM_PEERS.sub(
-        lambda match: match[1] + suggest(match[2], namespace=None, **options), text
-    )
+
+def render(parts: Iterable[Part], *, flags: Mapping[str, str] = {}, **options: object) -> str:
+    """Return a peer's sentence with commands that reach it, and with `flags` for settings."""
+    worded = word_parts(parts, flags, partial(suggest, namespace=None, **options))
+    return "".join(part["text"] for part in worded)
 
 
 def _inherited_options(command: str) -> dict[str, object]:

@@ -5,12 +5,13 @@ from __future__ import annotations
 import logging
 import os
 import re
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from gossamer.cli.commands.register import register
-from gossamer.cli.commands.run import name_flags, read_settings, run, user_error
+from gossamer.cli.commands.run import for_log, read_settings, run, user_error
 from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt
 from gossamer.cli.common.completion import suggest_files, suggest_services, suggest_words
@@ -263,7 +264,7 @@ def _own_peer(given: dict[str, Any], *, zone: str | None, with_xds: bool) -> Pee
     if with_xds:
         given["xds"] = ("127.0.0.1:0",)
     settings, log = read_settings(file, given, lasting=False)
-    configure_logging(log.format, log.level, reword=name_flags)
+    configure_logging(log.format, log.level, reword=partial(for_log, settings))
     if not settings.join:
         from ._local_peer import local_peer_warning
 

@@ -464,7 +464,11 @@ class Seeds(Component):
                 shown = format_address(address)
                 subject = shown if shown == given else f"{shown} ({given})"
                 seed = self._seeds[address]
-                yield subject, address, "is this peer itself" if seed.is_self else seed.failure
+                yield (
+                    subject,
+                    address,
+                    f"is {self._speaker} itself" if seed.is_self else seed.failure,
+                )
 
     def _wait(self, seed: _SeedState, seconds: float, now: float) -> None:
         seed.waits = True

@@ -5,7 +5,7 @@ from dataclasses import field
 from random import Random
 from typing import Self
 
-from gossamer.gossip.envelope import Seal
+from gossamer.gossip.envelope import BRIDGE_CLUSTER, Seal
 from gossamer.gossip.messages import DIGEST_SIZE, Denied, EpochRefused, Message, encode_body
 from gossamer.gossip.state import (
     Address,
@@ -16,7 +16,7 @@ from gossamer.gossip.state import (
     OwnerStates,
     fingerprint,
 )
-from gossamer.gossip.util import Counters, GossipConfig, Signal, Timers, frozen
+from gossamer.gossip.util import Counters, GossipConfig, Signal, Speaker, Timers, frozen
 
 from ._exchange import Exchange, LocalEnd
 from ._identity import Identity
@@ -265,3 +265,7 @@ class Component:
         self._signals = context.signals
         self._counters = context.counters
         self._events = context.events
+
+    @property
+    def _speaker(self) -> Speaker:
+        return Speaker.BRIDGE if self._config.cluster == BRIDGE_CLUSTER else Speaker.PEER

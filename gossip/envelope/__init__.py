@@ -22,4 +22,5 @@ from ._seal import (
     Refused as Refused,
     Seal as Seal,
     describe_key as describe_key,
+    key_remedy as key_remedy,
 )

@@ -21,6 +21,8 @@ import hashlib
 import struct
 from typing import Protocol
 
+from gossamer.gossip.util import Speaker, compose, the_setting
+
 PROTOCOL_VERSION = 1
 MAGIC = b"Gs"
 FORM_CHECKSUM = 0
@@ -54,13 +56,22 @@ class ForeignKey(Refused):
         self.held = held
 
 
-def describe_key(key_id: int, *, held: bool) -> str:
+def describe_key(key_id: int, me: Speaker = Speaker.PEER, *, held: bool) -> str:
     """Return a description of a `ForeignKey`'s sender, as the end of a sentence."""
     if key_id == 0:
         return "sends plain text"
     if held:
-        return f"encrypts with a different key {key_id} than this peer"
-    return f"encrypts with key {key_id}, which this peer does not accept"
+        return f"encrypts with a different key {key_id} than {me}"
+    return f"encrypts with key {key_id}, which {me} does not accept"
+
+
+def key_remedy(me: Speaker, *, is_plain: bool) -> str:
+    """Return what to do about a sender of plain text, or one with an unknown key."""
+    if me is Speaker.PEER:
+        return f"{'start that peer with' if is_plain else 'give this peer'} the mesh's key file"
+    if is_plain:
+        return compose("give it ", the_setting("bridge_key_file"))
+    return "give all bridges the same setting bridge_key_file"
 
 
 class ForeignCluster(Refused):

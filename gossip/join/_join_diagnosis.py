@@ -15,10 +15,10 @@ from math import ceil
 
 from gossamer.gossip.admission import Seeds, SeedWait
 from gossamer.gossip.context import REFUSAL, Component, Context
-from gossamer.gossip.envelope import PLAIN, ForeignKey
+from gossamer.gossip.envelope import PLAIN, ForeignKey, key_remedy
 from gossamer.gossip.state import Address, ConditionChanged, NobodyMet, Reason
 from gossamer.gossip.sync import SILENCE, ContactPings, Exchanges, SyncExchange, explain
-from gossamer.gossip.util import describe_time
+from gossamer.gossip.util import Speaker, compose, describe_time, join_clauses, the_setting
 
 from ._joining import Joining
 
@@ -37,6 +37,7 @@ _UNTRIED = "was not tried yet"
 _AWAITED = "responds, but has not sent its registry yet"
 _NOBODY = "it has found no other peer"
 _STAY_APART = ", or keep two projects apart with PeerConfig.local(cluster=...)"
+_CLOSED_PORT = {Speaker.PEER: "check that a peer runs at the seed's port", Speaker.BRIDGE: ""}
 _NO_SEEDS = "it has no seeds, and no member of its earlier mesh has contacted it"
 
 
@@ -110,7 +111,7 @@ class JoinDiagnosis(Component):
             for seed, address, why in self._seeds.failures()
             if address is None or not self._table.lives_at(address)
         )
-        return [f"seed {seed} {why}" for seed, why in found if why]
+        return [compose(f"seed {seed} ", why) for seed, why in found if why]
 
     @property
     def _is_awaited(self) -> bool:
@@ -177,11 +178,13 @@ class JoinDiagnosis(Component):
             self._causes[exchange.address] = "plain text" if is_plain else reason or ""
         if exchange.address in self._unmet:
             is_fine = reason is None or exchange.retry_after is not None
-            self._unmet[exchange.address] = "" if is_fine else explain(exchange, reason or "")
+            self._unmet[exchange.address] = (
+                "" if is_fine else explain(exchange, reason or "", self._speaker)
+            )
         if self._began_at is None and self._reported is None:
             return
         if reason is not None and exchange.brought and exchange.purpose != "inbound":
-            self._broken = (f"{exchange.peer} {explain(exchange, reason)}",)
+            self._broken = (f"{exchange.peer} {explain(exchange, reason, self._speaker)}",)
         self._update_reason(now)
 
     def _member_appeared(self, _name: str, _epoch: int, now: float) -> None:
@@ -202,18 +205,18 @@ class JoinDiagnosis(Component):
         joining, seeds = self._joining, self._seeds
         if joining.exchanged and not joining.may_miss_mesh:
             return None
-        why = "; ".join((*self._sentences(_IN_REASON), *self._remedies()))
+        why = join_clauses((*self._sentences(_IN_REASON), *self._remedies()))
         if not joining.joined:
-            return Reason("not-joined", f"this peer has not joined the mesh yet: {why}")
+            return Reason("not-joined", compose("this peer has not joined the mesh yet: ", why))
         if joining.exchanged:
             return Reason(
-                "alone", f"this peer started a mesh, but its seeds may have another: {why}"
+                "alone", compose("this peer started a mesh, but its seeds may have another: ", why)
             )
         if seeds.lead_nowhere and not joining.may_miss_mesh:
             return None
         if seeds.are_discovered and seeds.are_certain:
             return None  # a peer that announces itself later, and cannot join, reports that itself
-        return Reason("alone", f"this peer is alone in its mesh: {why}")
+        return Reason("alone", compose("this peer is alone in its mesh: ", why))
 
     @property
     def seeds_respond(self) -> bool | None:
@@ -237,14 +240,18 @@ class JoinDiagnosis(Component):
         by_place = {each[1] or each[0]: each for each in reversed([*self._failures()])}
         failures = list(reversed(by_place.values()))
         found = [
-            f"seed {seed} {self._describe(address, why)}" for seed, address, why in failures[:limit]
+            compose(f"seed {seed} ", self._describe(address, why))
+            for seed, address, why in failures[:limit]
         ]
         if len(failures) > limit:
             found.append(f"and {len(failures) - limit} more")
         if self._wait_left and (names := ", ".join(self._seeds.silent_names()[:limit])):
             found.append(
-                f"it waits up to {describe_time(ceil(self._wait_left))} more for {names} (the"
-                " setting bootstrap_wait)"
+                compose(
+                    f"it waits up to {describe_time(ceil(self._wait_left))} more for {names} (",
+                    the_setting("bootstrap_wait"),
+                    ")",
+                )
             )
         return tuple(found) or (_NOBODY if self._seeds else _NO_SEEDS,)
 
@@ -267,13 +274,13 @@ class JoinDiagnosis(Component):
             return f"check the address, and open port {address[1]} for TCP and UDP"
         if cause == REFUSAL:
             seeds = (seed for seed in self._seeds.given.values() if address in seed.addresses)
-            return next(seeds).port_hint or "check that a peer runs at the seed's port"
+            return next(seeds).port_hint or _CLOSED_PORT[self._speaker]
         is_scanned = self._seeds.is_found(address) and self._seeds.is_configured(address)
         alternative = _STAY_APART if is_scanned else ""
         if cause == "plain text":
-            return f"start that peer with the mesh's key file{alternative}"
+            return compose(key_remedy(self._speaker, is_plain=True), alternative)
         if cause in ("key", "key refused"):
-            return f"give this peer the mesh's key file{alternative}"
+            return compose(key_remedy(self._speaker, is_plain=False), alternative)
         return ""
 
     def _failures(self) -> Iterator[tuple[str, Address | None, str]]:

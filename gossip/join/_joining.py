@@ -183,7 +183,7 @@ class Joining(Component):
             elif not self.exchanged:
                 self.enter(now, lost if self._lost is None else min(lost, self._lost))
         elif exchange.purpose == "join" and reason is not None:
-            why = explain(exchange, reason)
+            why = explain(exchange, reason, self._speaker)
             is_vacant = reason == REFUSAL or self._is_unrelated(exchange, reason, why)
             self._seeds.failed(exchange.address, why, exchange.retry_after, now)
             if self._seeds.note_vacancy(exchange.address, is_vacant=is_vacant):

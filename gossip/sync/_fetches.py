@@ -259,7 +259,7 @@ class MissingParts(Component):
     def _choose(self, owner: str, part: _LackedPart) -> str | None:
         """Return the member to ask next, preferably one that was not asked yet."""
         if owner in self._replicas.declined:
-            part.why = "this peer has no capacity for more records (store_bytes)"
+            part.why = f"{self._speaker} has no capacity for more records (store_bytes)"
             return None
         ring = self._table.ring
         others = self._rng.sample(ring, min(_DRAWN, len(ring)))
@@ -295,7 +295,7 @@ class MissingParts(Component):
                 return f"they are still arriving from {each.peer}"
         fault = self._paths.faults.get(owner)
         if fault is not None:
-            return f"{fault.path} between this peer and {owner}"
+            return f"{fault.path} between {self._speaker} and {owner}"
         return self._parts[owner].why
 
     def _lives(self, name: str) -> bool:

@@ -11,7 +11,7 @@ from gossamer.gossip.context import REFUSAL, Component, Context, Purpose
 from gossamer.gossip.envelope import ForeignCluster, ForeignKey, describe_key
 from gossamer.gossip.messages import Denial, Denied
 from gossamer.gossip.state import Address, Member, format_address
-from gossamer.gossip.util import BoundedMap, FairSlots, Signal
+from gossamer.gossip.util import BoundedMap, FairSlots, Signal, Speaker, compose, the_setting
 
 from ._first_copy import Share
 from ._push_pull import UNWELCOME, SyncContext, SyncExchange
@@ -193,10 +193,10 @@ _BY_REASON = {
     "unreachable": "cannot be reached from this host",
     "cluster": "belongs to another cluster",
     "key": "uses another key",
-    "key refused": "does not accept the key that this peer encrypts with",
-    UNWELCOME: "is not admitted by this peer",
+    "key refused": "does not accept the key that {me} encrypts with",
+    UNWELCOME: "is not admitted by {me}",
     "busy": "is busy, or waits for its own seeds",
-    "the peer there has our name": "has the name of this peer",
+    "the peer there has our name": "has the name of {me}",
     Share.NOT_NEEDED.value: "responds, but was not needed",
     Share.NOT_THERE.value: "has not joined yet itself",
     "version": "uses another version of the protocol",
@@ -204,15 +204,27 @@ _BY_REASON = {
     "oversize": "is not a Gossamer peer",
     "truncated": "is not a Gossamer peer",
 }
+_OF_BRIDGES = {
+    REFUSAL: "refused the connection: no bridge listens there, or a firewall rejects it",
+    "cluster": compose(
+        "is an ordinary gossip port: give the address that a bridge has in ", the_setting("bridge")
+    ),
+}
 _BROKEN_OFF = "closed the connection without a reason"
 
 
-def explain(exchange: SyncExchange, reason: str) -> str:
+def _describe_reason(reason: str, me: Speaker) -> str:
+    if me is Speaker.BRIDGE and reason in _OF_BRIDGES:
+        return _OF_BRIDGES[reason]
+    return _BY_REASON.get(reason, _BROKEN_OFF).format(me=me)
+
+
+def explain(exchange: SyncExchange, reason: str, me: Speaker = Speaker.PEER) -> str:
     """Return why an exchange failed, as the end of a sentence about the other peer."""
     refusal = exchange.refusal
     refused = exchange.refused
     if isinstance(refused, ForeignKey):
-        return describe_key(refused.key_id, held=refused.held)
+        return describe_key(refused.key_id, me, held=refused.held)
     if isinstance(refused, ForeignCluster) and refused.is_bridge:
         return "is a bridge's inter-region port: give its ordinary gossip port"
     if refusal is None and exchange.brought and reason in ("timeout", "closed", "broken"):
@@ -221,16 +233,16 @@ def explain(exchange: SyncExchange, reason: str) -> str:
     if refusal is None and reason == "timeout" and exchange.answered:
         return "responds, but then the stream stalls"
     if refusal is None:
-        return _BY_REASON.get(reason, _BROKEN_OFF)
+        return _describe_reason(reason, me)
     if not isinstance(refusal, Denied):
-        return "refuses this peer, whose clock is ahead"
+        return f"refuses {me}, whose clock is ahead"
     if refusal.denial == Denial.NAME:
         where = (
             "" if refusal.about is None else f" by a live peer at {format_address(refusal.about)}"
         )
-        return f"says that this peer's name is taken{where}"
+        return f"says that {me}'s name is taken{where}"
     if refusal.denial == Denial.LOOPBACK:
-        return "cannot be in one mesh with this peer: only one of the two has a loopback address"
+        return f"cannot be in one mesh with {me}: only one of the two has a loopback address"
     if refusal.denial == Denial.MESH:
-        return "belongs to another mesh, which stays separate from this peer's"
-    return "does not admit this peer"
+        return f"belongs to another mesh, which stays separate from {me}'s"
+    return f"does not admit {me}"

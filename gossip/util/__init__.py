@@ -40,6 +40,15 @@ from ._record_quarantine import (
     Quarantine as Quarantine,
     SetAside as SetAside,
 )
+from ._sentence import (
+    Speaker as Speaker,
+    compose as compose,
+    from_parts as from_parts,
+    join_clauses as join_clauses,
+    parts_of as parts_of,
+    the_command as the_command,
+    the_setting as the_setting,
+)
 from ._statistics import (
     PROTOCOL as PROTOCOL,
     Counters as Counters,

@@ -1,20 +1,6 @@
-"""Makes errors name what the user wrote, or probably meant ("did you mean")."""
+"""Makes errors name what the user probably meant ("did you mean")."""
 
-import re
-from collections.abc import Collection, Iterable, Mapping
-
-# Names of settings in a sentence: after "the setting", as its first word, or before an address.
-_SETTING = r"the setting (\w+)"
-_NAMED = r"the setting (\w+)|(?:^|(?<=; also, ))(\w+)(?= )|(?<= and )(\w+)(?= \S+:\d)"
-
-
-def rename_settings(sentence: str, names: Mapping[str, str], *, everywhere: bool = True) -> str:
-    """Replace the names of settings in a sentence by what the user wrote: a flag or a variable.
-
-    Without `everywhere`, only after "the setting", for sentences that other peers may have sent.
-    """
-    pattern = _NAMED if everywhere else _SETTING
-    return re.sub(pattern, lambda found: names.get(found[found.lastindex or 0], found[0]), sentence)
+from collections.abc import Collection, Iterable
 
 
 def suggest(name: str, known: Collection[str]) -> str:

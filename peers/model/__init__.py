@@ -89,6 +89,7 @@ from ._errors import (
     missing as missing,
     missing_member as missing_member,
     shorten as shorten,
+    with_subject as with_subject,
 )
 from ._event import (
     ByNamespace as ByNamespace,
@@ -262,6 +263,10 @@ from ._registration import (
     RegistrationFields as RegistrationFields,
 )
 from ._restart_grace import may_lack as may_lack
+from ._sentences import (
+    read_sentence as read_sentence,
+    show_parts as show_parts,
+)
 from ._sidecar_ports import (
     PROGRAM_PORTS as PROGRAM_PORTS,
     TCP_SCHEMES as TCP_SCHEMES,

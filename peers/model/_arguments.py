@@ -12,10 +12,10 @@ from inspect import Parameter
 from textwrap import wrap
 from typing import Any, Required, TypeVar, get_args, get_origin, get_type_hints
 
-from gossamer.gossip import show_value
+from gossamer.gossip import compose, join_clauses, show_value
 from gossamer.peers.inputs import suggest
 
-from ._errors import BadInput
+from ._errors import BadInput, ConfigError, with_subject
 
 # Names that other libraries, or other calls, have for these arguments.
 _MEANT: Mapping[str, Sequence[str]] = {
@@ -137,11 +137,14 @@ def check_each(*checks: Callable[[], object], kind: type[BadInput] = BadInput) -
                     check()
         except BadInput as error:
             first = first or error
-            mistakes.setdefault(error.field or "", str(error))
+            # The new error has only the first `field`, so other settings become parts.
+            is_further_setting = bool(mistakes) and kind is ConfigError
+            message = with_subject(error) if is_further_setting else compose(error)
+            mistakes.setdefault(error.field or "", message)
     if isinstance(first, kind) and len(mistakes) == 1:
         raise first
     if first is not None:
-        raise kind(first.field or "", "; also, ".join(mistakes.values())) from None
+        raise kind(first.field or "", join_clauses(mistakes.values(), "; also, ")) from None
 
 
 def _describe(fields: type, arguments: Iterable[Parameter]) -> str:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from gossamer.gossip import Reason
+from gossamer.gossip import Reason, compose, from_parts, join_clauses, parts_of, the_setting
 
 
 class GossamerError(Exception):
@@ -133,8 +133,12 @@ def missing(
         if meant is not None and meant.rpartition("/")[0] == service.rpartition("/")[0]:
             remedy = f": did you mean {meant}?"
         elif reasons:
-            remedy = ", but " + "; ".join(dict.fromkeys(reason.text for reason in reasons))
-        return NotFound(f"there is no service {shorten(service)!r} here{remedy}", field="service")
+            remedy = compose(
+                ", but ", join_clauses(dict.fromkeys(reason.text for reason in reasons))
+            )
+        return NotFound(
+            compose(f"there is no service {shorten(service)!r} here", remedy), field="service"
+        )
     remedy = "look up all instances to see their ids"
     if ids:
         remedy = f"use one of its ids: {', '.join(ids)}{' and more' if has_more else ''}"
@@ -153,3 +157,12 @@ def missing_member(name: str, meant: str | None) -> NotFound:
 def shorten(text: str) -> str:
     """Return a text, cut to 80 characters: names in a request may be as long as the request."""
     return text if len(text) <= 80 else f"{text[:77]}..."
+
+
+def with_subject(error: GossamerError) -> str:
+    """Return the message of an error; if it begins with its `field`, that is a part."""
+    first, *others = parts_of(compose(error))
+    if not error.field or not first["text"].startswith(f"{error.field} "):
+        return compose(error)
+    predicate = first["text"].removeprefix(error.field)
+    return compose(the_setting(error.field, bare=True), predicate, from_parts(others))

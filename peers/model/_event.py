@@ -8,12 +8,13 @@ from typing import Annotated, Literal, NamedTuple, NotRequired, Self, TypedDict,
 from gossamer.gossip import frozen, late_dataclass
 
 from ._arguments import check_arguments
-from ._documents import Moment
+from ._documents import Moment, PartsJson
 from ._errors import BadInput, shorten
 from ._instance import read_moment, show_moment
 from ._limits import KV_KEY_BYTES, NAMESPACE_LENGTH, SERVICE_LENGTH
 from ._namespaces import split_name
 from ._registration import Copyable
+from ._sentences import read_sentence, show_parts
 from ._traffic_rules import ruled_service
 from ._validation import check_text, one_name
 
@@ -49,7 +50,7 @@ class EventLine(NamedTuple):
     text: str
 
 
-class EventJson(TypedDict):
+class EventJson(PartsJson):
     """An event, as the peer observed it."""
 
     id: Annotated[str, "The position in the history: give it as `since` to continue from there."]
@@ -129,7 +130,7 @@ class HistoryEvent(Copyable):
             at=read_moment(shown["at"]),
             kind=shown["kind"],
             change=shown["change"],
-            text=shown["text"],
+            text=read_sentence(shown),
             why=shown["why"],
             region=shown.get("region"),
             by=shown["by"],
@@ -154,7 +155,7 @@ class HistoryEvent(Copyable):
             "why": self.why,
             "by": self.by,
             "level": self.level,
-            "text": self.text,
+            "text": str(self.text),
             "service": self.service,
             "instance": self.instance,
             "member": self.member,
@@ -163,6 +164,7 @@ class HistoryEvent(Copyable):
             "status": self.status,
             "count": self.count,
             "changed": dict(self.changed),
+            **show_parts(self.text),
         }
         if self.region is not None:
             shown["region"] = self.region

@@ -8,6 +8,7 @@ from typing import Annotated
 
 import trio
 
+from gossamer.gossip import compose
 from gossamer.peers.model import (
     ALL_REGIONS,
     KV_BATCH,
@@ -29,6 +30,7 @@ from gossamer.peers.model import (
     one_name,
     read_duration,
     read_region,
+    show_parts,
 )
 from gossamer.peers.model.api import Catalog, KeyValueAccess, expect_stamp
 from gossamer.peers.system.http import (
@@ -225,12 +227,14 @@ class KeyValueMount:
 
     def refuse(self, error: HttpError) -> Response:
         """Return an error in the shape of the native interface."""
-        sentence, field = str(error), error.field
+        sentence, field = compose(error), error.field
         if (error.status, field) == (413, "body"):
             field = "kv_value_bytes"
         if error.field in ASKS_FOR_LOCK:
             sentence = f"There is no {error.field} here: {WHY}."
-        return json_response({"error": sentence, "field": field}, error.status)
+        return json_response(
+            {"error": sentence, "field": field, **show_parts(sentence)}, error.status
+        )
 
     def _read(self, catalog: Catalog, request: Request) -> Answer:
         """Return the value of a key as it was written, or a list of keys and values as JSON.
@@ -496,7 +500,7 @@ def _changing(catalog: Catalog, handle: Callable[[Catalog, Request], Answer]) ->
 
 def _as_http(error: GossamerError) -> HttpError:
     status = next((code for kind, code in _STATUSES if isinstance(error, kind)), 500)
-    return HttpError(status, str(error), error.field)
+    return HttpError(status, compose(error), error.field)
 
 
 def _list(found: Sequence[KeyValue], headers: Headers) -> Response:

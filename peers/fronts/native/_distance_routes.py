@@ -4,6 +4,7 @@ import re
 
 import trio
 
+from gossamer.gossip import compose, the_command
 from gossamer.peers.model import (
     DistancesJson,
     Lookup,
@@ -61,7 +62,7 @@ class DistanceRoutes:
         name = one_name(request.arguments.get(field) or self._catalog.distances().name)
         for member in self._catalog.each_member([name]):
             return member
-        text = f"there is no member {shorten(name)!r}; see 'gossamer members'."
+        text = compose(f"there is no member {shorten(name)!r}; see '", the_command("members"), "'.")
         raise HttpError(404, text, field)
 
     def _rtt(self, request: Request) -> Response:

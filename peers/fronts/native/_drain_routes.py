@@ -5,6 +5,7 @@ from typing import Annotated, TypedDict
 
 import trio
 
+from gossamer.gossip import compose
 from gossamer.peers.model import (
     DRAIN_KEYS,
     MAX_DRAINS,
@@ -139,7 +140,9 @@ class DrainRoutes:
     def _require_safe(self, selector: Selector, impact: Impact) -> None:
         remedy = "Nothing was changed; add --force (force=true) to drain anyway."
         if reasons := with_effect(self._catalog.condition().reasons, Effect.NOT_JOINED):
-            raise HttpError(409, f"The impact is unknown: {reasons[0].text}. {remedy}", "force")
+            raise HttpError(
+                409, compose("The impact is unknown: ", reasons[0].text, f". {remedy}"), "force"
+            )
         if impact.emptied:
             names = impact.to_json()["emptied"][:_NAMED]
             if others := len(impact.emptied) - len(names):

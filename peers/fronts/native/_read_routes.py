@@ -9,6 +9,7 @@ from typing import Annotated, TypedDict
 
 import trio
 
+from gossamer.gossip import compose, join_clauses
 from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
@@ -358,7 +359,9 @@ class ReadRoutes:
         error = missing(found.service, reasons=found.reasons, meant=found.meant)
         if region not in {None, FAILOVER}:
             error = _missing_in(region, found)
-        raise HttpError(404, str(error), error.field, _index_header(found.index), found.to_json())
+        raise HttpError(
+            404, compose(error), error.field, _index_header(found.index), found.to_json()
+        )
 
     def _watch(self, request: Request) -> Streamed:
         """Send each state of a service, or of all, as server-sent events."""
@@ -399,10 +402,11 @@ def _missing_in(region: str | None, found: Lookup) -> NotFound:
         if reason.code == "region-unknown":
             return NotFound(reason.text, field="region")
     where = "any region" if region == ALL_REGIONS else f"region {region}"
-    why = "; ".join(dict.fromkeys(reason.text for reason in found.reasons))
-    remedy = f", but {why}" if why else ": list the services; a region may export only some"
+    why = join_clauses(dict.fromkeys(reason.text for reason in found.reasons))
+    remedy = compose(", but ", why) if why else ": list the services; a region may export only some"
     return NotFound(
-        f"there is no service {shorten(found.service)!r} in {where}{remedy}", field="service"
+        compose(f"there is no service {shorten(found.service)!r} in {where}", remedy),
+        field="service",
     )
 
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from functools import wraps
 from typing import Annotated
 
+from gossamer.gossip import compose
 from gossamer.peers.model import (
     BadInput,
     Changed,
@@ -17,6 +18,7 @@ from gossamer.peers.model import (
     Unavailable,
     full_name,
     read_duration,
+    show_parts,
 )
 from gossamer.peers.system.http import (
     Answer,
@@ -116,13 +118,18 @@ def as_http(error: GossamerError) -> HttpError:
     details = {"owner": error.owner, "address": error.address} if isinstance(error, IdTaken) else {}
     for kind, status in _STATUSES:
         if isinstance(error, kind):
-            return HttpError(status, str(error), error.field, document=details)
+            return HttpError(status, compose(error), error.field, document=details)
     return HttpError(500, str(error), error.field)
 
 
 def error_document(error: HttpError) -> dict[str, object]:
     """Return the JSON document of an error."""
-    return {"error": str(error), "field": error.field, **error.document}
+    return {
+        "error": str(error),
+        "field": error.field,
+        **show_parts(compose(error)),
+        **error.document,
+    }
 
 
 def with_ejected(ejected: list[EjectedJson], document: bytes) -> bytes:

@@ -23,7 +23,7 @@ from typing import Generic, TypeVar
 
 import trio
 
-from gossamer.gossip import frozen
+from gossamer.gossip import compose, frozen, the_setting
 from gossamer.peers.inputs import suggest
 from gossamer.peers.model import BadInput, ConfigError, check_text, check_visible
 from gossamer.peers.runtime.settings import place_of
@@ -173,12 +173,15 @@ def read_tokens(path: str | os.PathLike[str], *, exposes_handlers: bool = False)
         if exposes_handlers and "all" in table.get(ANONYMOUS, {}).get("scopes", ()):
             raise BadInput(
                 ANONYMOUS,
-                f"in [{ANONYMOUS}], the scope all lets any host start the commands of the setting"
-                " on: list the other scopes without broadcast, or serve HTTP on 127.0.0.1 only",
+                compose(
+                    f"in [{ANONYMOUS}], the scope all lets any host start the commands of ",
+                    the_setting("on"),
+                    ": list the other scopes without broadcast, or serve HTTP on 127.0.0.1 only",
+                ),
             )
     except BadInput as error:
         where = place_of(path, error.field)
-        raise ConfigError(_FILES.field, f"{_FILES.name} {path}: {error}{where}") from None
+        raise ConfigError(_FILES.field, compose(f"{_FILES.name} {path}: ", error, where)) from None
     return Tokens(tokens)
 
 

@@ -27,7 +27,10 @@ from gossamer.gossip import (
     Quarantine,
     RecordTooLarge,
     SettingError as ProtocolError,
+    compose,
     key_label,
+    the_command,
+    the_setting,
 )
 from gossamer.peers.model import BadInput, Conflict, GossamerError, KeysInUse, KeysJson
 from gossamer.peers.state.records import KEYS_RECORD, RecordRefused
@@ -194,8 +197,11 @@ class Keys:
         """Make this peer also accept plain text; raises `Conflict` if it has handlers."""
         if self.has_handlers:
             raise Conflict(
-                "with plain text, any host could start the handlers of this peer: first start it"
-                " without the setting on",
+                compose(
+                    "with plain text, any host could start the handlers of this peer: first"
+                    " start it without ",
+                    the_setting("on"),
+                ),
                 field="id",
             )
         self._readmit(replace(self.ring, plain=True), [PLAIN_NAMED], now)
@@ -318,8 +324,12 @@ class Keys:
         if self.ring.accepted.get(key_id) == fingerprint or use.key in known.removed:
             return
         self._log_error(
-            f"the mesh encrypts with {key_label(key_id)} ({fingerprint.hex()}), which this peer"
-            " does not have: add it with 'gossamer keys add'"
+            compose(
+                f"the mesh encrypts with {key_label(key_id)} ({fingerprint.hex()}), which this"
+                " peer does not have: add it with '",
+                the_command("keys add"),
+                "'",
+            )
         )
 
     # Within

@@ -11,7 +11,7 @@ from typing import NamedTuple, Protocol
 
 import trio
 
-from gossamer.gossip import Metric, measured
+from gossamer.gossip import Metric, compose, measured, the_setting
 from gossamer.peers.model import (
     CHECK_COUNT,
     UNNAMED,
@@ -177,8 +177,11 @@ class CheckScheduler:
             if isinstance(plan.check, CommandCheck) and not may_run:
                 raise BadInput(
                     f"checks[{number}].script",
-                    "this peer runs no scripts: start it with the setting allow_scripts, or use"
-                    " another check",
+                    compose(
+                        "this peer runs no scripts: start it with ",
+                        the_setting("allow_scripts"),
+                        ", or use another check",
+                    ),
                 )
         return plans
 

@@ -20,7 +20,7 @@ A peer that listens on both IPv4 and IPv6 announces a second address, of the oth
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
-from gossamer.gossip import Address, family_of, frozen, is_loopback
+from gossamer.gossip import Address, Speaker, compose, family_of, frozen, is_loopback, the_setting
 from gossamer.peers.model import (
     ConfigError,
     HostAddress,
@@ -74,20 +74,22 @@ class OwnAddress:
         interface, host, _ = parse_advertise(self._given)
         return "advertise" if interface is None and numeric(host) is not None else None
 
-    def describe_wait(self) -> str:
+    def describe_wait(self, me: Speaker = Speaker.PEER) -> str:
         """Return the sentence of the log while this peer has no address to announce."""
         interface = None if self._given is None else parse_advertise(self._given)[0]
         if interface is None:
-            return "this host has no address that others reach; this peer waits for one"
+            return f"this host has no address that others reach; {me} waits for one"
         known = dict.fromkeys(_card(each) for each in self._network.addresses())
         if interface in known:
-            return (
-                f"the interface {interface}, which the setting advertise names, has no address that"
-                " others reach; this peer waits for one"
+            return compose(
+                f"the interface {interface}, which ",
+                the_setting("advertise"),
+                f" names, has no address that others reach; {me} waits for one",
             )
-        return (
-            f"this host has no interface {interface}, which the setting advertise names, only"
-            f" {', '.join(known) or 'none at all'}; this peer waits for it"
+        return compose(
+            f"this host has no interface {interface}, which ",
+            the_setting("advertise"),
+            f" names, only {', '.join(known) or 'none at all'}; {me} waits for it",
         )
 
     def hosts(self) -> list[str]:
@@ -233,7 +235,12 @@ def refuse_loopback(address: Address, seeds: Sequence[Address]) -> None:
     if elsewhere and is_loopback(address[0]):
         raise ConfigError(
             "advertise",
-            f"seed {format_address(elsewhere[0])} cannot reach this peer at"
-            f" {format_address(address)}, which is loopback: give an address of this host that"
-            " others reach with the setting advertise or the setting bind",
+            compose(
+                f"seed {format_address(elsewhere[0])} cannot reach this peer at"
+                f" {format_address(address)}, which is loopback: give an address of this host"
+                " that others reach with ",
+                the_setting("advertise"),
+                " or ",
+                the_setting("bind"),
+            ),
         )

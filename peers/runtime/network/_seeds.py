@@ -11,7 +11,7 @@ from pathlib import Path
 
 import trio
 
-from gossamer.gossip import Absence, Address, BoundedMap, Resolved
+from gossamer.gossip import Absence, Address, BoundedMap, Resolved, compose, the_setting
 from gossamer.peers.model import BadInput, BadText, decode_text, numeric
 from gossamer.peers.runtime.settings import (
     FURTHER_PORTS,
@@ -22,7 +22,7 @@ from gossamer.peers.runtime.settings import (
     parse_seed,
 )
 from gossamer.peers.system.files import read_file
-from gossamer.peers.system.log import Log, logger
+from gossamer.peers.system.log import Log, logger, speaker_of
 from gossamer.peers.system.process import none_left
 
 from ._lan_seed import NOBODY_ANNOUNCED, LanSeed
@@ -210,7 +210,7 @@ class SeedAddresses:
         if usable or not addresses:
             return Resolved(tuple(dict.fromkeys(usable))) if usable else _NOTHING
         family = "IPv4" if self._six else "IPv6"
-        why = f"has only {family} addresses, to which this peer cannot send"
+        why = f"has only {family} addresses, to which {speaker_of(self._log)} cannot send"
         return Resolved((), why, Absence.ELSEWHERE)
 
     async def _resolve(self, host: str, port: int) -> list[Address]:
@@ -242,9 +242,11 @@ class SeedAddresses:
             complaint = f"cannot be read ({error.strerror})"
             is_missing = isinstance(error, FileNotFoundError)
         except (BadInput, BadText) as error:
-            complaint = f"is not a list of seeds: {error}"
+            complaint = compose("is not a list of seeds: ", error)
         if complaint and complaint != self._complaints.get(seed.target):
-            self._log.warning("seed %s %s; this peer keeps retrying", seed.text, complaint)
+            self._log.warning(
+                "seed %s %s; %s keeps retrying", seed.text, complaint, speaker_of(self._log)
+            )
         self._complaints.keep(seed.target, complaint)
         lines = await self.look_up(self._lines.get(seed.target, ()))
         found = [
@@ -285,7 +287,9 @@ def read_seed_file(path: Path) -> tuple[Seed, ...]:
     if any(seed.kind is SeedKind.FILE for seed in seeds):
         raise BadInput("join", "it names another file")
     if any(seed.kind is SeedKind.MDNS for seed in seeds):
-        raise BadInput("join", "it has an mdns: seed, which belongs in the setting join")
+        raise BadInput(
+            "join", compose("it has an mdns: seed, which belongs in ", the_setting("join"))
+        )
     return seeds
 
 

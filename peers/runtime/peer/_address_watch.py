@@ -33,7 +33,9 @@ from gossamer.gossip import (
     ReachChanged,
     Refuted,
     SeenElsewhere,
+    compose,
     is_loopback,
+    the_setting,
 )
 from gossamer.peers.model import ConfigError, format_address
 from gossamer.peers.runtime.network import (
@@ -44,7 +46,7 @@ from gossamer.peers.runtime.network import (
     refuse_loopback,
 )
 from gossamer.peers.state.registry import Registry
-from gossamer.peers.system.log import Log, logger
+from gossamer.peers.system.log import Log, logger, speaker_of
 
 # In seconds. Routes and the like change shortly after an address.
 _SETTLE = 0.1
@@ -138,7 +140,11 @@ class AddressWatch:
         is_expected = self._own.is_free or self._found.sure
         is_near = all(is_loopback(each[0]) for each in self._seeds.addresses)
         if self._is_loopback and not (is_expected and is_near):
-            self._log.warning("%s", self._own.describe_wait(), extra={"peer": self._gossip.name})
+            self._log.warning(
+                "%s",
+                self._own.describe_wait(speaker_of(self._log)),
+                extra={"peer": self._gossip.name},
+            )
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._listen)
             while True:
@@ -259,10 +265,11 @@ class AddressWatch:
 
     def _warn(self, met: LoopbackMet) -> None:
         where, told = format_address(met.address), format_address(met.told)
+        me = speaker_of(self._log)
         if self._is_loopback:
             problem = (
-                f"the peer at {where} cannot reach this peer at"
-                f" {format_address(self._gossip.address)}, which is loopback: give this peer"
+                f"the peer at {where} cannot reach {me} at"
+                f" {format_address(self._gossip.address)}, which is loopback: give {me}"
             )
         else:
             problem = f"the peer at {where} advertises {told}, which is loopback: give that peer"
@@ -272,8 +279,13 @@ class AddressWatch:
         is_seed = any(met.address in seed.addresses for seed in given)
         log = self._log.warning if is_seed or not is_loopback(met.address[0]) else self._log.debug
         log(
-            "%s an address of its host with the setting bind or the setting advertise",
-            problem,
+            "%s",
+            compose(
+                f"{problem} an address of its host with ",
+                the_setting("bind"),
+                " or ",
+                the_setting("advertise"),
+            ),
             extra={"peer": self._gossip.name, "about": met.address[0]},
         )
 
@@ -291,7 +303,8 @@ class AddressWatch:
         if self._registry is not None:  # the second port of a bridge has no instances
             self._registry.move(found.address[0], now)
         self._log.info(
-            "this peer is now at %s, and no longer at %s",
+            "%s is now at %s, and no longer at %s",
+            speaker_of(self._log),
             format_address(found.address),
             format_address(address),
             extra={"peer": self._gossip.name},

@@ -2,6 +2,7 @@
 
 import errno
 
+from gossamer.gossip import compose, the_setting
 from gossamer.peers.model import ConfigError, format_address
 from gossamer.peers.system.process import RAISE
 
@@ -26,4 +27,4 @@ def bind_error(field: str, host: str, port: int, error: Exception) -> ConfigErro
         case _:
             cause = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
             reason = f"{field} {format_address((host, port))} cannot be used ({cause})"
-    return ConfigError(field, f"{reason}: choose another with the setting {field}")
+    return ConfigError(field, compose(f"{reason}: choose another with ", the_setting(field)))

@@ -4,12 +4,11 @@ It has all that the first port has: an endpoint, a key, seeds, an address, a cor
 `Bridge` (state/regions) decides what crosses. Its followers of each core act on the other core, so
 after a turn of one driver both run until neither has any output.
 
-The code that both ports share speaks of `bind`, `join` and peers. Errors and lines of the log get
-the words for a bridge here, so that an operator changes the right setting.
+The code that both ports share names the settings `bind` and `advertise`. Errors and lines of the
+log get those of a bridge instead, so that an operator changes the right one.
 Only a bridge loads this file.
 """
 
-import logging
 import os
 import random
 import sys
@@ -17,7 +16,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, contextmanager
 from functools import partial
 from math import inf
-from typing import Any
 
 import trio
 
@@ -33,10 +31,13 @@ from gossamer.gossip import (
     Observer,
     Quarantine,
     Reason,
+    from_parts,
+    join_clauses,
+    parts_of,
 )
 from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
-from gossamer.peers.inputs import rename_settings
-from gossamer.peers.model import ConfigError, parse_address
+from gossamer.peers.inputs.sentence_parts import word_parts
+from gossamer.peers.model import ConfigError, parse_address, with_subject
 from gossamer.peers.runtime.encryption import read_key_file
 from gossamer.peers.runtime.network import (
     Endpoint,
@@ -48,39 +49,13 @@ from gossamer.peers.runtime.network import (
 from gossamer.peers.runtime.settings import PeerConfig, export_warnings, parse_seed
 from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.regions.bridge import Bridge, BridgeSettings, bridge_config
-from gossamer.peers.system.log import log_event, logger
+from gossamer.peers.system.log import BRIDGE_NAMES, BridgeLog, log_event, logger
 from gossamer.peers.system.process import Supervisor
 
 from ._address_watch import AddressWatch
 from ._bind_errors import bind_error
 from ._driver import Driver, PauseSwitch
 
-_SETTINGS = {"bind": "bridge", "advertise": "bridge_advertise"}
-_WORDS = {
-    "if both are of one mesh, ": "",
-    "give this peer the mesh's key file": "give all bridges the same setting bridge_key_file",
-    "; check that a peer runs at the seed's port": "",
-    "this peer": "this bridge",
-    "belongs to another cluster": (
-        "is an ordinary gossip port: give the address that a bridge has in the setting bridge"
-    ),
-    "refused the connection": (
-        "refused the connection: no bridge listens there, or a firewall rejects it"
-    ),
-    "start that peer with the mesh's key file": "give it the setting bridge_key_file",
-    "one of the two peers has the wrong key file": (
-        "all bridges need the same file in the setting bridge_key_file"
-    ),
-    "compare 'gossamer keys list' at both peers": (
-        "all bridges need the same file in the setting bridge_key_file"
-    ),
-    "give it another name and its own data directory": "'gossamer regions' says what to change",
-    "is alone in its mesh": "has met no other bridge",
-    "has not joined after": "has met no other bridge after",
-    "; it starts a mesh in": "; it continues alone in",
-    "started a mesh as its first member: no other peer": "no other bridge",
-    "joined the mesh": "met the other bridges",
-}
 # In seconds: until the first look at seeds without a bridge, and the longest time between two.
 _FIRST_LOOK, _RAREST_LOOK = 4.0, 600.0
 # In seconds: a few round trips over a long link.
@@ -93,26 +68,14 @@ _START, _START_STEP = 5.0, 0.05
 MAX_HANDOVERS = 10_000
 
 
-class _BridgeLog(logging.LoggerAdapter[logging.Logger]):
-    """Writes lines about the second port in the words for a bridge."""
-
-    def log(self, level: int, msg: object, *args: object, **more: Any) -> None:
-        """Write a line; its event gets a name of its own, which alerts can tell apart."""
-        sentence = rename_settings(str(msg) % args, _SETTINGS, everywhere=False)
-        for usual, own in _WORDS.items():
-            sentence = sentence.replace(usual, own)
-        extra = {**more.get("extra", {}), **(self.extra or {})}
-        extra["event"] = f"Bridge{extra.get('event', '')}"
-        self.logger.log(level, "bridge: %s", sentence, extra=extra)
-
-
 @contextmanager
 def _naming_bridge_settings() -> Iterator[None]:
     try:
         yield
     except ConfigError as error:
-        field = _SETTINGS.get(error.field or "", "bridge")
-        raise ConfigError(field, rename_settings(str(error), _SETTINGS)) from None
+        field = BRIDGE_NAMES.get(error.field or "", "bridge")
+        parts = word_parts(parts_of(with_subject(error)), BRIDGE_NAMES)
+        raise ConfigError(field, from_parts(parts)) from None
 
 
 def read_bridge_keys(config: PeerConfig) -> KeyRing:
@@ -159,7 +122,7 @@ class BridgePort:
         # Not the peer's own generator, which tests and simulations seed.
         salt = partial(os.urandom, SALT_SIZE)
         self._seal = KeyedSeal(BRIDGE_CLUSTER, read_bridge_keys(config), salt=salt)
-        self._log = _BridgeLog(logger, {"peer": config.name})
+        self._log = BridgeLog(logger, {"peer": config.name})
         self._followers: list[Follower] = [Observer(self._handle)]
         self._departed = trio.Event()
         self._is_flushing = False
@@ -329,7 +292,7 @@ class BridgePort:
             self.driver.drain()
             await trio.sleep(_ANSWER)
             if found := self.gossip.unmet_seeds:
-                self._log.warning("%s", "; ".join(found), extra={"event": "SeedsUnmet"})
+                self._log.warning("%s", join_clauses(found), extra={"event": "SeedsUnmet"})
 
     async def _report_problems(self) -> None:
         """Log the problems that last; while a mesh forms, its bridges can seem to be of two."""

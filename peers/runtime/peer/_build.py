@@ -18,7 +18,16 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 import trio
 
-from gossamer.gossip import EarlierMesh, Follower, Gossip, Observer, Quarantine, format_address
+from gossamer.gossip import (
+    EarlierMesh,
+    Follower,
+    Gossip,
+    Observer,
+    Quarantine,
+    compose,
+    format_address,
+    the_setting,
+)
 from gossamer.peers.model import ConfigError, RegistryConfig
 from gossamer.peers.runtime.network import (
     Endpoint,
@@ -268,7 +277,9 @@ def _join(gossip: Gossip, resources: _Resources) -> None:
 def check_durable(config: PeerConfig, registry_config: RegistryConfig) -> None:
     """Raise `ConfigError` if writes must be durable, and the peer has no disk."""
     if registry_config.durable and config.data_dir is None:
-        raise ConfigError("durable", "durable needs a disk: give the setting data_dir too")
+        raise ConfigError(
+            "durable", compose("durable needs a disk: give ", the_setting("data_dir"), " too")
+        )
 
 
 async def _open_resources(
@@ -400,8 +411,11 @@ async def _bind(config: PeerConfig, network: Network) -> Endpoint:
                 raise bind_error("bind", given, port, error) from None
     raise ConfigError(
         "bind",
-        f"all ports from {ports[0]} to {ports[-1]} are taken on {given}: give a wider range with"
-        " the setting bind",
+        compose(
+            f"all ports from {ports[0]} to {ports[-1]} are taken on {given}: give a wider"
+            " range with ",
+            the_setting("bind"),
+        ),
     )
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.gossip import Address, Metric
+from gossamer.gossip import Address, Metric, compose, the_setting
 from gossamer.peers.model import (
     ConfigError,
     GossamerError,
@@ -332,14 +332,16 @@ def warn_of_strangers(config: PeerConfig, addresses: Iterable[Address]) -> None:
     if where is None:
         return
     if config.http_token_file is None and config.http_client_ca is None:
-        sentence = (
-            f"every host that reaches {where} can read and change the registry: give tokens with"
-            " the setting http_token_file, or serve HTTP on 127.0.0.1 only"
+        sentence = compose(
+            f"every host that reaches {where} can read and change the registry: give tokens with ",
+            the_setting("http_token_file"),
+            ", or serve HTTP on 127.0.0.1 only",
         )
     elif config.http_cert is None:
-        sentence = (
-            f"tokens are sent to {where} unencrypted: encrypt them with the setting http_cert, or"
-            " with a proxy on this host"
+        sentence = compose(
+            f"tokens are sent to {where} unencrypted: encrypt them with ",
+            the_setting("http_cert"),
+            ", or with a proxy on this host",
         )
     else:
         return

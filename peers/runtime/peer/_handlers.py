@@ -26,7 +26,7 @@ from pathlib import Path
 
 import trio
 
-from gossamer.gossip import Backoff, slotted
+from gossamer.gossip import Backoff, compose, slotted, the_command, the_setting
 from gossamer.peers.inputs import at_home
 from gossamer.peers.model import (
     FAILOVER,
@@ -69,24 +69,35 @@ _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 async def check_handlers(config: PeerConfig) -> None:
     """Raise `ConfigError` if strangers could start the handlers, or if a command cannot run."""
     if not is_local(config.listens_at[0]):
-        remedy = "or keep gossip on this host with 127.0.0.1 in the setting bind"
+        remedy = compose("or keep gossip on this host with 127.0.0.1 in ", the_setting("bind"))
         danger = "on lets each host that reaches the gossip port start commands here"
         if config.key_file is None:
-            raise ConfigError("on", f"{danger}: give the setting key_file, {remedy}")
+            raise ConfigError(
+                "on", compose(f"{danger}: give ", the_setting("key_file"), ", ", remedy)
+            )
         from gossamer.peers.runtime.encryption import read_key_file
 
         if read_key_file(config.key_file).plain:
             raise ConfigError(
                 "on",
-                f"{danger}, since the key file accepts plain text: first run 'gossamer keys remove"
-                f" plain', {remedy}",
+                compose(
+                    f"{danger}, since the key file accepts plain text: first run '",
+                    the_command("keys remove"),
+                    " plain', ",
+                    remedy,
+                ),
             )
     if config.http_token_file is None and config.http_client_ca is None:
         for front, address in exposed_apis(config):
             raise ConfigError(
                 "on",
-                f"on lets each host that reaches {address} start commands here: give tokens"
-                f" with the setting http_token_file, or 127.0.0.1 in the setting {front}",
+                compose(
+                    f"on lets each host that reaches {address} start commands here: give"
+                    " tokens with ",
+                    the_setting("http_token_file"),
+                    ", or 127.0.0.1 in ",
+                    the_setting(front),
+                ),
             )
     for handler in read_handlers(config.on):
         if fault := await _find_fault(handler.command):

@@ -25,7 +25,9 @@ from gossamer.gossip import (
     Observer,
     Quarantine,
     Status,
+    compose,
     measured,
+    the_setting,
 )
 from gossamer.peers.model import Conflict, Unavailable, forked, format_address
 from gossamer.peers.runtime.network import Endpoint, SeedAddresses, endpoint_metrics
@@ -310,9 +312,12 @@ class Lifecycle:
         gossip = self._gossip
         if gossip.aside and gossip.rival is not None:
             raise Conflict(
-                f"the name {gossip.name} is taken by a live peer at"
-                f" {format_address(gossip.rival)}: choose another with the setting name, and a"
-                " separate data directory",
+                compose(
+                    f"the name {gossip.name} is taken by a live peer at"
+                    f" {format_address(gossip.rival)}: choose another with ",
+                    the_setting("name"),
+                    ", and a separate data directory",
+                ),
                 field="name",
             )
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 import trio
 
+from gossamer.gossip import compose
 from gossamer.peers.model import ConfigError, FailingComponent
 from gossamer.peers.model.api import ReloadJson
 from gossamer.peers.runtime.settings import PeerConfig
@@ -74,7 +75,7 @@ class Reloader:
                 errors += await self._validate()
             except ImportError as error:
                 errors.append(_not_loaded("the files were not validated", error))
-            refused = list(dict.fromkeys(map(str, errors)))
+            refused = list(dict.fromkeys(map(compose, errors)))
             restart = self._restart_required()
             self._report(restart, refused)
             refused = list(dict.fromkeys(refused + await self._service_problems()))
@@ -133,7 +134,7 @@ class Reloader:
 
     def _report(self, restart: list[str], refused: list[str]) -> None:
         problems = [f"restart this peer to apply {', '.join(restart)}"] if restart else []
-        problems += [f"refused: {reason}" for reason in refused]
+        problems += [compose("refused: ", reason) for reason in refused]
         for problem in problems:
             self._log(logging.ERROR if refused else logging.WARNING, problem)
         since = time.time() if self.trouble is None else self.trouble.since

@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager, suppress
 
 import trio
 
+from gossamer.gossip import the_setting
 from gossamer.peers.model import GossamerError
 from gossamer.peers.system.log import logger
 
@@ -31,7 +32,9 @@ async def restart_grace(peer: Peer) -> AsyncIterator[None]:
     seconds, extra = peer.config.restart_grace, {"peer": peer.name}
     has_remote_source = peer.config.kubernetes or peer.config.containers is not None
     if seconds and peer.config.data_dir is None and not has_remote_source:
-        logger.warning("the setting restart_grace has no effect without data_dir", extra=extra)
+        logger.warning(
+            "%s has no effect without data_dir", the_setting("restart_grace"), extra=extra
+        )
         seconds = 0
     try:
         yield

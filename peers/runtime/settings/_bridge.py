@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from gossamer.gossip import show_value
+from gossamer.gossip import compose, show_value, the_setting
 from gossamer.peers.model import (
     BadInput,
     ConfigError,
@@ -32,7 +32,10 @@ def read_bridge(config: "PeerConfig") -> dict[str, object]:
     if config.bridge is None:
         name = next(name for name, none in BRIDGE_SETTINGS.items() if getattr(config, name) != none)
         raise ConfigError(
-            name, f"{name} is only for a bridge: give the setting bridge too, or omit it"
+            name,
+            compose(
+                f"{name} is only for a bridge: give ", the_setting("bridge"), " too, or omit it"
+            ),
         )
     parse_address(config.bridge, "bridge")
     found: dict[str, object] = {
@@ -44,13 +47,21 @@ def read_bridge(config: "PeerConfig") -> dict[str, object]:
         _check_advertise(config.bridge_advertise)
     if config.region is None:
         raise ConfigError(
-            "bridge", "bridge needs the name of its region, such as eu: give the setting region too"
+            "bridge",
+            compose(
+                "bridge needs the name of its region, such as eu: give ",
+                the_setting("region"),
+                " too",
+            ),
         )
     if config.bridge_key_file is None:
         raise ConfigError(
             "bridge",
-            "bridge needs the key that the bridges of all regions share: make a file with"
-            " 'gossamer keygen', and give it with the setting bridge_key_file",
+            compose(
+                "bridge needs the key that the bridges of all regions share: make a file with"
+                " 'gossamer keygen', and give it with ",
+                the_setting("bridge_key_file"),
+            ),
         )
     return found
 
@@ -62,8 +73,10 @@ def _read_seeds(given: object) -> tuple[str, ...]:
         if parse_seed(text).kind is SeedKind.ADDRESS and is_without_port(text):
             raise BadInput(
                 "bridge_join",
-                f"bridge_join {text!r} has no port: add the one that the other bridge has in"
-                " the setting bridge",
+                compose(
+                    f"bridge_join {text!r} has no port: add the one that the other bridge has in ",
+                    the_setting("bridge"),
+                ),
             )
     return seeds
 

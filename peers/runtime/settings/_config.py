@@ -9,6 +9,7 @@ from gossamer.gossip import (
     Address,
     GossipConfig,
     SettingError as ProtocolError,
+    compose,
     late_dataclass,
 )
 from gossamer.peers.inputs import at_home
@@ -261,7 +262,7 @@ class PeerConfig:
             if error.field is None or error.field.partition(".")[0] not in written:
                 raise
             where = place_of(path, error.field)
-            raise ConfigError(error.field, f"{path}: {error}{where}") from None
+            raise ConfigError(error.field, compose(f"{path}: ", error, where)) from None
 
     @classmethod
     def from_env(cls, path: str | os.PathLike[str] | None = None, **overrides: Any) -> Self:

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 
 from gossamer.gossip import (
     Address,
+    compose,
+    the_setting,
 )
 from gossamer.peers.model import (
     ConfigError,
@@ -73,8 +75,11 @@ def check_ports(config: "PeerConfig") -> None:
         if overlap(at, other_at, dual=label == "bind" and numeric(config.listens_at[0]) == "::"):
             raise ConfigError(
                 other,
-                f"{other} {other_text} and {label} {text} both use port {port}:"
-                " give them different ports",
+                compose(
+                    f"{other} {other_text} and ",
+                    the_setting(label, bare=True),
+                    f" {text} both use port {port}: give them different ports",
+                ),
             )
 
 
@@ -82,8 +87,12 @@ def _check_range(config: "PeerConfig") -> None:
     if config.advertise is not None and parse_advertise(config.advertise)[2]:
         raise ConfigError(
             "advertise",
-            f"advertise {config.advertise} and bind {config.bind} conflict: omit the port of the"
-            " first, and the peer announces the one that it takes",
+            compose(
+                f"advertise {config.advertise} and ",
+                the_setting("bind", bare=True),
+                f" {config.bind} conflict: omit the port of the first, and the peer announces the"
+                " one that it takes",
+            ),
         )
     if next(ports_to_try(config), None) is None:
         raise ConfigError("bind", f"bind {config.bind} has only ports that other settings use")

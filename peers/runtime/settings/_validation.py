@@ -19,7 +19,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import NamedTuple
 
-from gossamer.gossip import NAME_LIMIT, Address, show_value
+from gossamer.gossip import NAME_LIMIT, Address, compose, show_value, the_setting
 from gossamer.peers.inputs import at_home, split_addresses
 from gossamer.peers.model import (
     BadInput,
@@ -177,7 +177,7 @@ def check_paths(config: object) -> None:
         object.__setattr__(config, label, make_absolute(label, value))
     for label, other in PATHS.items():
         if other and getattr(config, label) is not None and getattr(config, other) is None:
-            raise ConfigError(label, f"{label} needs the setting {other} too")
+            raise ConfigError(label, compose(f"{label} needs ", the_setting(other), " too"))
 
 
 _SERVICE = "srv:"

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import trio
 
+from gossamer.gossip import compose
 from gossamer.peers.inputs import REGISTERED_FIELDS
 from gossamer.peers.model import (
     FailingComponent,
@@ -255,7 +256,9 @@ class Reconciler:
                 # The earlier registration stays, also from an earlier life of the peer.
                 spared.add(subject)
                 is_refusal = isinstance(error, GossamerError)
-                why = str(error) if is_refusal else f"a bug in gossamer, {describe_fault(error)}"
+                why = (
+                    compose(error) if is_refusal else f"a bug in gossamer, {describe_fault(error)}"
+                )
                 self._refused[offer.key] = why
                 if refused.get(offer.key) != why:
                     self._complain(offer, why)

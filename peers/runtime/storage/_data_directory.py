@@ -32,7 +32,7 @@ from math import floor
 from pathlib import Path
 from typing import Self
 
-from gossamer.gossip import EPOCH_LIMIT, EPOCH_REACH, Parted, describe_time
+from gossamer.gossip import EPOCH_LIMIT, EPOCH_REACH, Parted, compose, describe_time, the_setting
 from gossamer.peers.model import ConfigError, format_mesh_id
 from gossamer.peers.state.disk import StoredIdentity, read_mesh_ids
 from gossamer.peers.system.files import read_file, remove_leftovers, write_whole
@@ -123,8 +123,10 @@ class DataDirectory(StoredIdentity):
             os.close(lock)
             raise ConfigError(
                 "data_dir",
-                f"data directory {path} is in use by another peer: choose another with the"
-                " setting data_dir",
+                compose(
+                    f"data directory {path} is in use by another peer: choose another with ",
+                    the_setting("data_dir"),
+                ),
             ) from None
         except OSError as error:
             os.close(lock)
@@ -307,8 +309,12 @@ class DataDirectory(StoredIdentity):
         if name != self.name:
             raise ConfigError(
                 "data_dir",
-                f"data directory {self._directory} belongs to peer {name!r}:"
-                f" choose another with the setting data_dir, or start a peer of that name",
+                compose(
+                    f"data directory {self._directory} belongs to peer {name!r}: choose"
+                    " another with ",
+                    the_setting("data_dir"),
+                    ", or start a peer of that name",
+                ),
             )
         self._state = state
         if self._cluster is not None and state.get("cluster") not in (None, self._cluster):
@@ -422,14 +428,19 @@ def _describe_copy(path: Path, name: str) -> str:
 def _unusable(path: Path, error: OSError) -> ConfigError:
     return ConfigError(
         "data_dir",
-        f"data directory {path} cannot be used ({error.strerror}): choose another with the"
-        " setting data_dir",
+        compose(
+            f"data directory {path} cannot be used ({error.strerror}): choose another with ",
+            the_setting("data_dir"),
+        ),
     )
 
 
 def _unreadable(path: Path, error: OSError) -> ConfigError:
     return ConfigError(
         "data_dir",
-        f"{path} cannot be read ({error.strerror}): remove it, or choose another directory with the"
-        " setting data_dir",
+        compose(
+            f"{path} cannot be read ({error.strerror}): remove it, or choose another directory"
+            " with ",
+            the_setting("data_dir"),
+        ),
     )

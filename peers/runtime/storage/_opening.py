@@ -22,6 +22,7 @@ from typing import NamedTuple, Self, TypeVar
 
 import trio
 
+from gossamer.gossip import compose, the_command, the_setting
 from gossamer.peers.model import ConfigError
 from gossamer.peers.state.disk import SavedState, StoredState, disk_age, mesh_of
 from gossamer.peers.system.log import logger
@@ -177,9 +178,10 @@ def keep_old_snapshot(directory: Path, signed: float | None) -> None:
         shutil.rmtree(place, ignore_errors=True)
         logger.warning(
             "%s cannot be written (%s): to see what the mesh lacks of the restored data, run"
-            " 'gossamer snapshot restore FILE --merge --dry-run'",
+            " '%s FILE --merge --dry-run'",
             place,
             error.strerror,
+            the_command("snapshot restore"),
         )
 
 
@@ -214,9 +216,10 @@ def set_mesh_aside(
     storage.catch_up()
     logger.warning(
         "this peer is in another mesh than before: its records of the earlier mesh are in %s, and"
-        " the new mesh gets none of them; to merge its keys and permanent instances, run 'gossamer"
-        " snapshot restore %s --merge'; to roll back, stop this peer and run: %s",
+        " the new mesh gets none of them; to merge its keys and permanent instances, run"
+        " '%s %s --merge'; to roll back, stop this peer and run: %s",
         place,
+        the_command("snapshot restore"),
         shlex.quote(str(place.resolve())),
         command,
         extra=storage.extra,
@@ -275,8 +278,11 @@ class EarlierLife(NamedTuple):
             except OSError as error:
                 raise ConfigError(
                     "data_dir",
-                    f"data directory {directory} belongs to another cluster, and its records cannot"
-                    f" be moved ({error.strerror}): choose another with the setting data_dir",
+                    compose(
+                        f"data directory {directory} belongs to another cluster, and its"
+                        f" records cannot be moved ({error.strerror}): choose another with ",
+                        the_setting("data_dir"),
+                    ),
                 ) from error
         elif storage.is_restored and age > _OLD and files_of(directory / NAME):
             await worker.do(partial(keep_old_snapshot, directory, storage.signed))

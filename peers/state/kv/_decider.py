@@ -32,8 +32,10 @@ from gossamer.gossip import (
     Gossip,
     Malformed,
     Member,
+    compose,
     decode,
     encode,
+    the_command,
 )
 from gossamer.peers.model import KV_VALUE_BYTES, Effect, GossamerError, has_effect, one_name
 from gossamer.peers.state.records import RecordRefused
@@ -185,11 +187,15 @@ class Decider:
         if now < self._alone_from and gossip.mesh_age(now) < _FOUND_WITHIN:
             return "has just started a mesh, and its earlier one may still find it"
         if gossip.is_alone and has_effect(gossip.reasons, Effect.ALONE):
-            return "is alone, and its seeds may lead to a mesh (see 'gossamer info')"
+            return compose(
+                "is alone, and its seeds may lead to a mesh (see '", the_command("info"), "')"
+            )
         if not (votes := gossip.quorum.votes()).has_quorum:
-            return (
-                f"reaches only {votes.heard} of {votes.voters} members that count (if the others"
-                " are gone for good, run 'gossamer forget --dead')"
+            return compose(
+                f"reaches only {votes.heard} of {votes.voters} members that count (if the"
+                " others are gone for good, run '",
+                the_command("forget"),
+                " --dead')",
             )
         return None
 

@@ -21,7 +21,8 @@ from hashlib import blake2b
 from itertools import count
 from math import inf
 
-from gossamer.gossip import Gossip, QuestionCall, slotted
+from gossamer.gossip import Gossip, QuestionCall, compose, from_parts, slotted
+from gossamer.peers.inputs.sentence_parts import guess_parts
 from gossamer.peers.model import Changed, GossamerError, KeyValue, Unavailable, one_name
 from gossamer.peers.model.api import Expected
 from gossamer.peers.state.records import written_at
@@ -210,7 +211,7 @@ class CompareAndSet:
             try:
                 yield from self._attempt(request)
             except _Again as again:
-                request.obstacle = str(again)
+                request.obstacle = compose(again)
             else:
                 return
             if self.decider.is_cut_off(self._now):
@@ -220,7 +221,7 @@ class CompareAndSet:
 
     def _attempt(self, request: Request) -> _Steps:
         if (unfit := self.decider.unfit(self._now)) is not None:
-            raise _Again(f"peer {self._gossip.name} {unfit}")
+            raise _Again(compose(f"peer {self._gossip.name} ", unfit))
         if not request.written and request.id not in self._store.decided:
             yield from self._decide(request)
             if not request.written:
@@ -334,7 +335,7 @@ class CompareAndSet:
         if answer is None:
             raise _Again(f"peer {name} does not respond")
         if answer.result == Result.REFUSED:
-            raise _Again(f"peer {name} {answer.text}")
+            raise _Again(compose(f"peer {name} ", from_parts(guess_parts(answer.text))))
         if answer.result >= Result.WRITTEN:
             request.written = max(request.written, answer.text)
             request.holders.add(name)
@@ -357,10 +358,17 @@ def _changed(expected: Expected) -> Changed:
 def _undecided(request: Request) -> Unavailable:
     if request.written or request.unanswered:
         return Unavailable(
-            f"the write may have been made, but {request.obstacle}: read the key before you retry",
+            compose(
+                "the write may have been made, but ",
+                request.obstacle,
+                ": read the key before you retry",
+            ),
             field="cas",
         )
     return Unavailable(
-        f"compare-and-set cannot be decided now, since {request.obstacle}; nothing was changed:"
-        " try again"
+        compose(
+            "compare-and-set cannot be decided now, since ",
+            request.obstacle,
+            "; nothing was changed: try again",
+        )
     )

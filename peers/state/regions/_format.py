@@ -39,7 +39,8 @@ from math import inf
 from types import MappingProxyType
 from typing import Any, NamedTuple, TypeVar, get_args
 
-from gossamer.gossip import Malformed, Reason, decode, encode
+from gossamer.gossip import Malformed, Reason, decode, encode, from_parts
+from gossamer.peers.inputs.sentence_parts import guess_parts
 from gossamer.peers.model import (
     MOMENT_MOST,
     BadInput,
@@ -434,7 +435,8 @@ def _pairs(reasons: Iterable[Reason]) -> list[tuple[str, str]]:
 
 
 def _reasons(value: object) -> tuple[Reason, ...]:
-    return tuple(Reason(*_pair(each)) for each in read_list(value))
+    pairs = map(_pair, read_list(value))
+    return tuple(Reason(code, from_parts(guess_parts(text))) for code, text in pairs)
 
 
 def _region(value: object) -> str:

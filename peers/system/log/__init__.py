@@ -6,10 +6,14 @@ from ._rate_limits import (
     LineLimits as LineLimits,
     keep_log as keep_log,
     log_frequent as log_frequent,
+    sentence_of as sentence_of,
 )
 from ._sentences import (
+    BRIDGE_NAMES as BRIDGE_NAMES,
+    BridgeLog as BridgeLog,
     Log as Log,
     describe_event as describe_event,
     log_event as log_event,
     logger as logger,
+    speaker_of as speaker_of,
 )

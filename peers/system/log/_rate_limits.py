@@ -29,12 +29,13 @@ import traceback
 from collections.abc import Callable, Hashable, Mapping
 from contextlib import suppress
 from functools import partial
+from itertools import chain
 from math import inf
 from typing import Any
 
 import trio
 
-from gossamer.gossip import BoundedMap, slotted
+from gossamer.gossip import BoundedMap, compose, slotted
 
 # In seconds.
 _WINDOW = 600.0
@@ -215,7 +216,7 @@ def _write(line: Line, left_out: int) -> None:
     """Write a line that has passed the limits; a delayed one keeps the time of its event."""
     record = line.record() if callable(line.record) else line.record
     if line.is_outdated:
-        record.msg = f"earlier: {record.getMessage()}"
+        record.msg = compose("earlier: ", sentence_of(record))
     _mark(record, left_out)
     logging.getLogger(record.name).handle(record)
 
@@ -244,6 +245,16 @@ def _describe(
     )
 
 
+def sentence_of(record: logging.LogRecord) -> str:
+    """As `record.getMessage()`, but sentences keep their parts if the template has only `%s`."""
+    if not record.args:
+        return compose(record.msg)
+    texts = str(record.msg).split("%s")
+    if not isinstance(record.args, tuple) or any("%" in text for text in texts):
+        return record.getMessage()
+    return compose(*chain(*zip(texts, (*record.args, ""), strict=True)))
+
+
 def origin(error: BaseException) -> tuple[str, str, int]:
     """Return the type of an error, and the file and line that raised it."""
     while isinstance(error, BaseExceptionGroup):
@@ -258,17 +269,18 @@ def _reduce_to_text(record: logging.LogRecord) -> None:
 
     The log has the traceback of an earlier, similar line.
     """
-    sentence = record.getMessage()
+    sentence = sentence_of(record)
     if record.exc_info and record.exc_info[1]:
         error = traceback.format_exception_only(record.exc_info[1])[-1].strip()
-        sentence = f"{sentence}: {error}"
+        sentence = compose(sentence, f": {error}")
     record.msg, record.args, record.exc_info = sentence, (), None
 
 
 def _mark(record: logging.LogRecord, left_out: int) -> None:
     """Add the number of lines left out to a line; formatters find the two parts in its fields."""
-    sentence = record.getMessage()
+    sentence = sentence_of(record)
     vars(record).update(sentence=sentence, left_out=left_out)
     if left_out:
         lines = "line" if left_out == 1 else "lines"
-        record.msg, record.args = f"{sentence} ({left_out} similar {lines} suppressed)", ()
+        remark = vars(record)["remark"] = f" ({left_out} similar {lines} suppressed)"
+        record.msg, record.args = f"{sentence}{remark}", ()

@@ -1,7 +1,7 @@
 """The sentences of the log."""
 
 import logging
-from typing import TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from gossamer.gossip import (
     PLAIN,
@@ -38,19 +38,30 @@ from gossamer.gossip import (
     ReachChanged,
     Refuted,
     SeedIsSelf,
+    Speaker,
     StrangeMeshMet,
     TimeStepped,
     VersionRefused,
+    compose,
     describe_key,
     describe_time,
+    from_parts,
+    join_clauses,
+    key_remedy,
+    parts_of,
+    the_command,
+    the_setting,
 )
+from gossamer.peers.inputs.sentence_parts import word_parts
 from gossamer.peers.model import EventLevel, EventLine, format_address
 
-from ._rate_limits import outdate_lines
+from ._rate_limits import outdate_lines, sentence_of
 
 logger = logging.getLogger("gossamer")
-Log: TypeAlias = "logging.Logger | logging.LoggerAdapter[logging.Logger]"
-"""`logger`, or an adapter that changes the words of its lines."""
+Log: TypeAlias = "logging.Logger | BridgeLog"
+BRIDGE_NAMES = {"bind": "bridge", "advertise": "bridge_advertise"}
+"""The settings of a bridge's second port, by those of the first."""
+_SAME_KEY_FILE = compose("all bridges need the same file in ", the_setting("bridge_key_file"))
 
 _LEVELS: dict[int, EventLevel] = {
     logging.INFO: "info",
@@ -69,9 +80,64 @@ _LIFE = (
 )
 
 
+class _Wording(NamedTuple):
+    """The clauses in which the lines of a peer and of a bridge differ."""
+
+    joined: str
+    first: str
+    alone: str
+    not_joined: str
+    begins: str
+    name_taken: str
+    key_refused: str
+    key_differs: str
+
+
+_WORDING = {
+    Speaker.PEER: _Wording(
+        joined="joined the mesh",
+        first="started a mesh as its first member: no other peer has appeared yet",
+        alone="is alone in its mesh",
+        not_joined="has not joined",
+        begins="starts a mesh",
+        name_taken="give it another name and its own data directory",
+        key_refused="compare 'gossamer keys list' at both peers",
+        key_differs="one of the two peers has the wrong key file",
+    ),
+    Speaker.BRIDGE: _Wording(
+        joined="met the other bridges",
+        first="no other bridge has appeared yet",
+        alone="has met no other bridge",
+        not_joined="has met no other bridge",
+        begins="continues alone",
+        name_taken=compose("'", the_command("regions"), "' says what to change"),
+        key_refused=_SAME_KEY_FILE,
+        key_differs=_SAME_KEY_FILE,
+    ),
+}
+
+
+class BridgeLog(logging.LoggerAdapter[logging.Logger]):
+    """The log of a bridge's second port."""
+
+    def log(self, level: int, msg: object, *args: object, **more: Any) -> None:
+        """Write a line; its event gets a name of its own, which alerts can tell apart."""
+        parts = parts_of(sentence_of(logging.makeLogRecord({"msg": msg, "args": args})))
+        extra = {**more.get("extra", {}), **(self.extra or {})}
+        extra["event"] = f"Bridge{extra.get('event', '')}"
+        self.logger.log(
+            level, "bridge: %s", from_parts(word_parts(parts, BRIDGE_NAMES)), extra=extra
+        )
+
+
+def speaker_of(log: Log) -> Speaker:
+    """Return what the lines of a log call their peer."""
+    return Speaker.BRIDGE if isinstance(log, BridgeLog) else Speaker.PEER
+
+
 def log_event(peer: str, event: Event, log: Log = logger) -> None:
     """Log an event of the membership; changes of the registry are not logged."""
-    found = _sentence(peer, event)
+    found = _sentence(peer, event, speaker_of(log))
     if found is None:
         return
     level, member, sentence = found
@@ -83,7 +149,7 @@ def log_event(peer: str, event: Event, log: Log = logger) -> None:
 
 def describe_event(peer: str, event: Event) -> EventLine | None:
     """Return the log's level, member and sentence for an event; None if it is not logged."""
-    found = _sentence(peer, event)
+    found = _sentence(peer, event, Speaker.PEER)
     return None if found is None else EventLine(_LEVELS[found[0]], found[1], found[2])
 
 
@@ -100,7 +166,7 @@ def _marks(event: Event, member: str | None) -> dict[str, object]:
     return marks
 
 
-def _sentence(peer: str, event: Event) -> tuple[int, str | None, str] | None:
+def _sentence(peer: str, event: Event, me: Speaker) -> tuple[int, str | None, str] | None:
     match event:
         case PartChanged():  # nearly all events
             return None
@@ -128,7 +194,7 @@ def _sentence(peer: str, event: Event) -> tuple[int, str | None, str] | None:
             only = "" if way is None else f" ({way} {name} only)"
             remedy = "MTU" if path.startswith("large") else "firewalls"
             sentence = (
-                f"degraded: {name} is alive, but its path to this peer has a fault: {path}{only};"
+                f"degraded: {name} is alive, but its path to {me} has a fault: {path}{only};"
                 f" check the {remedy} between the two hosts"
             )
             return logging.WARNING, name, sentence
@@ -144,10 +210,11 @@ def _sentence(peer: str, event: Event) -> tuple[int, str | None, str] | None:
             )
             return logging.WARNING, member.name, sentence
         case AddressShared(name, address):
-            sentence = (
-                f"{name} has the same address as this peer, {format_address(address)}, as"
-                " containers of two hosts do behind address translation (NAT): give both peers the"
-                " address of their host with the setting advertise"
+            sentence = compose(
+                f"{name} has the same address as {me}, {format_address(address)}, as"
+                " containers of two hosts do behind address translation (NAT): give both"
+                " peers the address of their host with ",
+                the_setting("advertise"),
             )
             return logging.WARNING, name, sentence
         case ClockDiffers(name, ahead, agrees):
@@ -160,125 +227,122 @@ def _sentence(peer: str, event: Event) -> tuple[int, str | None, str] | None:
         case MemberOutOfReach(member):
             theirs, ours = (6, 4) if ":" in member.address[0] else (4, 6)
             sentence = (
-                f"degraded: {member.name} has only an IPv{theirs} address, and this peer only"
+                f"degraded: {member.name} has only an IPv{theirs} address, and {me} only"
                 f" IPv{ours}: give one of them an address of the other kind"
             )
             return logging.WARNING, member.name, sentence
         case MemberForgotten(name):
             return logging.INFO, name, f"{name} was forgotten"
         case _:
-            return _own_sentence(peer, event)
+            return _own_sentence(peer, event, me)
 
 
-def _describe_step(step: TimeStepped) -> str:
+def _describe_step(step: TimeStepped, me: Speaker) -> str:
     length, direction = describe_time(step.seconds), "forward" if step.seconds > 0 else "back"
     if step.cause == "pause":
-        return f"this peer caught up with the mesh's time: its machine was paused for {length}"
+        return f"{me} caught up with the mesh's time: its machine was paused for {length}"
     if step.cause == "join":
-        return f"this peer set its time {direction} by {length} to join the mesh"
+        return f"{me} set its time {direction} by {length} to join the mesh"
     sentence = f"the mesh's time stepped {direction} by {length}"
     if step.seconds > 0:
         return sentence
     return f"{sentence}: for that long, a change can lose to an earlier one at another peer"
 
 
-def _own_sentence(peer: str, event: Event) -> tuple[int, str | None, str] | None:
+def _own_sentence(peer: str, event: Event, me: Speaker) -> tuple[int, str | None, str] | None:
     match event:
         case Refuted(incarnation):
-            sentence = f"this peer refuted a suspicion with incarnation {incarnation}"
+            sentence = f"{me} refuted a suspicion with incarnation {incarnation}"
             return logging.INFO, None, sentence
         case EpochRaised(epoch):
-            sentence = f"this peer took epoch {epoch}: the mesh knew a later run of this peer"
+            sentence = f"{me} took epoch {epoch}: the mesh knew a later run of {me}"
             return logging.INFO, None, sentence
         case EpochLowered(epoch):
             sentence = (
-                f"this peer took epoch {epoch} from its clock: the mesh refused the earlier one,"
+                f"{me} took epoch {epoch} from its clock: the mesh refused the earlier one,"
                 " which was too far ahead"
             )
             return logging.WARNING, None, sentence
         case TimeStepped():
-            return logging.WARNING, None, _describe_step(event)
+            return logging.WARNING, None, _describe_step(event, me)
         case IsolationChanged(isolated):
             if isolated:
                 return (
                     logging.WARNING,
                     None,
-                    "most probes fail, so this peer considers itself isolated: check its network",
+                    f"most probes fail, so {me} considers itself isolated: check its network",
                 )
-            return logging.INFO, None, "probes succeed again: this peer is no longer isolated"
+            return logging.INFO, None, f"probes succeed again: {me} is no longer isolated"
         case ReachChanged(reason):
             if reason is not None:
-                return logging.WARNING, None, f"degraded: {reason.text}"
-            return logging.INFO, None, "other peers reach this peer at its address"
+                return logging.WARNING, None, compose("degraded: ", reason.text)
+            return logging.INFO, None, f"other peers reach {me} at its address"
         case SeedIsSelf(address):
             # Harmless where all peers share one list of seeds.
-            return logging.INFO, None, f"seed {format_address(address)} is this peer itself"
+            return logging.INFO, None, f"seed {format_address(address)} is {me} itself"
         case NameConflict(address):
             sentence = (
-                f"another live process, at {format_address(address)}, uses this peer's name,"
+                f"another live process, at {format_address(address)}, uses {me}'s name,"
                 f" {peer}: give that process another name"
             )
             return logging.WARNING, None, sentence
         case NameTaken(address):
-            sentence = (
-                f"the name {peer} is taken by a live peer at {format_address(address)}: this peer"
-                " publishes nothing; give it another name and its own data directory"
+            sentence = compose(
+                f"the name {peer} is taken by a live peer at {format_address(address)}: {me}"
+                " publishes nothing; ",
+                _WORDING[me].name_taken,
             )
             return logging.ERROR, None, sentence
         case ClockRefused(address, ahead):
             sentence = (
-                f"{format_address(address)} refuses this peer, which started with a clock"
+                f"{format_address(address)} refuses {me}, which started with a clock"
                 f" {describe_time(ahead)} ahead of the mesh: set the clock, and the peer joins"
                 " automatically"
             )
             return logging.ERROR, None, sentence
         case KeyRefused(address, key_id, held):
-            return logging.WARNING, None, _foreign_key(format_address(address), key_id, held)
+            return logging.WARNING, None, _foreign_key(format_address(address), key_id, held, me)
         case VersionRefused(address, version, own):
             sentence = (
-                f"{format_address(address)} uses version {version} of the protocol, and this peer"
+                f"{format_address(address)} uses version {version} of the protocol, and {me}"
                 f" version {own}: install compatible versions of Gossamer"
             )
             return logging.WARNING, None, sentence
         case OwnKeyRefused(address):
-            sentence = (
-                f"{format_address(address)} does not accept the key that this peer encrypts with:"
-                " compare 'gossamer keys list' at both peers"
+            sentence = compose(
+                f"{format_address(address)} does not accept the key that {me} encrypts with: ",
+                _WORDING[me].key_refused,
             )
             return logging.WARNING, None, sentence
         case _:
-            found = _mesh_sentence(event)
+            found = _mesh_sentence(event, me)
             return None if found is None else (found[0], None, found[1])
 
 
-def _mesh_sentence(event: Event) -> tuple[int, str] | None:
+def _mesh_sentence(event: Event, me: Speaker) -> tuple[int, str] | None:
     """Return the level and sentence of an event about finding and changing the mesh."""
+    wording = _WORDING[me]
     match event:
         case Joined(members):
-            return logging.INFO, f"joined the mesh ({members} members)"
+            return logging.INFO, f"{wording.joined} ({members} members)"
         case MeshBegun():
-            return (
-                logging.INFO,
-                "started a mesh as its first member: no other peer has appeared yet",
-            )
+            return logging.INFO, wording.first
         case NobodyMet(seconds, failures, begins_in, alone, remedies, is_expected):
-            state = "is alone in its mesh" if alone else "has not joined"
-            why = "; ".join((*failures, *remedies))
-            then = "" if begins_in is None else _beginning(begins_in)
+            state = wording.alone if alone else wording.not_joined
+            why = join_clauses((*failures, *remedies))
+            then = "" if begins_in is None else _beginning(begins_in, wording)
             level = logging.INFO if is_expected else logging.WARNING
-            return level, f"this peer {state} after {_time(seconds)}: {why}{then}"
+            return level, compose(f"{me} {state} after {_time(seconds)}: ", why, then)
         case MeshesMerged(address, is_expected):
             other = "another mesh" if address is None else f"the mesh of {format_address(address)}"
             sentence = (
-                f"{other} and this peer's mesh have merged; if that is a mistake, split them: see"
+                f"{other} and {me}'s mesh have merged; if that is a mistake, split them: see"
                 " 'gossamer part --help'"
             )
             return logging.INFO if is_expected else logging.WARNING, sentence
         case PartingOrdered(_, members, by, _, seeds):
             others = len(members) - 1
-            sentence = (
-                f"this peer moves to a new mesh with {others} other members, as ordered at {by}"
-            )
+            sentence = f"{me} moves to a new mesh with {others} other members, as ordered at {by}"
             if seeds:
                 sentence += f"; remove these seeds, which lead to the old mesh: {', '.join(seeds)}"
             return logging.WARNING, sentence
@@ -287,27 +351,30 @@ def _mesh_sentence(event: Event) -> tuple[int, str] | None:
         case LostMembersReplaced(seed):
             return logging.INFO, f"the lost members were replaced: {seed} leads only to live ones"
         case StrangeMeshMet(address):
-            sentence = (
-                f"{format_address(address)} belongs to another mesh, and the two stay apart:"
-                " give each mesh its own cluster, or merge them with 'gossamer join'"
+            sentence = compose(
+                f"{format_address(address)} belongs to another mesh, and the two stay"
+                " apart: give each mesh its own cluster, or merge them with '",
+                the_command("join"),
+                "'",
             )
             return logging.WARNING, sentence
         case _:
             return None
 
 
-def _beginning(seconds: float) -> str:
-    return f"; it starts a mesh in {_time(seconds)} if no other peer appears"
+def _beginning(seconds: float, wording: _Wording) -> str:
+    return f"; it {wording.begins} in {_time(seconds)} if no other peer appears"
 
 
 def _time(seconds: float) -> str:
     return describe_time(round(seconds))
 
 
-def _foreign_key(where: str, key_id: int, held: bool) -> str:
-    sentence = f"refused: {where} {describe_key(key_id, held=held)}"
+def _foreign_key(where: str, key_id: int, held: bool, me: Speaker) -> str:
+    problem = f"refused: {where} {describe_key(key_id, me, held=held)}: "
     if key_id == PLAIN:
-        return f"{sentence}: start that peer with the mesh's key file"
+        return compose(problem, key_remedy(me, is_plain=True))
     if held:
-        return f"{sentence}: one of the two peers has the wrong key file"
-    return f"{sentence}: if both are of one mesh, give this peer the mesh's key file"
+        return compose(problem, _WORDING[me].key_differs)
+    condition = "if both are of one mesh, " if me is Speaker.PEER else ""
+    return compose(problem, condition, key_remedy(me, is_plain=False))

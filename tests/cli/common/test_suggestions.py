@@ -15,9 +15,11 @@ from virtual.canned_peer import canned_peer
 
 from gossamer.cli import main
 from gossamer.cli.common.client import PeerClient, read_peer
-from gossamer.cli.common.suggestions import retarget, suggest
+from gossamer.cli.common.suggestions import render, suggest
 from gossamer.cli.entry_point import COMMANDS
 from gossamer.cli.importing._key_copies import ForeignValue, KeyCopies
+from gossamer.peers.inputs.sentence_parts import guess_parts
+from gossamer.peers.model import show_parts
 from gossamer.peers.runtime.peer._info import _other_mesh
 from gossamer.peers.runtime.storage._unmerged import _describe as describe_unmerged
 
@@ -59,9 +61,9 @@ def test_variables_are_repeated_except_the_token(monkeypatch):
     assert command == "gossamer register --namespace '' --http b:1 --cert c -- -x"
 
 
-def test_a_name_in_a_text_of_a_peer_is_not_taken_for_a_command():
+def test_a_name_in_a_text_of_an_older_peer_is_not_taken_for_a_command():
     text = "The key 'gossamer info' is undecided: run 'gossamer forget --dead'"
-    assert retarget(text, http="b:1") == text.replace("forget", "forget --http b:1")
+    assert render(guess_parts(text), http="b:1") == text.replace("forget", "forget --http b:1")
 
 
 def test_the_history_suggests_commands_for_its_own_peer(monkeypatch):
@@ -89,8 +91,8 @@ def test_no_message_spells_out_a_command_that_calls_a_peer():
         for text in message_texts(file)
         for command in re.findall(rf"gossamer ({calling})\b", text)
     }
-    # A file format, a title, and a line of a peer's own log.
-    assert mentions == {("kv_files.py", "kv"), ("_screen.py", "top"), ("run.py", "debug")}
+    # A file format and a title.
+    assert mentions == {("kv_files.py", "kv"), ("_screen.py", "top")}
 
 
 def paste(command):
@@ -193,8 +195,9 @@ def test_pasted_commands_that_a_peer_suggests_reach_that_peer(peers, tmp_path, m
     assert gossamer("kv", "put", "mode", "blue", "--durable", http=other.http).code == 0
     gossamer("snapshot", "save", str(tmp_path / "snap"), "--data-dir", str(tmp_path / "b"))
     host, _, port = other.gossip.partition(":")
+    reason = describe_unmerged(tmp_path / "snap")
     problems = {
-        "failing": [{"name": "restore", "reason": describe_unmerged(tmp_path / "snap")}],
+        "failing": [{"name": "restore", "reason": reason, **show_parts(reason)}],
         "other_meshes": [_other_mesh((host, int(port)))],
     }
     canned_peer(monkeypatch, {"/v1/info": peer.info() | problems, "/v1/services": {}})

@@ -6,6 +6,7 @@ from functools import partial
 
 import trio
 
+from gossamer.gossip import compose, the_setting
 from gossamer.peers.model import ConfigError, format_address
 from gossamer.peers.model.api import Address, Catalog, KeyValueAccess, Metric
 from gossamer.peers.system.grpc import GrpcHost, GrpcLimits
@@ -115,8 +116,11 @@ async def _find_ports(host: str, port: int) -> Address:
     if port + _ABOVE > 65535:
         raise ConfigError(
             "nacos",
-            f"Nacos clients also need the port {port + _ABOVE}, which cannot exist: choose one up"
-            f" to {65535 - _ABOVE} with the setting nacos",
+            compose(
+                f"Nacos clients also need the port {port + _ABOVE}, which cannot exist: choose"
+                f" one up to {65535 - _ABOVE} with ",
+                the_setting("nacos"),
+            ),
         )
     for attempt in range(1, _ATTEMPTS + 1):
         found = await _find_free(host, port)
@@ -127,8 +131,11 @@ async def _find_ports(host: str, port: int) -> Address:
                 taken = format_address((host, port + _ABOVE))
                 raise ConfigError(
                     "nacos",
-                    f"Nacos clients also need {taken}, which cannot be used ({error}): choose"
-                    " another port with the setting nacos",
+                    compose(
+                        f"Nacos clients also need {taken}, which cannot be used ({error}):"
+                        " choose another port with ",
+                        the_setting("nacos"),
+                    ),
                 ) from None
         else:
             return host, found

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import trio
 
+from gossamer.gossip import compose, the_setting
 from gossamer.peers.model import ConfigError, FailingComponent, Registration, one_name
 from gossamer.peers.model.api import Catalog, Metric
 from gossamer.peers.runtime.sources import Reconciler, SourceInstance
@@ -134,7 +135,11 @@ class FileSource:
         for path, file in self._files.items():
             checks = (check for service in file.services or () for check in service.checks or ())
             if not allow_scripts and any("script" in check for check in checks):
-                problems.append(f"{path} has a script check, which needs the setting allow_scripts")
+                problems.append(
+                    compose(
+                        f"{path} has a script check, which needs ", the_setting("allow_scripts")
+                    )
+                )
         return problems
 
     def ignored(self) -> list[str]:

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from gossamer.gossip import compose, the_setting
 from gossamer.peers.model import Instance, KnownStatus, Registration
 from gossamer.peers.runtime.sources import Leftovers, SourceInstance
 
@@ -243,7 +244,9 @@ def assemble(slices: Sequence[Slice]) -> Service:
     """Return the Service for all its slices."""
     name = f"Service {slices[0].namespace}/{slices[0].service}"
     if not slices[0].is_allowed:
-        return Service(left_out={name: "the setting kubernetes_namespaces lacks its namespace"})
+        return Service(
+            left_out={name: compose(the_setting("kubernetes_namespaces"), " lacks its namespace")}
+        )
     slices = [each for each in slices if each.endpoints]
     if not slices:
         return Service(left_out={name: "it has no pods"})
@@ -280,9 +283,12 @@ def name_clashes(slices: Iterable[Slice]) -> set[str]:
         if not piece.label and ours is not None:
             namespaces[ours, piece.service].add(piece.namespace)
     return {
-        f"the Services {name} of the namespaces {', '.join(sorted(sharing))} are one service in the"
-        f" mesh; to keep them apart, give each its own name with the label {LABEL}=NAME, or"
-        " use the setting kubernetes_namespaces"
+        compose(
+            f"the Services {name} of the namespaces {', '.join(sorted(sharing))} are one"
+            " service in the mesh; to keep them apart, give each its own name with the label"
+            f" {LABEL}=NAME, or use ",
+            the_setting("kubernetes_namespaces"),
+        )
         for (_, name), sharing in namespaces.items()
         if len(sharing) > 1
     }

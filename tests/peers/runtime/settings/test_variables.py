@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from gossamer.cli.commands.run import read_settings, run, user_error
+from gossamer.gossip import compose, the_setting
 from gossamer.peers import ConfigError, PeerConfig
 from gossamer.peers.runtime.settings import variable_for
 
@@ -128,8 +129,8 @@ def test_variables_replace_the_defaults_of_commands(export: Export) -> None:
 @pytest.mark.parametrize(
     ("field", "sentence", "said"),
     [
-        ("bind", "change the setting bind", "change GOSSAMER_BIND"),
-        ("http", "change the setting http", "change --http"),
+        ("bind", compose("change ", the_setting("bind")), "change GOSSAMER_BIND"),
+        ("http", compose("change ", the_setting("http")), "change --http"),
         ("key_file", "key file /k does not exist", "GOSSAMER_KEY_FILE: key file /k does not exist"),
     ],
 )

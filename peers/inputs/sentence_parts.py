@@ -1,0 +1,50 @@
+"""Reads and words the parts of a sentence; gossip/util/_sentence.py builds them."""
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+Part = dict[str, str]
+
+# The wording of peers before 0.16.0. They suggest `keys list` and `regions` for other peers too.
+_IN_OLDER_TEXT = re.compile(
+    r"(the setting (?P<setting>\w+))|\b(?:run|see|use|when|with) '?(gossamer (?P<command>"
+    r"accept-loss|forget|info|join|keys add|keys remove|members|ready|snapshot restore))(?=[' ])"
+)
+
+
+def guess_parts(text: str) -> list[Part]:
+    """Split a sentence that came in a format of peers before 0.16.0, which has only the text."""
+    parts = []
+    position = 0
+    for match in _IN_OLDER_TEXT.finditer(text):
+        kind, group = ("setting", 1) if match["setting"] else ("command", 3)
+        parts.append({"text": text[position : match.start(group)]})
+        parts.append({"text": match[group], kind: match[kind]})
+        position = match.end()
+    return [*parts, {"text": text[position:]}]
+
+
+def read_parts(document: Mapping[str, Any], field: str = "text") -> list[Part]:
+    """Return the parts of the sentence in a field of a peer's document."""
+    return document.get("parts") or guess_parts(str(document.get(field)))
+
+
+def other_meshes(info: Mapping[str, Any]) -> list[list[Part]]:
+    """Return the parts of each sentence about another mesh in a peer's info."""
+    return info.get("other_meshes_parts") or list(map(guess_parts, info.get("other_meshes", ())))
+
+
+def word_parts(
+    parts: Iterable[Part], settings: Mapping[str, str], command: Callable[[str], str] | None = None
+) -> list[Part]:
+    """Return the parts with the reader's names for settings, and its form of commands."""
+    worded = []
+    for part in parts:
+        if part.get("setting") in settings:
+            worded.append({"text": settings[part["setting"]]})
+        elif command is not None and "command" in part:
+            worded.append({"text": command(part["command"])})
+        else:
+            worded.append(part)
+    return worded

@@ -1,0 +1,62 @@
+"""Users' names come through messages unchanged, also if they look like our own words."""
+
+from random import Random
+
+import pytest
+from real.command_line import LIMIT, gossamer
+from real.processes import eventually, peers_in
+
+from gossamer import ConfigError, PeerConfig
+
+PHRASES = (
+    "credits-1", "the setting bind", "zone one", "x; also, zone y", "x and bind a:1", "this peer",
+    "run gossamer forget now", "see gossamer info x", "joined the mesh", "a b", "x of web y", "%s",
+    "{me}",
+)  # fmt: skip
+NAMES = [*PHRASES, *(" ".join(Random(seed).sample(PHRASES, 2))[:38].strip() for seed in range(6))]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "words", [("run", "--profile"), ("run", "--zone", "", "--profile"), ("run", "--config")]
+)
+def test_errors_of_the_start(words):
+    assert [name for name in NAMES if name not in gossamer(*words, name).err] == []
+
+
+def test_errors_of_variables(monkeypatch):
+    monkeypatch.setenv("GOSSAMER_BIND", "127.0.0.1:0")
+    monkeypatch.setenv("GOSSAMER_ZONE", "a")
+    for name in NAMES:
+        monkeypatch.setenv("GOSSAMER_PROFILE", name)
+        with pytest.raises(ConfigError, match=r"^GOSSAMER_PROFILE must") as caught:
+            PeerConfig.from_env()
+        assert name in str(caught.value)
+
+
+@pytest.mark.processes
+@pytest.mark.sockets
+def test_the_errors_history_and_log_of_a_bridge(tmp_path):
+    key_file = str(tmp_path / "key")
+    gossamer("keygen", key_file)
+    flags = ["--region", "eu", "--bridge", "127.0.0.1:0", "--bridge-key-file", key_file]
+    flags += [f"--bridge-join=file:{tmp_path}/{name}" for name in NAMES]
+    with peers_in(tmp_path) as peers:
+        peer = peers.start("a", *flags)
+        peer.register("web", "web-1")
+        changed = []
+        for name in NAMES:
+            peer.ask("POST", "/v1/kv", {"values": {f"{name}/x": "1"}})
+            messages = {
+                "key": gossamer("kv", "get", name, http=peer.http).err,
+                "instance": gossamer("drain", "web", name, http=peer.http).err,
+                "history": gossamer("events", "--key", name, http=peer.http).out,
+            }
+            changed += [(name, place) for place, text in messages.items() if name not in text]
+        eventually(
+            lambda: peer.log.read_text().count("this bridge keeps retrying") >= len(NAMES), LIMIT
+        )
+        changed += [
+            (name, "log") for name in NAMES if f"/{name} cannot be read" not in peer.log.read_text()
+        ]
+    assert changed == []

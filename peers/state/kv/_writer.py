@@ -19,9 +19,8 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.state.records import (
     Stamps,
-    check_growth,
+    checked_quota_limit,
     key_copy_stamp,
-    quota_limit,
     raising_unavailable,
     written_at,
 )
@@ -86,9 +85,9 @@ class Writer:
                 field="kv_bytes",
             )
         with raising_unavailable():
-            check_growth(part, "values", growth)
+            quota = checked_quota_limit(part, "values", growth)
         # If a peer leaves, the others have to take over its records.
-        quota, peers = quota_limit(part, "values"), spread(self._mesh)
+        peers = spread(self._mesh)
         for limit, wanted, allowed in (
             ("records", keyspace.living_records + growth.records, quota.records * peers),
             ("bytes", keyspace.living_size + growth.size, quota.size * peers),

@@ -76,6 +76,7 @@ from ._noop_decisions import (
 from ._quota import (
     KINDS as KINDS,
     check_growth as check_growth,
+    checked_quota_limit as checked_quota_limit,
     describe_kind as describe_kind,
     lasting_quotas as lasting_quotas,
     quota_limit as quota_limit,

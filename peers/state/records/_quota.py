@@ -119,7 +119,18 @@ def check_growth(part: OwnerState, kind: str, growth: Capacity) -> None:
     grown = _sum(used[kind], growth)
     if grown.records <= own.records and grown.size <= own.size:
         return  # the usual case
+    _check_limit(kind, growth, grown, _quota_limit(part, kind, used))
+
+
+def checked_quota_limit(part: OwnerState, kind: str, growth: Capacity) -> Capacity:
+    """As `check_growth` and then `quota_limit`, at half of their cost."""
+    used = used_quota(part)
     allowed = _quota_limit(part, kind, used)
+    _check_limit(kind, growth, _sum(used[kind], growth), allowed)
+    return allowed
+
+
+def _check_limit(kind: str, growth: Capacity, grown: Capacity, allowed: Capacity) -> None:
     remedy = "delete keys, or use another peer" if kind == "values" else "use another peer"
     kind = describe_kind(kind)
     if growth.records > 0 and grown.records > allowed.records:
@@ -148,9 +159,11 @@ def _sum(one: Capacity, other: Capacity) -> Capacity:
 
 
 def _minus(whole: Capacity, *shares: Capacity) -> Capacity:
+    records, size = whole
     for share in shares:
-        whole = Capacity(whole.records - share.records, whole.size - share.size)
-    return whole
+        records -= share.records
+        size -= share.size
+    return Capacity(records, size)
 
 
 def _largest(one: Capacity, other: Capacity) -> Capacity:

@@ -33,13 +33,13 @@ def _read(text: str) -> Upstream:
         if port.isdecimal():
             port = str(_number(port, text))
         elif port:
-            check_ports({port: 1})
+            check_ports({port: 1}, prefix="")
         if ":" not in place:
             return Upstream(service, port, ("127.0.0.1", _number(place, text)))
         _number(place.rpartition(":")[2], text)
         host, number = parse_address(place, "the address")
     except BadInput as error:
-        raise click.BadParameter(f"in {text!r}, {str(error).removeprefix('ports: ')}.") from None
+        raise click.BadParameter(f"in {text!r}, {error}.") from None
     address = "127.0.0.1" if host == "localhost" else numeric(host)
     if address is None:
         raise click.BadParameter(

@@ -61,9 +61,9 @@ def check_further_ports(
     """
     for flag, given in (("--named-port", named), ("--inbound-port", fixed)):
         try:
-            check_ports(given)
+            check_ports(given, prefix="")
         except BadInput as error:
-            raise click.UsageError(f"{flag}: {str(error).removeprefix('ports: ')}.") from None
+            raise click.UsageError(f"{flag}: {error}.") from None
     taken = [(flag, at) for flag, at in others.items() if at is not None]
     for name, number in fixed.items():
         if named.get(name, port) == port:

@@ -406,7 +406,7 @@ _SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*", re.ASCII)
 _UNESCAPED = frozenset(ascii_letters.encode() + digits.encode() + b"-._~/:@!$&'()*+,;=")
 
 
-def check_ports(value: object) -> tuple[tuple[str, int], ...]:
+def check_ports(value: object, prefix: str = "ports: ") -> tuple[tuple[str, int], ...]:
     """Return named ports as pairs in the order given."""
     if value is None:
         return ()
@@ -416,11 +416,11 @@ def check_ports(value: object) -> tuple[tuple[str, int], ...]:
         )
     if len(value) > PORT_COUNT:
         raise BadInput("ports", f"ports must have at most {PORT_COUNT} names, not {len(value)}")
-    return tuple(check_named_port(name, port) for name, port in value.items())
+    return tuple(check_named_port(name, port, prefix) for name, port in value.items())
 
 
-def check_named_port(name: object, port: object) -> tuple[str, int]:
-    """Return the name and the number of a port."""
+def check_named_port(name: object, port: object, prefix: str = "ports: ") -> tuple[str, int]:
+    """Return the name and the number of a port; errors begin with `prefix`."""
     try:
         name = check_text("a name", name, PORT_NAME_LENGTH)
         if not _PORT_NAME.fullmatch(name):
@@ -431,7 +431,7 @@ def check_named_port(name: object, port: object) -> tuple[str, int]:
             )
         return name, check_port(port)
     except BadInput as error:
-        raise BadInput("ports", f"ports: {error}") from None
+        raise BadInput("ports", f"{prefix}{error}") from None
 
 
 def check_scheme(value: object) -> str | None:

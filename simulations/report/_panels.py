@@ -150,8 +150,7 @@ _UNITS = {"s": 1.0, "ms": 1e-3}
 def tree_time(report: SimulationReport) -> tuple[float, Theory] | None:
     """Return the seconds until all know a change, by the depth of the infection tree."""
     for theory in report.theory:
-        is_tree = "tree" in theory.source or "tree" in theory.quantity
-        if is_tree and "change known to all" in theory.quantity and theory.unit in _UNITS:
+        if theory.quantity == "change known to all peers" and theory.unit in _UNITS:
             return theory.expected * _UNITS[theory.unit], theory
     return None
 

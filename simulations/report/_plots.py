@@ -74,8 +74,7 @@ def draw_overview(report: SimulationReport) -> Figure | None:
         digests = "Different digests among running peers; 1 means that all agree"
         panels.append(count_panel(report, series.roots, digests, CURVE, BLUE))
         panels.append(wrong_panel(report, "Wrong lookups (peer, instance)", CURVE))
-    said = outcome(report)
-    return _over_time(report, f"{report.scenario}: {said[:1].lower()}{said[1:]}", panels)
+    return _over_time(report, f"{report.scenario}: {outcome(report, as_clause=True)}", panels)
 
 
 def draw_members(report: SimulationReport) -> Figure | None:

@@ -151,9 +151,9 @@ def traffic_finding(report: SimulationReport) -> str:
     return said
 
 
-def outcome(report: SimulationReport, *, healing: bool = True) -> str:
+def outcome(report: SimulationReport, *, healing: bool = True, as_clause: bool = False) -> str:
     """Return one sentence on the state at the end, with the time of `healing`."""
-    said, keys = _agreement(report, healing=healing), report.keys
+    said, keys = _agreement(report, healing=healing, as_clause=as_clause), report.keys
     if keys is None:
         return said
     said += f"; {many(keys.writes, 'write')} to {many(keys.keys, 'key')} left"
@@ -161,14 +161,15 @@ def outcome(report: SimulationReport, *, healing: bool = True) -> str:
     return said if keys.equal else f"{said}, and peers differ in values"
 
 
-def _agreement(report: SimulationReport, *, healing: bool) -> str:
+def _agreement(report: SimulationReport, *, healing: bool, as_clause: bool) -> str:
     if not report.converged:
         digests = report.series.roots
         seen = f", with {many(digests[-1], 'digest')}" if digests and digests[-1] > 1 else ""
-        return f"The running peers did not agree at the end{seen}"
+        return f"{'the' if as_clause else 'The'} running peers did not agree at the end{seen}"
+    agreed = f"{'all' if as_clause else 'All'} running peers agreed at the end"
     if healing and (longest := report.healing.all_times().max):
-        return f"All running peers agreed at the end; healing took {bounded(longest)}"
-    return "All running peers agreed at the end"
+        return f"{agreed}; healing took {bounded(longest)}"
+    return agreed
 
 
 def dead_shares(series: Series) -> list[float]:

@@ -5,6 +5,9 @@ import { mesh, subscribe } from "../state/mesh.js";
 
 export { confirm } from "./actions.js";
 
+// The reasons whose text refers to a field of the API.
+const OWN_WORDS = { unverified: "some instances may be gone, since their peers do not respond" };
+
 /** Render the caller again whenever the mesh changes. */
 export function useMesh() {
   const [, update] = useReducer((count) => count + 1, 0);
@@ -81,7 +84,7 @@ export function Reasons({ reasons, title }) {
   return html`<div class="notice">
     <strong>${title}</strong>
     <ul>
-      ${reasons.map(({ code, text }) => html`<li>${text.split("; see the field ")[0]}${doubts[code] && ` (since ${moment(doubts[code])})`}</li>`)}
+      ${reasons.map(({ code, text }) => html`<li>${OWN_WORDS[code] ?? text}${doubts[code] && ` (since ${moment(doubts[code])})`}</li>`)}
     </ul>
   </div>`;
 }

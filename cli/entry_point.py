@@ -390,9 +390,10 @@ def main(ctx: click.Context, http: str | None) -> None:
     ctx.color = _colour()
     if http is not None:
         if ctx.invoked_subcommand == "run":
-            ctx.fail(
-                "Put the address of the new peer after the command: gossamer run --http HOST:PORT."
-            )
+            from gossamer.cli.common.suggestions import suggest
+
+            command = suggest("run", http="HOST:PORT")
+            ctx.fail(f"Put the address of the new peer after the command: {command}.")
         # The default of each command's own --http.
         os.environ["GOSSAMER_HTTP"] = http
     if ctx.invoked_subcommand is None:

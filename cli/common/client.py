@@ -36,7 +36,7 @@ from gossamer.peers.inputs.routes import RequestLine, lookup
 from gossamer.peers.inputs.sentence_parts import guess_parts
 
 from .failures import NegativeAnswer, NoPeer, UserError
-from .local_mesh import JOIN_LOCAL_MESH
+from .local_mesh import join_local_mesh
 from .output import note
 from .suggestions import render, suggest
 
@@ -64,9 +64,7 @@ _NEGATIVE = {
     ErrorKind.NOT_SECURED,
 }
 
-_EMBEDDED_PEERS = (
-    f" Embedded peers serve no HTTP by default: to see their mesh, start '{JOIN_LOCAL_MESH}'."
-)
+_EMBEDDED_PEERS = " Embedded peers serve no HTTP by default: to see their mesh, start '{}'."
 
 
 class PeerClient:
@@ -187,7 +185,7 @@ class PeerClient:
         except TimeoutError:
             self._unreachable(f"no response within {timeout:g} s")
         except ConnectionRefusedError:
-            self._unreachable("connection refused", hint=_EMBEDDED_PEERS)
+            self._unreachable("connection refused", hint=_EMBEDDED_PEERS.format(join_local_mesh()))
         except ConnectionError:
             # The gossip port of a peer closes HTTP connections. An unconverted BrokenPipeError
             # would look like a closed stdout.
@@ -292,8 +290,8 @@ class PeerClient:
 
     def _unreachable(self, why: str, *, hint: str = "") -> NoReturn:
         raise NoPeer(
-            f"No peer responds at {self.authority} ({why}); start one with 'gossamer run', or give"
-            f" the address of another with --http HOST:PORT.{hint}"
+            f"No peer responds at {self.authority} ({why}); start one with '{suggest('run')}',"
+            f" or give the address of another with --http HOST:PORT.{hint}"
         )
 
     def _stranger(self) -> NoReturn:

@@ -9,10 +9,17 @@ import errno
 import socket
 from typing import TYPE_CHECKING
 
+from .suggestions import suggest
+
 if TYPE_CHECKING:
     from gossamer.peers import PeerConfig
 
-JOIN_LOCAL_MESH = "gossamer run --join 127.0.0.1:7940"
+
+def join_local_mesh(host: str = "127.0.0.1") -> str:
+    """Return the command that starts a peer in the mesh at a loopback address."""
+    if ":" in host:
+        return f'{suggest("run")} --join "[{host}]:7940"'  # messages put it in single quotes
+    return suggest("run", join=f"{host}:7940")
 
 
 def spare_loopback_bind(settings: PeerConfig) -> str | None:
@@ -45,9 +52,10 @@ def command_to_join(settings: PeerConfig) -> str | None:
 
     if not isinstance(settings.bind, DefaultBind):
         return None
-    commands = {"127.0.0.1": JOIN_LOCAL_MESH, "::1": 'gossamer run --join "[::1]:7940"'}
     port = settings.listens_at[1]
-    return next((command for host, command in commands.items() if _is_taken(host, port)), None)
+    return next(
+        (join_local_mesh(host) for host in ("127.0.0.1", "::1") if _is_taken(host, port)), None
+    )
 
 
 def _is_taken(host: str, port: int) -> bool:

@@ -14,6 +14,7 @@ from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.cli.common.options import SECONDS, json_option
 from gossamer.cli.common.output import print_json, say, terminal
+from gossamer.cli.common.suggestions import suggest
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -231,8 +232,6 @@ def _print_summary(summary: dict[str, Any]) -> None:
     )
     say("To start two peers of your own, in two terminals:")
     say("")
-    say("    gossamer run --name a --bind 127.0.0.1:7940 --http 127.0.0.1:8761")
-    say(
-        "    gossamer run --name b --bind 127.0.0.1:7941 --http 127.0.0.1:8762"
-        " --join 127.0.0.1:7940"
-    )
+    seed = "127.0.0.1:7940"
+    say("    " + suggest("run", name="a", bind=seed, http="127.0.0.1:8761"))
+    say("    " + suggest("run", name="b", bind="127.0.0.1:7941", http="127.0.0.1:8762", join=seed))

@@ -160,17 +160,17 @@ def _heading(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
         yield "# The zones are estimated: your mesh has none, so members near each other form one."
     yield "#"
     yield "# Which faults cause an outage?"
-    yield "#   gossamer simulate find-outages mine.toml"
+    yield f"#   {suggest('simulate', 'find-outages', 'mine.toml')}"
     if mesh.regions:
         yield "# What happens if a service stops here, and the nearest region is lost?"
-        yield "#   gossamer simulate region-loss --mesh mine.toml"
+        yield f"#   {suggest('simulate', 'region-loss', mesh='mine.toml')}"
     elif len(names) > 1:
         yield "# What happens if a zone goes away?"
         change = f"zone={next(iter(names.values()))}"
         yield f"#   {suggest('simulate', 'zone-loss', mesh='mine.toml', set=change)}"
     else:
         yield "# What happens if a tenth of the peers crash?"
-        yield "#   gossamer simulate crash --mesh mine.toml"
+        yield f"#   {suggest('simulate', 'crash', mesh='mine.toml')}"
     yield "# You can also add events to this file, and run it: see docs/reference/scenarios.md."
     yield ""
     if parts := left_out(mesh):

@@ -17,6 +17,7 @@ from gossamer.cli.common.completion import plain_names, suggest_files
 from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.cli.common.options import json_option
 from gossamer.cli.common.output import note, print_json, say
+from gossamer.cli.common.suggestions import suggest
 
 if TYPE_CHECKING:
     from gossamer.simulations import Choice, EventLog, Scenario
@@ -405,7 +406,8 @@ def list_scenarios(as_json: bool) -> None:
 
     show_scenarios(found)
     say("")
-    say("Run one with 'gossamer simulate NAME', and change its parameters with --set NAME=VALUE.")
+    command = suggest("simulate", "NAME")
+    say(f"Run one with '{command}', and change its parameters with --set NAME=VALUE.")
 
 
 @click.group("simulate", cls=Simulate, short_help="Rehearse a partition, a crash, a deployment.")

@@ -13,11 +13,15 @@ from real.command_line import LIMIT, gossamer
 from real.processes import GOSSAMER, eventually, peers_in
 from virtual.canned_peer import canned_peer
 
+from gossamer import PeerConfig
 from gossamer.cli import main
+from gossamer.cli.commands.run import for_log
 from gossamer.cli.common.client import PeerClient, read_peer
 from gossamer.cli.common.suggestions import render, suggest
 from gossamer.cli.entry_point import COMMANDS
+from gossamer.cli.importing._consul_unsupported import _FEATURES
 from gossamer.cli.importing._key_copies import ForeignValue, KeyCopies
+from gossamer.gossip import compose, the_command
 from gossamer.peers.inputs.sentence_parts import guess_parts
 from gossamer.peers.model import show_parts
 from gossamer.peers.runtime.peer._info import _other_mesh
@@ -83,16 +87,16 @@ def message_texts(file):
 
 
 @pytest.mark.long
-def test_no_message_spells_out_a_command_that_calls_a_peer():
-    calling = "|".join(COMMANDS.keys() - {"run", "simulate", "demo", "keygen"})
+def test_no_message_spells_out_a_command():
+    commands = "|".join(COMMANDS)
     mentions = {
         (file.name, command)
         for file in (Path(__file__).parents[3] / "cli").rglob("*.py")
         for text in message_texts(file)
-        for command in re.findall(rf"gossamer ({calling})\b", text)
+        for command in re.findall(rf"gossamer ({commands})\b", text)
     }
-    # A file format and a title.
-    assert mentions == {("kv_files.py", "kv"), ("_screen.py", "top")}
+    # A file format and two titles.
+    assert mentions == {("kv_files.py", "kv"), ("_screen.py", "top"), ("_screen.py", "demo")}
 
 
 def paste(command):
@@ -204,7 +208,56 @@ def test_pasted_commands_that_a_peer_suggests_reach_that_peer(peers, tmp_path, m
 
     restore, join = re.findall(r"run '(gossamer .*)'", gossamer("info", http=peer.http).out)
 
+    refusal = gossamer("kv", "import", str(tmp_path / "snap"), http=peer.http).err
+    template = refusal.split("'")[1].replace("FILE", str(tmp_path / "snap"))
+    assert sorted(template.split()) == sorted(restore.split())
     paste(restore)
     assert values(peer) == {"mode": "blue"}
     paste(join)
     eventually(lambda: "b" in peer.members("alive"), LIMIT)
+
+
+@pytest.mark.processes
+@pytest.mark.sockets
+def test_pasted_templates_act_on_their_own_mesh(peers, tmp_path):
+    peer = peers.start("a")
+    peer.register("old", "-1", address="10.0.0.7", port=80)
+
+    def follow(*words, **placeholders):
+        message = gossamer(*words, http=peer.http).err
+        command = re.search(r"gossamer [^'\n]*", message)[0]
+        for placeholder, value in placeholders.items():
+            command = command.replace(placeholder, value)
+        paste(command)
+
+    def instance():
+        return peer.ask("GET", "/v1/services/web/instances/w")[1]
+
+    follow("register", "web", "--id", "w", "--address", "10.0.0.7", "--port", "80")
+    assert not peer.lookup("old")
+
+    follow("status", "w", "DOWN", SERVICE="web")
+    assert instance()["status"] == "DOWN"
+
+    gossamer("maintenance", "on", "--force", http=peer.http)
+    follow("undrain", "web", "w", **{"HOST:PORT": peer.http})
+    assert instance()["status"] == "UP"
+
+    export = tmp_path / "export"
+    export.write_text('[{"key": "gossamer/drains/x", "flags": 0, "value": "MQ=="}]')
+    follow("kv", "import", str(export), ADDRESS="10.0.0.7 --force")
+    assert instance()["status"] == "OUT_OF_SERVICE"
+
+    follow("checks", "web", "w", CHECK=f"tcp://{peer.http} --port 80")
+    assert peer.ask("GET", "/v1/services/web/instances/w/checks")[1]["checks"]
+
+    with running(f"import consul://127.0.0.1:1 --http {peer.http}"):
+        [advice] = [feature.advice() for feature in _FEATURES if feature.name == "prepared queries"]
+    paste(advice.split("'")[1].replace("SERVICE", "web").replace("REGIONS", "us"))
+    assert "us" in gossamer("traffic", "web", "--json", http=peer.http).out
+
+
+@pytest.mark.parametrize(("http", "address"), [("b:1", "b:1"), ("off", "HOST:PORT")])
+def test_a_log_suggests_no_command_for_the_default_address_of_another_peer(http, address):
+    line = for_log(PeerConfig(http=http), compose("run ", the_command("accept-loss")))
+    assert line == f"run gossamer accept-loss --http {address}"

@@ -101,6 +101,7 @@ from ._event import (
     EventLine as EventLine,
     HistoryEvent as HistoryEvent,
     is_important_change as is_important_change,
+    name_instances as name_instances,
 )
 from ._failover import (
     best_rank as best_rank,

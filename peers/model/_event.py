@@ -72,6 +72,7 @@ class EventJson(PartsJson):
         dict[str, tuple[str, str]], "Each changed field, with its value before and after."
     ]
     region: NotRequired[Annotated[str, "Only for the kind `region`: its name."]]
+    detail: NotRequired[Annotated[str, "For a change of instances: `text` without their name."]]
 
 
 @late_dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,6 +108,8 @@ class HistoryEvent(Copyable):
     """The changed fields, each with its value before and after, shortened."""
     region: str | None = None
     """For the kind `region`: its name."""
+    detail: str | None = field(default=None, compare=False, repr=False)
+    """For a change of instances: `text` without their name."""
 
     @property
     def namespace(self) -> str | None:
@@ -133,6 +136,7 @@ class HistoryEvent(Copyable):
             text=read_sentence(shown),
             why=shown["why"],
             region=shown.get("region"),
+            detail=shown.get("detail"),
             by=shown["by"],
             level=shown["level"],
             service=shown["service"],
@@ -168,7 +172,18 @@ class HistoryEvent(Copyable):
         }
         if self.region is not None:
             shown["region"] = self.region
+        if self.detail is not None:
+            shown["detail"] = self.detail
         return shown
+
+
+def name_instances(service: str, instance: str | None, address: str | None, count: int) -> str:
+    """Return what an event calls its instances: their count, an id, or an address."""
+    if instance is None or address is None or count > 1:
+        return f"{count} instances"
+    host, _, port = address.rpartition(":")
+    generated_id = f"{service.rpartition('/')[2]}-{host.strip('[]')}-{port}"
+    return address if instance == generated_id else instance
 
 
 class EventFields(TypedDict, total=False):

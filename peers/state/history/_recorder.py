@@ -54,6 +54,7 @@ from gossamer.peers.model import (
     Override,
     holds_rules,
     is_important_change,
+    name_instances,
     shorten,
 )
 from gossamer.peers.state.records import Replication
@@ -112,6 +113,8 @@ def describe_instance(change: InstanceChange | Contested) -> dict[str, Any]:
     shown = after or before
     assert shown is not None
     count = change.number
+    name = name_instances(shown.service, shown.id, shown.netloc, count)
+    detail = _sentence(change, shown, name)
     fields: dict[str, Any] = {
         "kind": "instance",
         "change": _word(change),
@@ -123,7 +126,8 @@ def describe_instance(change: InstanceChange | Contested) -> dict[str, Any]:
         "address": shown.netloc if count == 1 else None,
         "status": None if change.after is None or count > 1 else shown.status,
         "count": count,
-        "text": f"{_name(shown, count)} {_sentence(change, shown)}",
+        "text": f"{name} of {shown.service} {detail}",
+        "detail": detail,
     }
     if before is not None and after is not None:
         fields["changed"] = dict(islice(_differences(before, after, change.fields), _FIELDS_MOST))
@@ -151,21 +155,10 @@ def _word(change: InstanceChange) -> str:
     return "found" if change.why == "unverified" else change.why or "registered"
 
 
-def _name(shown: Instance, count: int) -> str:
-    if count > 1:
-        return f"{count} instances of {shown.service}"
-    return f"{shown.netloc if _is_named_by_address(shown) else shown.id} of {shown.service}"
-
-
-def _is_named_by_address(shown: Instance) -> bool:
-    """Whether the id says only the service and the address, as those do that a peer makes."""
-    return shown.id == f"{shown.service.rpartition('/')[2]}-{shown.address}-{shown.port}"
-
-
-def _sentence(change: InstanceChange, shown: Instance) -> str:
+def _sentence(change: InstanceChange, shown: Instance, subject: str) -> str:
     why, is_one = change.why, change.number == 1
     if change.before is None:
-        where = f" with {shown.netloc}" if is_one and not _is_named_by_address(shown) else ""
+        where = f" with {shown.netloc}" if is_one and subject == shown.id else ""
         if why == "unverified":
             verb = "is" if is_one else "are"
             return f"{verb} listed again, unverified: {shown.owner} may only be cut off"

@@ -542,8 +542,11 @@ def checks(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
         print_json(found)
         return
     if not found["checks"]:
-        command = suggest("register", service, id=id, check="CHECK")
-        note(f"{service} {id} has no checks; add one with '{command}'.")
+        # A registration replaces the whole instance.
+        instance = client.ask(routes.find(service, id))
+        place = {"address": instance["address"], "port": instance["port"] or "none"}
+        command = suggest("register", service, id=id, **place, check="CHECK")
+        note(f"{service} {id} has no checks; add one with '{command}' and its other options.")
     for check in found["checks"]:
         if "since" in check:
             say(f"{check['name']}: {check['result']} since {moment(check['since'])}")

@@ -248,7 +248,8 @@ def test_pasted_templates_act_on_their_own_mesh(peers, tmp_path):
     follow("kv", "import", str(export), ADDRESS="10.0.0.7 --force")
     assert instance()["status"] == "OUT_OF_SERVICE"
 
-    follow("checks", "web", "w", CHECK=f"tcp://{peer.http} --port 80")
+    follow("checks", "web", "w", CHECK=f"tcp={peer.http}")
+    assert (instance()["address"], instance()["port"]) == ("10.0.0.7", 80)
     assert peer.ask("GET", "/v1/services/web/instances/w/checks")[1]["checks"]
 
     with running(f"import consul://127.0.0.1:1 --http {peer.http}"):

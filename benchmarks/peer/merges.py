@@ -11,7 +11,8 @@ one. For each run it prints:
 - the CPU time and the memory of the peer;
 - the number of lookups that this peer served meanwhile, and their response times.
 
-The last table has the CPU time of the called peers, for all runs together.
+The last table has the CPU time of the called peers, for all runs together. It includes their
+idle work, so a busy machine favors the quicker checkout.
 """
 
 import json
@@ -37,6 +38,7 @@ from benchmarks.support.report import quantile, say
 _ENTRIES_PER_PEER = 17_000
 _BATCH = 50
 _TIMEOUT = 600.0
+_PEER_IS_FULL = 1
 _COMMAND = (sys.executable, "-c", PROGRAM, "snapshot")
 
 
@@ -93,6 +95,8 @@ def run_at(peer: RunningPeer, side: Side, words: list[str], pause: float) -> boo
         f"lookups: {len(lookups):,}, median {quantile(lookups, 0.5):.0f} ms,"
         f" p99 {quantile(lookups, 0.99):.0f} ms, slowest {max(lookups):.0f} ms"
     )
+    if process.returncode not in (0, _PEER_IS_FULL):
+        sys.exit("The command failed, and a repetition would distort the CPU time.")
     return process.returncode == 0
 
 
@@ -111,6 +115,12 @@ def save_export(file: Path, count: int) -> None:
     file.write_text(json.dumps(keys))
 
 
+def count_entries(peer: RunningPeer) -> int:
+    """Return the number of keys and instances, without the instance for lookups."""
+    keys = peer.ask("GET", "/v1/kv/app/?keys=true&recurse=true")[1]["keys"]
+    return len(keys) + peer.info()["instances"] - 1
+
+
 def measure(side: Side, words: list[str], count: int, size: int, pause: float) -> dict[str, float]:
     """Run the command at one peer after another, until it succeeds."""
     say(f"{side.label}:")
@@ -124,6 +134,8 @@ def measure(side: Side, words: list[str], count: int, size: int, pause: float) -
             wait_for_sync(peers)
             seconds += cpu(peer.process.pid) - cpu_before
             if is_done:
+                if (loaded := count_entries(peers[-1])) != count:
+                    sys.exit(f"The mesh has {loaded:,} of {count:,} entries.")
                 return {"CPU time, s": seconds, "for each entry, ms": seconds / count * 1000}
     sys.exit("The command did not succeed at any peer.")
 
@@ -137,6 +149,8 @@ def main() -> None:
     parser.add_argument("--pairs", type=int, default=1, help="runs of each checkout")
     options = parser.parse_args()
     count = options.entries
+    if count <= 0 or count % _BATCH:
+        parser.error(f"the number of entries must be a positive multiple of {_BATCH}")
     size = count // _ENTRIES_PER_PEER + 2  # a mesh keeps room for the loss of one peer
     clean_up_at_sigterm()
     with TemporaryDirectory() as scratch:

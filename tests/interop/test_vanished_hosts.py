@@ -66,23 +66,19 @@ def test_calls_leave_silent_hosts_and_return_after_a_partition(tmp_path, record_
         spring = caller.call(
             partial(programs.service, "shop", ["http://127.0.0.1:8761/eureka"], QUICK)
         )
-        start_nacos = partial(
-            nacos_programs.Client, tmp_path, "java", "orders", "a", ["127.0.0.1:8848"]
-        )
-        nacos = ends(lab.stack, caller.call(start_nacos))
+        start_nacos = partial(nacos_programs.spring_service, tmp_path, "mall", ["127.0.0.1:8848"])
+        clients = {"Nacos": ends(lab.stack, caller.call(start_nacos)), "Eureka": spring}
+
+        def is_served_by(client, serving, calls=10):
+            addresses = {host.address for host in serving}
+            return caller.call(partial(call_orders, client, calls)) == addresses
 
         def await_calls(phase, serving, limit):
             began = time.monotonic()
-            addresses = {host.address for host in serving}
-            healthy = {nacos.address, *(f"{address}:{_PORT}" for address in addresses)}
-            eventually(lambda: set(nacos.known()["instances"]) == healthy, limit)
-            record_property(f"{phase}, Nacos", round(time.monotonic() - began, 1))
-            # Nacos' client registers itself as an instance too.
-            addresses.add("127.0.0.1")
-            eventually(lambda: caller.call(partial(call_orders, spring, 12)) == addresses, limit)
-            record_property(f"{phase}, Eureka", round(time.monotonic() - began, 1))
+            for name, client in clients.items():
+                eventually(partial(is_served_by, client, serving), limit)
+                record_property(f"{phase}, {name}", round(time.monotonic() - began, 1))
 
-        serve(lab, caller, "127.0.0.1", int(nacos.address.partition(":")[2]))
         await_calls("start", hosts[1:], 2 * START_LIMIT)
         lab.cut(hosts[:3], hosts[3:])
         eventually(lambda: len(peers[0].members("dead")) == 3, 90)
@@ -97,5 +93,6 @@ def test_calls_leave_silent_hosts_and_return_after_a_partition(tmp_path, record_
             peer.kill()
         eventually(lambda: len(peers[0].members("dead")) == 3, 90)
         await_calls("vanished", hosts[1:3], _NEXT_FETCH)
-        assert caller.call(partial(call_orders, spring, 100))
-        assert len(peers[0].ask("GET", "/v1/services/orders")[1]["instances"]) == 6
+        for client in clients.values():
+            assert is_served_by(client, hosts[1:3], calls=100)
+        assert len(peers[0].ask("GET", "/v1/services/orders")[1]["instances"]) == 5

@@ -52,6 +52,37 @@ def test_a_restart_takes_nothing_away(peers: Peers, tmp_path: Path, form: str) -
         assert call(listen, "orders") == "a"
 
 
+@pytest.mark.outside_ci
+@pytest.mark.parametrize("form", ["DELTA_GRPC", "GRPC", "GRPC apart", "REST"])
+def test_removals_leave_a_kept_pool_one_by_one(peers: Peers, tmp_path: Path, form: str) -> None:
+    """The restarted peer sends an endpoint that it knows only from Envoy's version."""
+    xds, http, gossip, listen = (free_address() for _ in range(4))
+    start = partial(peers.start, "peer", "--xds", xds, bind=gossip, http=http)
+    peer = start()
+
+    def await_responses(*expected):
+        eventually(lambda: {call(listen, "orders") for _ in range(10)} == set(expected), 30)
+
+    with ExitStack() as stack:
+        instances = Shop("envoy", tmp_path, stack).instances("a", "b")
+        for name, instance in zip("ab", instances, strict=True):
+            peer.register("orders", name, address=instance.address, port=instance.port)
+        file = tmp_path / "envoy.json"
+        file.write_text(json.dumps(configure(form, xds, http, listen)))
+        flags = ["-l", "warn", "--use-dynamic-base-id", "--concurrency", "1"]
+        ends(stack, Program(tmp_path, "envoy", [str(ENVOY), "-c", str(file), *flags]))
+        await_responses("a", "b")
+        peer.kill()
+        peer = start()
+        responses = ("b", "HTTP Error 503: Service Unavailable")
+        for instance, response in zip(instances, responses, strict=True):
+            peer.register(
+                "orders", "x", address=instance.address, port=instance.port, status="DOWN"
+            )
+            peer.ask("DELETE", "/v1/services/orders/instances/x")
+            await_responses(response)
+
+
 @only_all
 def test_grpc_serves_and_calls_with_a_port(peers: Peers, tmp_path: Path) -> None:
     """A server gets a listener for its address; a number in a target may mean a named port."""

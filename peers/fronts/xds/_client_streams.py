@@ -481,6 +481,8 @@ class XdsClient:
         found = await self._resources.listing(self._place.namespace)
         if self._needs_mark():
             self._grace.note_own(await self._grace.mark(found, self._pace))
+        if self._only:  # its stream for endpoints may have returned after this one
+            self._former.update(self._grace.former(self._identity(), [self._mark]) or ())
         found = await self._resources.widen(found, self._former)
         if self._needs_mark():
             self._mark = await self._grace.mark(found, self._pace)

@@ -222,7 +222,9 @@ class XdsMount:
         assert resources is not None, "they are loaded first"
         assert grace is not None, "it comes with the routes"
         known = without_pools(request.fields["version"])
-        returned = {} if grace.is_own(known) else pools_in(request.fields["version"])
+        client = request.fields["node"], place.namespace
+        is_own = grace.is_own(known)
+        returned = {} if is_own else pools_in(request.fields["version"])
         current: dict[str, Resource] = {}
         kept: dict[str, Resource] = {}
         content = blake2b(digest_size=8)
@@ -233,9 +235,9 @@ class XdsMount:
             if name == "*" or not can_exist(name, place.namespace):
                 continue
             if known:
-                grace.note_asked((request.fields["node"], place.namespace), place.namespace, name)
+                grace.note_asked(client, place.namespace, name, is_own=is_own)
             service = service_of(name, place.namespace)
-            if grace.is_own(known) or not grace.covers(service):
+            if is_own or not grace.covers(service):
                 current[name] = resources.get(ENDPOINTS, name, place)
                 check_answer(size := size + current[name].size)
                 content.update(current[name].version.encode())

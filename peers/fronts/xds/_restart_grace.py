@@ -134,8 +134,10 @@ class RestartGrace:
             self._marks[listing] = _show(mark)
         return self._marks[listing]
 
-    def note_asked(self, client: Hashable, namespace: str, name: str) -> None:
-        """Note that a client has the endpoints of a cluster from earlier."""
+    def note_asked(
+        self, client: Hashable, namespace: str, name: str, *, is_own: bool = False
+    ) -> None:
+        """Note that a client has the endpoints of a cluster; `is_own` if this peer sent them."""
         service = service_of(name)
         if self.is_sure() or self._names >= _NAMES or split_name(service)[0] != namespace:
             return
@@ -144,7 +146,7 @@ class RestartGrace:
             self._names += 1
             known.clusters.add(name)
             known.mark ^= digest(name)
-        if self.covers(service):
+        if not is_own and self.covers(service):
             known.lacking.add(name)
 
     def former(self, client: Hashable, versions: Iterable[str]) -> AbstractSet[str] | None:
@@ -152,14 +154,15 @@ class RestartGrace:
         found = _NOTHING
         for version in () if self.is_sure() else versions:
             mark = version[-len(_show(0)) :]
-            if mark == _show(0) or self.is_own(mark):
-                continue
-            if mark not in self._tables:
-                known = self._returned.get(client)
-                if known is None or _show(known.mark) != mark:
-                    return None
+            known = self._returned.get(client)
+            if mark in self._tables:
+                found |= self._tables[mark]
+            elif known is not None and _show(known.mark) == mark:
+                # Also for a table that this peer has had: its instances need not have been `UP`.
                 self.note_kept(mark, frozenset(known.lacking))
-            found |= self._tables[mark]
+                found |= known.lacking
+            elif mark != _show(0) and not self.is_own(mark):
+                return None
         return found
 
     def note_kept(self, mark: str, former: AbstractSet[str]) -> None:

@@ -173,3 +173,17 @@ async def test_a_pool_stays_whole_if_its_version_does_not_carry_it(
     peer.deregister("orders", "a")
     assert (await ask(wire, version)).status == 304
     assert "keep their endpoints of 'orders'" in caplog.text
+
+
+async def test_a_removal_leaves_the_cluster_of_a_kept_pool(autojump_clock, peer, wire):
+    """Even if the restarted peer has had the same table, for an instance that was not `UP`."""
+    table = (await poll(wire, "clusters")).json["version_info"]
+    pool = (await poll(wire, "endpoints", "", "orders")).json["version_info"]
+    peer.deregister("orders", "a")
+    peer.register("orders", id="b", port=2, status="DOWN")
+    async with serve_lab(HttpFront([XdsMount(peer.kv)]).server(peer)) as restarted:
+        wire = restarted.connect()
+        assert (await poll(wire, "clusters", table)).status == 304
+        assert (await poll(wire, "endpoints", pool, "orders")).status == 304
+        peer.deregister("orders", "b")
+        assert (await poll(wire, "clusters", table)).status == 304

@@ -19,11 +19,12 @@ from gossamer.cli.commands.run import for_log
 from gossamer.cli.common.client import PeerClient, read_peer
 from gossamer.cli.common.suggestions import render, suggest
 from gossamer.cli.entry_point import COMMANDS
+from gossamer.cli.gateways._pools import PoolUncertain
 from gossamer.cli.importing._consul_unsupported import _FEATURES
 from gossamer.cli.importing._key_copies import ForeignValue, KeyCopies
-from gossamer.gossip import compose, the_command
+from gossamer.gossip import Reason, compose, the_command
 from gossamer.peers.inputs.sentence_parts import guess_parts
-from gossamer.peers.model import show_parts
+from gossamer.peers.model import read_reasons, show_parts, show_reasons
 from gossamer.peers.runtime.peer._info import _other_mesh
 from gossamer.peers.runtime.storage._unmerged import _describe as describe_unmerged
 
@@ -97,6 +98,29 @@ def test_no_message_spells_out_a_command():
     }
     # A file format and two titles.
     assert mentions == {("kv_files.py", "kv"), ("_screen.py", "top"), ("_screen.py", "demo")}
+
+
+@pytest.mark.long
+def test_a_peer_gives_its_settings_and_commands_as_parts():
+    root = Path(__file__).parents[3]
+    # The command line shows no text of the other fronts, or of the SDK.
+    packages = ("gossip", "peers/state", "peers/system", "peers/runtime")
+    files = [file for package in packages for file in (root / package).rglob("*.py")]
+    spelled_out = {
+        part["text"]
+        for file in files
+        if re.search(r"setting|gossamer[ \"]", file.read_text())
+        for text in message_texts(file)
+        for part in guess_parts(text)[1::2]
+    }
+    assert spelled_out == {"the setting registry"}  # a table, which has no flag
+
+
+def test_a_gateway_suggests_commands_for_its_own_peer():
+    loss = Reason("loss", compose("run ", the_command("accept-loss")))
+    with running("services --http b:1"):
+        error = PoolUncertain("web", read_reasons(show_reasons([loss])))
+    assert str(error).endswith("run gossamer accept-loss --http b:1")
 
 
 def paste(command):

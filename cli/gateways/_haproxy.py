@@ -85,15 +85,15 @@ def steps(
             if present[name].weight != weight and state == "ready" and not has_agents:
                 yield f"set server {server} weight {weight}"
             if present[name].state != state:
+                if present[name].state == "maint":
+                    # Its addition may have been interrupted, or its removal begun.
+                    yield from _enable_checks(server, parameters)
                 yield f"set server {server} state {state}"
         elif state == "ready":
             address, _, port = name.rpartition(":")
             place = f"[{address}]:{port}" if ":" in address else name
             yield f"add server {server} {place} weight {weight} {parameters}".rstrip()
-            if "check" in parameters.split():
-                yield f"enable health {server}"
-            if has_agents:
-                yield f"enable agent {server}"
+            yield from _enable_checks(server, parameters)
             yield f"set server {server} state ready"
     for name, (state, _) in present.items():
         if name not in wanted:
@@ -104,6 +104,13 @@ def steps(
                 yield f"set server {backend}/{name} state maint"
             # HAProxy refuses this until the last connection to the server is closed.
             yield f"del server {backend}/{name}"
+
+
+def _enable_checks(server: str, parameters: str) -> Iterator[str]:
+    if "check" in parameters.split():
+        yield f"enable health {server}"
+    if "agent-check" in parameters.split():
+        yield f"enable agent {server}"
 
 
 def _state(bits: int) -> State:

@@ -134,12 +134,13 @@ class ServiceWatch:
 
     def need_value(self, key: str, region: str | None = FAILOVER) -> None:
         """Follow the value of a key from now on; raises `UserError` above the limit."""
+        if (key, region) in self._keys:
+            return
         if len(self._keys) >= STREAMS:
             raise UserError(f"You can follow at most {STREAMS} keys; follow fewer.")
         assert self._nursery is not None
-        if (key, region) not in self._keys:
-            self._keys.add((key, region))
-            self._nursery.start_soon(self._follow, self._follow_key, key, region)
+        self._keys.add((key, region))
+        self._nursery.start_soon(self._follow, self._follow_key, key, region)
 
     @property
     def _client(self) -> PeerClient:

@@ -126,7 +126,7 @@ class Recursors:
             with trio.move_on_after(_PATIENCE):
                 try:
                     answer = await (_by_tcp if by_tcp else _by_udp)(asked, address)
-                except OSError:
+                except (OSError, trio.BrokenResourceError):
                     continue
                 answer = query[:2] + answer[2:]
                 if answer[3] & 15 in _KNOWS:
@@ -136,6 +136,10 @@ class Recursors:
         return refusal
 
 
+def _is_answer(message: bytes, query: bytes) -> bool:
+    return len(message) >= HEAD and message[:2] == query[:2] and bool(message[2] & 0x80)
+
+
 async def _by_udp(query: bytes, address: Address) -> bytes:
     family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
     with trio.socket.from_stdlib_socket(await open_socket(family, socket.SOCK_DGRAM)) as own:
@@ -143,7 +147,7 @@ async def _by_udp(query: bytes, address: Address) -> bytes:
         await own.send(query)
         while True:
             answer = await own.recv(_ANSWER_BYTES)
-            if len(answer) >= HEAD and answer[:2] == query[:2] and answer[2] & 0x80:
+            if _is_answer(answer, query):
                 return answer
 
 
@@ -153,8 +157,8 @@ async def _by_tcp(query: bytes, address: Address) -> bytes:
         messages = MessageStream(stream)
         await messages.send(query)
         answer = await messages.receive()
-    if answer is None or answer[:2] != query[:2]:
-        raise OSError("the recursor has closed the connection")
+    if answer is None or not _is_answer(answer, query):
+        raise OSError("the recursor sent no response")
     return answer
 
 

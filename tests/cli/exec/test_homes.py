@@ -1,0 +1,241 @@
+"""`exec` behaves alike with its own peer and with a running one, on a virtual clock."""
+
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import pytest
+import trio
+from virtual.inline_threads import inline_threads
+from virtual.whole_peers import open_town
+
+from gossamer import CheckFailed, NotFound
+from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
+from gossamer.cli.exec import _server_address, _with_running_peer
+from gossamer.cli.exec._with_own_peer import OwnPeer
+from gossamer.peers.system import local_ports
+
+__all__ = ["inline_threads"]
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("inline_threads")]
+
+
+class Client:
+    """Turns the requests of `exec` into calls of a peer; it is too old to know `failed`."""
+
+    def __init__(self, peer):
+        self.peer = peer
+        self.error = None
+        self.is_starting = False
+        self.requests = 0
+
+    def ask(self, request, body=None):
+        self.requests += 1
+        assert self.requests < 500
+        if self.error:
+            raise self.error("refused")
+        if request.query.get("failed"):
+            raise UserError("unknown parameter")
+        try:
+            return self._call(request, body)
+        except NotFound:
+            raise NegativeAnswer("no such instance") from None
+
+    def _call(self, request, body):
+        match request.method, *request.path.split("/")[3:]:
+            case "GET", service:
+                reasons = [{"code": "not-joined", "text": "no seed"}] * self.is_starting
+                return {**self.peer.lookup(service).to_json(), "reasons": reasons}
+            case "GET", service, _, name:
+                return self.peer.find(service, name).to_json()
+            case "POST", service, _:
+                return self.peer.register(service, **body).to_json()
+            case "PUT", service, _, name:
+                return self.peer.register(service, **{**body, "id": name}).to_json()
+            case "PUT", service, _, name, "heartbeat":
+                self.peer.heartbeat(service, name)
+            case "PUT", service, _, name, "report":
+                self.peer.report(service, name, body["status"])
+            case "DELETE", service, _, name if request.query["drain"]:
+                self.peer.report(service, name, "OUT_OF_SERVICE")
+            case "DELETE", service, _, name:
+                self.peer.deregister(service, name)
+        return {}
+
+
+@pytest.fixture
+async def peer():
+    async with open_town() as town:
+        peer = await town.start(1)
+        await peer.joined()
+        yield peer
+
+
+@pytest.fixture
+def client(peer, monkeypatch):
+    monkeypatch.setattr(_with_running_peer, "PeerClient", lambda client: client)
+    return Client(peer)
+
+
+@asynccontextmanager
+async def open_home(kind, client, check=None, **fields):
+    spec = SimpleNamespace(service="web", fields={"port": 80, **fields}, check=check or {}, grace=2)
+    if kind == "own":
+        home = OwnPeer(client.peer, spec, lambda: True)
+        yield home
+        await home.finish()
+    else:
+        async with _with_running_peer.open_running_peer(spec, client, lambda: True) as home:
+            yield home
+
+
+def listed(peer):
+    return [(instance.address, instance.status) for instance in peer.lookup("web", all=True)]
+
+
+both_homes = pytest.mark.parametrize("kind", ["own", "running"])
+
+
+@both_homes
+@pytest.mark.parametrize("fields", [{}, {"id": "one", "address": "10.0.0.9"}])
+async def test_an_instance_follows_its_check_and_address_until_the_drain(
+    kind, fields, peer, client, autojump_clock
+):
+    class Check:
+        is_passing = True
+
+        async def run(self, target):
+            self.address = target.address
+            if not self.is_passing:
+                raise CheckFailed("broken")
+            return ""
+
+    check = Check()
+    other = None if fields else "fd00::1"
+    default = fields.get("address", peer.address[0])
+    async with open_home(kind, client, {"check": check, "every": 1}, **fields) as home:
+        await trio.sleep(5)
+        await home.register()
+        assert listed(peer) == [(default, "STARTING")]
+        await home.mark_running()
+        for address, status in [(None, "UP"), (other, "UP"), (other, "DOWN"), (None, "UP")]:
+            check.is_passing = status == "UP"
+            await home.relocate(address)
+            await trio.sleep(6)
+            assert listed(peer) == [(address or default, status)]
+            assert (home.default_address, check.address) == (default, address or default)
+            assert peer.lookup("web", all=True)[0].id == fields.get("id", f"web-{default}-80")
+        await home.drain()
+        await home.relocate("fd00::2")
+        check.is_passing = False
+        await trio.sleep(6)
+        assert listed(peer) in ([], [(default, "OUT_OF_SERVICE")])
+    assert not listed(peer)
+
+
+@both_homes
+@pytest.mark.parametrize(("wait", "seconds"), [(None, 0), (2, 2), (30, 3)])
+async def test_a_needed_service_is_awaited_only_with_wait(
+    kind, wait, seconds, client, nursery, autojump_clock
+):
+    async def start_orders():
+        await trio.sleep(2.9)
+        client.peer.register("orders", address="fd00::7", port=81)
+
+    await trio.sleep(20)
+    async with open_home(kind, client) as home:
+        await home.register()
+        began = trio.current_time()
+        nursery.start_soon(start_orders)
+        if wait == 30:
+            chosen, addresses = await home.find("orders", wait)
+            assert (str(chosen), addresses) == ("[fd00::7]:81", [chosen])
+        else:
+            with pytest.raises(NegativeAnswer, match=r"UP after 2 s\." if wait else "UP; start"):
+                await home.find("orders", wait)
+        assert trio.current_time() - began == pytest.approx(seconds, abs=0.11)
+    assert not listed(client.peer)
+
+
+@pytest.mark.parametrize(("wait", "seconds"), [(None, 10), (2, 2), (30, 10)])
+async def test_the_list_of_a_starting_peer_counts_only_after_a_while(
+    wait, seconds, peer, client, autojump_clock
+):
+    peer.register("orders", port=81)
+    client.is_starting = True
+    await trio.sleep_until(20)
+    async with open_home("running", client) as home:
+        await home.find("orders", wait)
+        assert trio.current_time() == 20 + seconds
+        with pytest.raises(NegativeAnswer, match=r"\(no seed\)"):
+            await home.find("payments", None)
+
+
+async def test_a_lease_outlasts_outages_with_one_warning_each(
+    peer, client, monkeypatch, autojump_clock
+):
+    log = []
+    monkeypatch.setattr(_with_running_peer, "note", log.append)
+    async with open_home("running", client, address="10.0.0.9") as home:
+        await home.register()
+        await home.mark_running()
+        await trio.sleep(1)
+        for error, warnings in [(NoPeer, 1), (UserError, 1), (NoPeer, 2)]:
+            client.error = error
+            await trio.sleep(20)
+            client.error = None
+            await trio.sleep(4)
+            assert (len(peer.lookup("web")), len(log)) == (1, warnings)
+            client.requests = 0
+            await home.relocate(None)
+            await trio.sleep(20)
+            assert client.requests == 5
+        began = trio.current_time()
+        await home.drain()
+        assert trio.current_time() - began == pytest.approx(2)
+        peer.deregister("web", peer.lookup("web", all=True)[0].id)
+        await trio.sleep(10)
+        assert not listed(peer)
+
+
+@pytest.mark.parametrize(
+    ("fields", "listener", "addresses", "warnings"),
+    [
+        ({"port": 80}, "10.0.0.1", [None], 0),
+        ({"port": 80}, "fd00::1", [None, "fd00::1"], 0),
+        ({"port": 80}, "127.0.0.1", [None], 1),
+        ({"port": 80, "address": "10.0.0.1"}, "fd00::1", [], 1),
+        ({"port": 80, "address": "10.0.0.1"}, "10.0.0.1", [], 0),
+        ({"port": "none"}, "fd00::1", [], 0),
+    ],
+)
+async def test_a_late_server_is_followed(
+    fields, listener, addresses, warnings, monkeypatch, autojump_clock
+):
+    """The port opens between a probe and the search for a warning, and the peer is away."""
+    log = []
+    relocations = {}
+    listeners = set()
+
+    class ServerAddress(local_ports.ServerAddress):
+        def update(self, default, port):
+            super().update(default, port, lambda host, _: host in listeners)
+
+    def misplaced_warning(_service, default, _port):
+        if trio.current_time() > 3:
+            listeners.add(listener)
+        return "misplaced" if listeners - {default} else None
+
+    async def relocate(address):
+        relocations[address] = None
+        raise NoPeer("no response")
+
+    monkeypatch.setattr(local_ports, "is_local", lambda _: True)
+    monkeypatch.setattr(local_ports, "in_other_version", lambda _: ["fd00::1"])
+    monkeypatch.setattr(local_ports, "_SETTLE_TIME", 0)
+    monkeypatch.setattr(_server_address, "ServerAddress", ServerAddress)
+    monkeypatch.setattr(_server_address, "misplaced_warning", misplaced_warning)
+    monkeypatch.setattr(_server_address, "note", log.append)
+    home = SimpleNamespace(default_address="10.0.0.1", relocate=relocate)
+    spec = SimpleNamespace(service="web", fields=fields, proxy=None)
+    with trio.move_on_after(10):
+        await _server_address.follow_server(home, spec)
+    assert (list(relocations), len(log)) == (addresses, warnings)

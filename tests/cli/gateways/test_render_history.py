@@ -1,0 +1,181 @@
+"""When `render` reloads its program, while instances, template, check and disk change."""
+
+import errno
+import os
+from itertools import count
+from random import Random
+
+import pytest
+import trio
+
+from gossamer.cli.common.failures import NegativeAnswer, NoPeer
+from gossamer.cli.gateways import _output_file, _render_loop, _template_renderer
+from gossamer.cli.gateways._output_file import CommandFailed, OutputFile
+from gossamer.cli.gateways._pools import Pools
+from gossamer.cli.gateways._render_loop import RenderLoop
+from gossamer.cli.gateways._template_renderer import Template
+from gossamer.peers.model import Lookup, Reason
+from gossamer.testing import make_instance
+
+pytestmark = pytest.mark.long
+
+PORTS = "{% for instance in lookup('orders') %}{{ instance.port }} {% endfor %}"
+LOSS = (Reason("loss", "peers are missing"),)
+
+
+class Gateway:
+    """Plays the watch, the disk, and a program whose configuration is a list of ports."""
+
+    def __init__(self, folder):
+        self.pools = Pools()
+        self.changed = trio.Event()
+        self.rejected = set()
+        self.fault = None
+        self.checks = 0
+        self.reloads = []
+        self.log = []
+        self.is_ready = False
+        self._versions = count(1)
+        self._template = folder / "ports.j2"
+        self._output = folder / "ports"
+        self.edit(PORTS)
+        output = OutputFile(self._output, check="check", reload="reload")
+        self.loop = RenderLoop(Template(self._template), self, output)
+
+    def edit(self, text):
+        self._template.write_text(text)
+        os.utime(self._template, (0, next(self._versions)))
+
+    def show(self, *ports, reasons=()):
+        instances = [make_instance(port=port) for port in ports]
+        self.pools.store_lookup(Lookup("orders", instances, reasons=reasons))
+        self.changed.set()
+        self.changed = trio.Event()
+
+    def supply(self, _missing):
+        pass
+
+    async def read_removals(self):
+        return False
+
+    def write(self, path, text, **_options):
+        if self.fault == "disk":
+            raise OSError(errno.EBUSY, "Busy")
+        path.write_text(text)
+
+    async def run(self, command):
+        ports = set(map(int, self._output.read_text().split()))
+        self.checks += command == "check"
+        if command == self.fault or ports & self.rejected:
+            raise CommandFailed(command)
+        if command == "reload":
+            self.reloads.append((trio.current_time(), ports))
+
+
+@pytest.fixture
+def gateway(tmp_path, monkeypatch):
+    async def in_this_process(function):
+        return function()
+
+    gateway = Gateway(tmp_path)
+    monkeypatch.setattr(_template_renderer, "run_isolated", in_this_process)
+    monkeypatch.setattr(_output_file, "_run", gateway.run)
+    monkeypatch.setattr(_output_file, "write_whole", gateway.write)
+    monkeypatch.setattr(_render_loop, "note", gateway.log.append)
+    monkeypatch.setattr(_render_loop, "notify_ready", lambda: setattr(gateway, "is_ready", True))
+    return gateway
+
+
+async def test_changes_wait_for_a_quiet_second_but_at_most_for_ten(
+    gateway, nursery, autojump_clock
+):
+    nursery.start_soon(gateway.loop.serve, 1)
+    for port, second in enumerate([2, 5, 5.5, *(20 + 0.75 * step for step in range(16))], 1):
+        await trio.sleep_until(second)
+        assert gateway.is_ready == (second > 2)
+        gateway.show(port)
+    await trio.sleep_until(40)
+    gateway.edit("99")
+    await trio.sleep(5)
+    gateway.show(1)
+    await trio.sleep(5)
+    assert gateway.reloads == [(2, {1}), (6.5, {3}), (30, {17}), (32.25, {19}), (41.25, {99})]
+    assert gateway.checks == len(gateway.log) == 5
+
+
+@pytest.mark.parametrize(
+    ("fault", "message"), [("reload", "is not in use yet"), ("disk", "(Busy; mount its directory")]
+)
+async def test_each_outage_is_logged_once_and_retried(
+    gateway, nursery, fault, message, autojump_clock
+):
+    nursery.start_soon(gateway.loop.serve, 0)
+    for port in (1, 2):
+        gateway.fault = fault
+        gateway.show(port)
+        await trio.sleep(12)
+        gateway.fault = None
+        await trio.sleep(8)
+    assert gateway.reloads == [(15, {1}), (35, {2})]
+    assert [message in line for line in gateway.log] == [True, False] * 2
+
+
+async def test_a_rejected_instance_is_tried_again_every_five_minutes(
+    gateway, nursery, autojump_clock
+):
+    gateway.rejected = {2}
+    gateway.show(1, 2, 3)
+    nursery.start_soon(gateway.loop.serve, 1)
+    await trio.sleep(400)
+    gateway.rejected = set()
+    await trio.sleep(300)
+    assert gateway.reloads == [(0, {1, 3}), (602, {1, 2, 3})]
+    assert sum("is left out" in line for line in gateway.log) == 1
+    gateway.pools = None  # a further rendering would fail
+    await trio.sleep(400)
+    assert len(gateway.log) == 3
+
+
+async def test_the_program_gets_all_instances_that_template_and_check_accept(
+    gateway, nursery, autojump_clock
+):
+    rng = Random(1)
+    gateway.rejected = {3, 6}
+    nursery.start_soon(gateway.loop.serve, 0)
+    for step in range(40):
+        if step % 8 == 0:
+            unprintable = rng.choice([2, 4, 5])
+            gateway.edit(PORTS.replace("port", f"port + 0 // (instance.port - {unprintable})"))
+        ports = {1, *rng.sample(range(2, 9), rng.randrange(7))}
+        gateway.show(*sorted(ports))
+        await trio.sleep(1)
+        assert gateway.reloads[-1][1] == ports - {3, 6, unprintable}
+        checks = gateway.checks
+        gateway.show(*rng.choice([sorted(ports), ()]), reasons=LOSS)
+        await trio.sleep(1)
+        assert gateway.checks == checks
+
+
+async def test_the_search_for_rejected_instances_is_bounded(gateway, monkeypatch, autojump_clock):
+    monkeypatch.setattr(_render_loop, "_MOST_CHECKS", 2)
+    gateway.rejected = {8}
+    gateway.show(*range(1, 9))
+    await gateway.loop.once(1)
+    assert gateway.reloads == [(0, {1, 2, 3, 4})]
+    assert ["rejects too many" in line for line in gateway.log] == [True] * 4
+
+
+async def test_once_has_one_timeout_for_all_its_waits(gateway, nursery, autojump_clock):
+    async def change_another_service():
+        while True:
+            await trio.sleep(4)
+            gateway.show(1)
+
+    gateway.show(reasons=LOSS)
+    with pytest.raises(NegativeAnswer, match="Nothing is written"):
+        await gateway.loop.once(15)
+    gateway.edit("{{ lookup('payments') }}")
+    nursery.start_soon(change_another_service)
+    with pytest.raises(NoPeer), trio.fail_after(60):
+        await gateway.loop.once(15)
+    assert trio.current_time() == 15

@@ -48,7 +48,7 @@ More tests:
   explore      model checking: all orderings of a few events (see tests/README.md)
   embed-leaks  start and stop 1,000 peers in one process, and check for leaks
   coverage     lines and branches that the tests on a virtual clock run (TESTS=... runs some)
-  mutants      change lines of the core, and see whether a test fails (COUNT=100, SEED=N)
+  mutants      change single lines, and see whether a test fails (AREAS=dns, COUNT=100, SEED=N)
 Measurements, on an idle machine:
   bench        compare this checkout with another (see benchmarks/README.md)
   reality      compare 32 and 64 real peers with the simulator (as root)
@@ -139,8 +139,8 @@ coverage: $(VENV)/.installed-coverage
 	CI=true $(BIN)/pytest -n auto $(BY_FILE) -m "not (processes or sockets or outside_ci)" \
 		--cov --cov-report=term --cov-report=html $(TESTS)
 
-mutants: $(VENV)/.installed-coverage
-	@$(BIN)/python tests/mutation.py --count $${COUNT:-100} --seed $${SEED:-1} --jobs $${JOBS:-2}
+mutants: $(VENV)/.installed-test-all
+	@$(BIN)/python tests/mutation.py $(AREAS) --count $${COUNT:-100} --seed $${SEED:-1} --jobs $${JOBS:-2}
 
 # The wheel is built from the archive, and then run in an environment of its own.
 dist: $(VENV)/.installed-dist

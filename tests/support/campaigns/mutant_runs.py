@@ -1,112 +1,196 @@
-"""Runs collected tests against one mutant, in a fork, so that pytest starts only once."""
+"""Runs pytest on changed source, in Linux namespaces of its own.
 
-import gc
-import importlib
+1. The changed files are mounted over the originals. So every process of the run sees them, whatever
+   its environment, and no other process does.
+2. A run has its own process IDs, network and temporary folder. A mutant can neither signal nor call
+   anything outside, and the kernel ends all processes of the run with it.
+3. A probe sets one byte of a file that all these processes map. Unlike coverage.py, it also reports
+   from a process that is killed, or that serves several tests.
+
+Inside a run, this module is a plugin of pytest.
+"""
+
+import json
 import os
 import resource
-import signal
+import shlex
+import shutil
+import subprocess
+import sys
 import time
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import zip_longest
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from types import CodeType, FunctionType
-from typing import NamedTuple, TextIO
+from typing import NamedTuple
 
+import hypothesis
 import pytest
 
-from campaigns.source_mutations import Mutation
-
-# A mutant may loop, wait or allocate forever. The limits of time are for each test.
-_MAX_CPU_SECONDS = 40
-_MAX_SECONDS = 200
+_MAX_PROBES = 2**16
+# A mutant may loop, wait or allocate forever.
+_DEFAULT_TIMEOUT = 300.0
 _MAX_BYTES = 6 * 2**30
 
-
-class Outcome(NamedTuple):
-    passed: int
-    """The number of tests that passed, from the first."""
-    has_failed: bool
-    """Whether the test after those failed, hung or crashed."""
-
-
-class Patch(NamedTuple):
-    """New code for a function that is already imported."""
-
-    function: FunctionType
-    code: CodeType
-
-
-def loaded_functions(modules: Iterable[str]) -> dict[tuple[Path, int], FunctionType]:
-    """Import modules, and return their functions by file and first line, whatever wraps them."""
-    files = {importlib.import_module(module).__file__ for module in modules}
-    gc.unfreeze()  # frozen objects are not listed
-    functions = (item for item in gc.get_objects() if type(item) is FunctionType)
-    return {
-        (Path(function.__code__.co_filename).resolve(), function.__code__.co_firstlineno): function
-        for function in functions
-        if function.__code__.co_filename in files
-        and "<" not in function.__code__.co_qualname
-        and function.__name__ != "__annotate__"  # from Python 3.14, it has the same first line
-    }
+_UNSHARE = ("unshare", "--mount-proc", "--net", "--pid", "--kill-child")
+# Peers look for an interface with a default route; this one leads nowhere.
+_SETUP = """
+ip link set lo up
+ip link add eth0 up type veth peer name nowhere
+ip link set nowhere up
+ip address add 198.18.0.2/24 dev eth0
+ip route add default dev eth0
+mount -t tmpfs tmpfs /run
+mount -t tmpfs tmpfs /dev/shm
+"""
+# Garbage collection at the start and the exit would take a quarter of a short run.
+_PYTEST = "import gc, os; gc.set_threshold(50_000); import pytest; os._exit(pytest.main())"
+_MAP_PROBES = """
+import builtins as _builtins, mmap as _mmap
+with open({path!r}, "r+b") as _file:
+    _builtins._probes = _mmap.mmap(_file.fileno(), 0)
+del _builtins, _mmap, _file
+"""
 
 
-def patch_for(path: Path, change: Mutation, loaded: dict[tuple[Path, int], FunctionType]) -> Patch:
-    module = compile(change.apply(path.read_bytes()), path, "exec", dont_inherit=True)
-    # A property's getter and setter have the same name.
-    code = max(
-        (
-            code
-            for code in _nested(module)
-            if code.co_qualname == change.function and code.co_firstlineno <= change.line
-        ),
-        key=lambda code: code.co_firstlineno,
-    )
-    return Patch(loaded[path, code.co_firstlineno], code)
+class RunFailed(Exception):
+    """The namespaces could not be set up, or pytest did not reach a test."""
 
 
-def _nested(code: CodeType) -> Iterator[CodeType]:
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield constant
-            yield from _nested(constant)
+class Result(NamedTuple):
+    test: str
+    outcome: str
+    """One of `passed`, `failed` and `unfinished`, which is a timeout or a crash."""
+    seconds: float = 0.0
+    cpu_seconds: float = 0.0
+    probes: Sequence[int] = ()
 
 
-def run_tests(tests: Sequence[pytest.Item], patch: Patch | None, seconds: float) -> Outcome:
-    """Run tests in a fork until one fails, or until they have used that much CPU time."""
-    reader, writer = os.pipe()
-    with TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-        if (child := os.fork()) == 0:
-            status = 1
+def probe(number: int) -> str:
+    """Return a statement that adds this number to the `probes` of the current test."""
+    return f"_probes[{number}] = 1"
+
+
+def run_tests(
+    arguments: Sequence[str],
+    changes: Mapping[Path, bytes],
+    *,
+    timeouts: Mapping[str, float] | None = None,
+    probed_package: Path | None = None,
+) -> list[Result]:
+    """Run pytest with these contents in place of the files.
+
+    With `timeouts`, only the tests in it run, in its order.
+    Probes work in the modules of `probed_package`.
+    """
+    with TemporaryDirectory(prefix="", ignore_cleanup_errors=True) as name:
+        folder = Path(name)
+        (folder / "probes").write_bytes(bytes(_MAX_PROBES))
+        (folder / "order").write_text(json.dumps(list(timeouts or ())))
+        (folder / "results").touch()
+        if probed_package:
+            init = probed_package / "__init__.py"
+            mapping = _MAP_PROBES.format(path=str(folder / "probes")).encode()
+            changes = {**changes, init: init.read_bytes() + mapping}
+        command = [sys.executable, "-uc", _PYTEST, "--assert=plain", "--tb=line"]
+        command += ["-p", "no:cacheprovider", "-p", __name__, f"--mutant-run={folder}", *arguments]
+        # With a last command, the shell stays as process 1, and reaps orphans.
+        script = "\n".join([_SETUP, *_mounts(changes, folder), shlex.join(command), "exit"])
+        with _start(script, folder) as process:
             try:
-                _isolate(folder)
-                if patch is not None:
-                    patch.function.__code__ = patch.code
-                status = _run_in_order(tests, seconds, os.fdopen(writer, "w", buffering=1))
+                _wait(process, folder / "results", timeouts or {})
             finally:
-                os._exit(status)
-        os.close(writer)
-        with os.fdopen(reader) as progress:
-            passed = len(progress.readlines())
-        return Outcome(passed, has_failed=os.waitpid(child, 0)[1] != 0)
+                process.kill()
+        results = _read(folder / "results")
+        if not results and process.returncode != pytest.ExitCode.NO_TESTS_COLLECTED:
+            raise RunFailed((folder / "log").read_text(errors="replace"))
+        return results
 
 
-def _isolate(folder: str) -> None:
-    os.environ["PYTEST_DEBUG_TEMPROOT"] = folder
-    resource.setrlimit(resource.RLIMIT_AS, (_MAX_BYTES, _MAX_BYTES))
-    nowhere = os.open(os.devnull, os.O_WRONLY)
-    os.dup2(nowhere, 1)
-    os.dup2(nowhere, 2)
+def _mounts(changes: Mapping[Path, bytes], folder: Path) -> Iterator[str]:
+    """Yield commands that mount copies of whole folders, so that bytecode stays private too."""
+    parents = {path.parent for path in changes}
+    outermost = [parent for parent in parents if parents.isdisjoint(parent.parents)]
+    for number, original in enumerate(outermost):
+        copy = folder / f"source-{number}"
+        # Other processes write bytecode under such temporary names.
+        shutil.copytree(original, copy, symlinks=True, ignore=shutil.ignore_patterns("*.pyc.*"))
+        for path, content in changes.items():
+            if path.is_relative_to(original):
+                (copy / path.relative_to(original)).write_bytes(content)
+        yield shlex.join(["mount", "--bind", str(copy), str(original)])
 
 
-def _run_in_order(tests: Sequence[pytest.Item], seconds: float, progress: TextIO) -> int:
-    for test, following in zip_longest(tests, tests[1:]):
-        if time.process_time() > seconds:
-            break
-        signal.setitimer(signal.ITIMER_PROF, _MAX_CPU_SECONDS)
-        signal.alarm(_MAX_SECONDS)
-        test.ihook.pytest_runtest_protocol(item=test, nextitem=following)
-        if test.session.testsfailed:
-            return 1
-        progress.write("passed\n")
-    return 0
+def _start(script: str, folder: Path) -> subprocess.Popen:
+    as_root = ["--map-root-user"] if os.geteuid() else []
+    # With CI, Hypothesis tries the same examples in each run, and a real-time test must fail twice.
+    variables = {"CI": "true", "TMPDIR": str(folder), "PYTEST_DEBUG_TEMPROOT": str(folder)}
+    if "tests/interop/" in script:
+        variables["GOSSAMER_INTEROP"] = "1"  # or most of those tests are skipped
+    with (folder / "log").open("w") as log:
+        return subprocess.Popen(
+            ["setpriv", "--pdeathsig=KILL", *_UNSHARE, *as_root, "sh", "-ec", script],
+            env={**os.environ, **variables},
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=log,
+            process_group=0,
+        )
+
+
+def _wait(process: subprocess.Popen, results: Path, timeouts: Mapping[str, float]) -> None:
+    """Return when the run has ended, or its current test has timed out."""
+    deadline = time.monotonic() + _DEFAULT_TIMEOUT
+    with results.open() as progress:
+        while process.poll() is None and time.monotonic() < deadline:
+            for line in progress.readlines():
+                test = line.partition("\t")[0]
+                deadline = time.monotonic() + timeouts.get(test, _DEFAULT_TIMEOUT)
+            time.sleep(0.1)
+
+
+def _read(results: Path) -> list[Result]:
+    latest = dict(line.split("\t") for line in results.read_text().splitlines())
+    return [Result(test, *json.loads(fields)) for test, fields in latest.items()]
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--mutant-run", type=Path, help="The folder of this run.")
+    resource.setrlimit(resource.RLIMIT_DATA, (_MAX_BYTES, _MAX_BYTES))
+    # The profiles of conftest.py inherit this: nobody reads the smallest failing example.
+    hypothesis.settings.register_profile("unshrunk", phases=["explicit", "generate"])
+    hypothesis.settings.load_profile("unshrunk")
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    folder = session.config.getoption("--mutant-run")
+    if order := json.loads((folder / "order").read_text()):
+        items = {item.nodeid: item for item in session.items}
+        session.items[:] = [items[test] for test in order if test in items]
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
+    folder = item.config.getoption("--mutant-run")
+    failures = item.session.testsfailed
+    _report(folder, Result(item.nodeid, "unfinished"))
+    start = os.times()
+    is_handled = yield
+    end = os.times()
+    outcome = "passed" if item.session.testsfailed == failures else "failed"
+    seconds = end.elapsed - start.elapsed
+    cpu_seconds = sum(end[:4]) - sum(start[:4])
+    _report(folder, Result(item.nodeid, outcome, seconds, cpu_seconds, _take_probes(folder)))
+    return is_handled
+
+
+def _report(folder: Path, result: Result) -> None:
+    with (folder / "results").open("a") as file:
+        file.write(f"{result.test}\t{json.dumps(result[1:])}\n")
+
+
+def _take_probes(folder: Path) -> list[int]:
+    with (folder / "probes").open("r+b") as file:
+        flags = file.read().rstrip(b"\0")
+        file.seek(0)
+        file.write(bytes(len(flags)))
+    return [number for number, is_set in enumerate(flags) if is_set]

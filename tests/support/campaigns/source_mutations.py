@@ -1,7 +1,8 @@
 """Lists the small changes of a source file that `tests/mutation.py` tries."""
 
 import ast
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Mapping
 from copy import copy
 from typing import NamedTuple
 
@@ -11,6 +12,7 @@ _COMPARISONS = {
     ast.In: ast.NotIn, ast.NotIn: ast.In,
 }  # fmt: skip
 _OPPOSITE_CALLS = {"min": "max", "max": "min", "any": "all", "all": "any"}
+_TIMER = re.compile(r"(?i)\bnow\b|_at\b|clock|deadline|expir|monotonic|since|sleep|time|until")
 
 
 class Mutation(NamedTuple):
@@ -23,6 +25,10 @@ class Mutation(NamedTuple):
     end: int
     before: str
     after: str
+    statement_line: int
+    """The first line of the innermost statement that contains the change."""
+    is_recovery: bool
+    """Whether it is in an `except` block, or its code mentions time."""
 
     def apply(self, source: bytes) -> bytes:
         return source[: self.start] + self.after.encode() + source[self.end :]
@@ -34,13 +40,42 @@ def mutations(source: bytes) -> Iterator[Mutation]:
     for line in source.splitlines(keepends=True):
         offsets.append(offsets[-1] + len(line))
     for name, function in _functions(ast.parse(source), ""):
-        for parent in (node for statement in function.body for node in ast.walk(statement)):
+        for parent, statement, is_in_handler in _nodes(function):
             for node, replacement in _replacements(parent):
                 start = offsets[node.lineno - 1] + node.col_offset
                 end = offsets[node.end_lineno - 1] + node.end_col_offset
+                before = ast.unparse(node)
                 after = ast.unparse(replacement)
                 after = f"({after})" if isinstance(node, ast.expr) else after
-                yield Mutation(name, node.lineno, start, end, ast.unparse(node), after)
+                is_recovery = is_in_handler or bool(_TIMER.search(before))
+                yield Mutation(
+                    name, node.lineno, start, end, before, after, statement.lineno, is_recovery
+                )
+
+
+def with_probes(source: bytes, probes: Mapping[int, str]) -> bytes:
+    """Return the source with a probe before each statement that begins at one of these lines."""
+
+    class Inserter(ast.NodeTransformer):
+        def visit(self, node: ast.AST) -> ast.AST | list[ast.AST]:
+            self.generic_visit(node)
+            if isinstance(node, ast.stmt) and node.lineno in probes:
+                return [*ast.parse(probes[node.lineno]).body, node]
+            return node
+
+    return ast.unparse(Inserter().visit(ast.parse(source))).encode()
+
+
+def _nodes(function: ast.AST) -> Iterator[tuple[ast.AST, ast.stmt, bool]]:
+    """Yield each node of the body, its statement, and whether it is in an `except` block."""
+    for outermost in function.body:
+        pending = [(outermost, outermost, False)]
+        while pending:
+            node, statement, is_in_handler = pending.pop(0)
+            statement = node if isinstance(node, ast.stmt) else statement
+            is_in_handler = is_in_handler or isinstance(node, ast.ExceptHandler)
+            yield node, statement, is_in_handler
+            pending += [(child, statement, is_in_handler) for child in ast.iter_child_nodes(node)]
 
 
 def _functions(scope: ast.AST, prefix: str) -> Iterator[tuple[str, ast.AST]]:
@@ -76,10 +111,8 @@ def _replacements(node: ast.AST) -> Iterator[tuple[ast.AST, ast.AST]]:
             yield node, ast.Constant(not value)
         case ast.If(test) | ast.IfExp(test):
             yield test, ast.Constant(False)
-        case ast.Expr(ast.Call(ast.Attribute(ast.Call(ast.Name("super"))))):
-            pass  # without it, the code would not fit the closure of the loaded function
         case (
-            ast.Expr(ast.Call())
+            ast.Expr(ast.Call() | ast.Await())
             | ast.Assign([ast.Attribute() | ast.Subscript()])
             | ast.AugAssign()
             | ast.Delete()

@@ -36,7 +36,9 @@ class Progress:
         self._watch = attempts.silence
         self._users_trace = request.extensions.get("trace")
         self._is_safe = kind_of_break is FailureKind.BROKEN
-        self._is_small = is_small_request(dict(request.headers.multi_items()))
+        # The library's own lookups scan and decode all headers each time.
+        headers = {name.lower().decode("latin-1"): value for name, value in request.headers.raw}
+        self._is_small = is_small_request(headers)
 
     def trace(self, event: str, info: Any) -> Any:
         """Take an event of a blocking transport."""

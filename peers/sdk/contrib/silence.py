@@ -31,8 +31,8 @@ from gossamer.peers.model import BadInput
 SilenceOption: TypeAlias = tuple[int | None, int | None] | None
 # A socket option's level and name.
 _Option: TypeAlias = tuple[int, int]
-# The limit in seconds, and whether the request is small.
-_Setting: TypeAlias = tuple[int | None, bool]
+# The options that were set on a socket, with their values.
+_Options: TypeAlias = frozenset[tuple[_Option, int]]
 
 SILENT_HOST = "the instance's host has stopped responding"
 _SMALL_BODY = 32_768
@@ -104,7 +104,7 @@ class ConnectionLimit(Protocol):
 class SocketLimit:
     """A `ConnectionLimit` for a new socket; it does nothing if the user has set such options."""
 
-    __slots__ = ("_is_ours", "_platform", "is_small", "seconds", "socket")
+    __slots__ = ("_is_ours", "_options", "_platform", "is_small", "seconds", "socket")
 
     def __init__(self, sock: Any, platform: str = sys.platform) -> None:
         self.socket = sock
@@ -112,6 +112,7 @@ class SocketLimit:
         self.seconds: int | None = None
         self.is_small = False
         self._platform = platform
+        self._options: _Options | None = None
         self._is_ours = False
         if hasattr(sock, "getsockopt") and platform in _TCP_OPTIONS:
             unacked = _TCP, _TCP_OPTIONS[platform]["unacked"]
@@ -122,7 +123,8 @@ class SocketLimit:
         """Set those options that differ from the present ones."""
         if not self._is_ours:
             return
-        for change in _changes(self._platform, (self.seconds, self.is_small), (seconds, is_small)):
+        changes, self._options = _changes(self._platform, self._options, seconds, is_small)
+        for change in changes:
             try:
                 self.socket.setsockopt(*change)
             except _OPTION_ERRORS:
@@ -152,11 +154,14 @@ class SocketLimit:
 
 
 @lru_cache(256)
-def _changes(platform: str, old: _Setting, new: _Setting) -> list[tuple[int, int, int]]:
-    """Return the arguments of the calls of `setsockopt` that lead from one setting to another."""
-    before = _option_values(platform, *old)
-    after = _option_values(platform, *new)
-    return [(*option, value) for option, value in after.items() if before.get(option) != value]
+def _changes(
+    platform: str, options: _Options | None, seconds: int | None, is_small: bool
+) -> tuple[list[tuple[int, int, int]], _Options]:
+    """Return the arguments of the calls of `setsockopt` for a limit, and the options after them."""
+    before = _option_values(platform, None, False) if options is None else dict(options)
+    wanted = _option_values(platform, seconds, is_small)
+    changes = [(*option, value) for option, value in wanted.items() if before.get(option) != value]
+    return changes, frozenset((before | wanted).items())
 
 
 def _option_values(platform: str, seconds: int | None, is_small: bool) -> dict[_Option, int]:

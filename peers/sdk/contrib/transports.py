@@ -94,7 +94,7 @@ class _Transport:
         timeouts = request.extensions.get("timeout", {})
         described = Request(
             url.scheme,
-            request.headers.get(KEY_HEADER),
+            request.headers[KEY_HEADER] if KEY_HEADER in request.headers else None,
             (timeouts.get("connect"), timeouts.get("read")),
             (self._tls, name) if (name := request.extensions.get("sni_hostname")) else self._tls,
             timeouts.get("read"),
@@ -180,6 +180,11 @@ class _Body:
         if response.is_closed:  # the inner transport has read it, so nobody closes this stream
             attempts.end()
 
+    def _end(self) -> None:
+        self._attempts.end()
+        # A response is in a reference cycle, so what it keeps is work for the garbage collector.
+        self._stream = self._library.ByteStream(b"")
+
     def _fail(self, error: BaseException) -> None:
         # A cancellation does not count here: that is how streams end.
         kind, timed_out = _kind_in_body(self._library, error), _is_timeout(self._library, error)
@@ -210,7 +215,7 @@ class SyncTransport(_Transport):
             try:
                 self._stream.close()
             finally:
-                self._attempts.end()
+                self._end()
 
     def handle_request(self, request: Any) -> Any:
         """Return the response of the first instance that gives one."""
@@ -260,7 +265,7 @@ class AsyncTransport(_Transport):
             try:
                 await self._stream.aclose()
             finally:
-                self._attempts.end()
+                self._end()
 
     async def handle_async_request(self, request: Any) -> Any:
         """Return the response of the first instance that gives one."""
@@ -302,6 +307,8 @@ class _InstanceHost(bytes):
     name: str
 
     def __eq__(self, other: object) -> bool:
+        if self is other:
+            return True
         return getattr(other, "name", None) == self.name and super().__eq__(other)
 
     __hash__ = bytes.__hash__

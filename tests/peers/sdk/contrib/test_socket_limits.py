@@ -43,6 +43,12 @@ def test_options_depend_only_on_the_last_limit_and_are_set_only_when_they_change
         assert socket_after(before, last, last).calls == sock.calls
 
 
+def test_the_schedule_of_probes_is_kept_while_they_are_off():
+    call_with_timeout = (4, True), (None, True)
+    first_call = socket_after(*call_with_timeout).calls
+    assert socket_after(*call_with_timeout * 2).calls - first_call == 4
+
+
 def test_macos_gets_its_own_options_in_seconds():
     options = socket_after((30, True), platform="darwin").options
     assert options == {KEEPALIVE: 1, (6, 0x10): 10, (6, 0x101): 1, (6, 0x102): 20, (6, 0x80): 30}

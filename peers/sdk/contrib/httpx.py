@@ -77,14 +77,7 @@ def transport(
     Raises `BadInput` that names the argument.
     """
     return _SyncTransport(
-        peer,
-        inner,
-        trust_env,
-        suffix=suffix,
-        retries=retries,
-        is_failure=is_failure,
-        silence_limits=silence_limits,
-        **balancing,
+        peer, suffix, retries, is_failure, silence_limits, inner, trust_env, balancing
     )
 
 
@@ -108,12 +101,5 @@ def async_transport(
     of `transport`.
     """
     return _AsyncTransport(
-        peer,
-        inner,
-        trust_env,
-        suffix=suffix,
-        retries=retries,
-        is_failure=is_failure,
-        silence_limits=silence_limits,
-        **balancing,
+        peer, suffix, retries, is_failure, silence_limits, inner, trust_env, balancing
     )

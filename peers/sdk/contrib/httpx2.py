@@ -47,14 +47,7 @@ def transport(
     Without an instance, a request raises `httpx2.ConnectError`.
     """
     return _SyncTransport(
-        peer,
-        inner,
-        trust_env,
-        suffix=suffix,
-        retries=retries,
-        is_failure=is_failure,
-        silence_limits=silence_limits,
-        **balancing,
+        peer, suffix, retries, is_failure, silence_limits, inner, trust_env, balancing
     )
 
 
@@ -78,12 +71,5 @@ def async_transport(
     `transport`.
     """
     return _AsyncTransport(
-        peer,
-        inner,
-        trust_env,
-        suffix=suffix,
-        retries=retries,
-        is_failure=is_failure,
-        silence_limits=silence_limits,
-        **balancing,
+        peer, suffix, retries, is_failure, silence_limits, inner, trust_env, balancing
     )

@@ -4,7 +4,7 @@ This file imports neither, so a program needs only its own. The module for each 
 library's base classes to the classes here, and names it in `library`.
 """
 
-from collections.abc import AsyncIterator, Hashable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Hashable, Iterator, Mapping
 from functools import cache, cached_property, lru_cache, partial
 from typing import Any
 from urllib.request import getproxies
@@ -16,8 +16,8 @@ from gossamer.peers.model import BadInput, GossamerError
 
 from .httpx_pool import AsyncPool, SyncPool
 from .httpx_progress import Progress
-from .service_calls import KEY_HEADER, AnyPeer, Attempts, Request, ServiceCalls
-from .silence import SILENT_HOST
+from .service_calls import KEY_HEADER, AnyPeer, Attempts, Balancing, Request, ServiceCalls
+from .silence import SILENT_HOST, SilenceOption
 
 
 class _Transport:
@@ -31,7 +31,17 @@ class _Transport:
     _sends: str
     _pool_class: type[SyncPool | AsyncPool]
 
-    def __init__(self, peer: AnyPeer, inner: Any, trust_env: bool, **options: Any) -> None:
+    def __init__(
+        self,
+        peer: AnyPeer,
+        suffix: str | None,
+        retries: int,
+        is_failure: Callable[[int], bool] | None,
+        silence_limits: SilenceOption,
+        inner: Any,
+        trust_env: bool,
+        balancing: Balancing,
+    ) -> None:
         plain = getattr(self.library, self._plain)
         if inner is not None and not hasattr(inner, self._sends):
             raise BadInput(
@@ -40,7 +50,15 @@ class _Transport:
                 f" {type(inner).__name__}",
             )
         self._is_plain = inner is None or type(inner) is plain
-        self._services = ServiceCalls(peer, route=_route_of(inner, self._is_plain), **options)
+        self._services = ServiceCalls(
+            peer,
+            suffix=suffix,
+            retries=retries,
+            is_failure=is_failure,
+            silence_limits=silence_limits,
+            route=_route_of(inner, self._is_plain),
+            **balancing,
+        )
         self._inner = inner
         self._connections = inner
         if inner is None:

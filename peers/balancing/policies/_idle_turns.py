@@ -1,0 +1,73 @@
+"""Gives an instance its next turn early, before its idle connection expires.
+
+httpx, uvicorn and Node.js close a connection after 5 idle seconds. Random draws leave an instance
+alone that long before one call in twenty, at 100 instances and 60 calls a second.
+
+1. While a caller is busy, an instance that has been idle for 4 s is the next first draw.
+2. It skips a later draw for that, and is never more than three ahead, so the shares stay the same.
+
+Calling instances in turn would not do: with few calls or a small pool, every call would reconnect.
+"""
+
+from collections.abc import Sequence
+from operator import attrgetter
+
+from ._picker import Target, WeightedDraw
+
+# In seconds since an instance's last response.
+_DUE = 4.0
+_EXPIRED = 5.0
+_MAX_EARLY_TURNS = 3
+# Beyond this, a client's pool may have dropped the connection that was idle for longest.
+_MAX_TARGETS = 100
+# Idle instances are searched after at least this many draws, and seconds.
+_SEARCH_DRAWS = 10
+_SEARCH_INTERVAL = 0.25
+# In draws a second.
+_BUSY_RATE = 15
+
+
+class IdleTurns:
+    """Draws pairs from at least two targets."""
+
+    __slots__ = ("_draws", "_due", "_lot", "_since", "_targets")
+
+    def __init__(self, targets: Sequence[Target], lot: WeightedDraw) -> None:
+        self._targets = targets
+        self._lot = lot
+        # The one that expires first is last.
+        self._due: list[Target] = []
+        self._draws = 0
+        self._since = 0.0
+
+    def draw_two(self, now: float) -> tuple[Target, Target]:
+        """Return two different targets."""
+        if not self._draws:
+            self._since = now
+        self._draws += 1
+        if self._draws >= _SEARCH_DRAWS and now - self._since >= _SEARCH_INTERVAL:
+            self._due = self._find_due(now)
+            self._draws = 0
+
+        targets = self._targets
+        first, second = self._lot.draw_two()
+        if self._due:
+            due = self._due.pop()
+            due.early_turns += 1
+            return due, targets[second if targets[first] is due else first]
+        while targets[first].early_turns:
+            targets[first].early_turns -= 1
+            first, second = self._lot.draw_two()
+        return targets[first], targets[second]
+
+    def _find_due(self, now: float) -> list[Target]:
+        is_busy = self._draws >= _BUSY_RATE * (now - self._since)
+        if not is_busy or len(self._targets) > _MAX_TARGETS:
+            return []
+        idle = [target for target in self._targets if _DUE <= now - target.measured_at < _EXPIRED]
+        return sorted(filter(_may_go_early, idle), key=attrgetter("measured_at"), reverse=True)
+
+
+def _may_go_early(target: Target) -> bool:
+    has_responded = target.latency > 0
+    return has_responded and not target.outstanding and target.early_turns < _MAX_EARLY_TURNS

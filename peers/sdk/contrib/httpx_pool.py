@@ -3,6 +3,9 @@
 The library's pool keeps 20 idle connections, and examines all of them for each request. Balancing
 needs more. So each connection here is one of the library's transports, which serves one request at
 a time, and is found by its origin. The other limits are the library's, for the whole client.
+
+A connection that has been idle beyond the library's expiry may be closed by its server just as a
+request is sent. So only a request that would then move to another instance reuses it.
 """
 
 import threading
@@ -16,9 +19,14 @@ from typing import Any
 
 from .service_calls import max_idle_connections
 
+CAN_MOVE = "gossamer.can_move"
+"""The extension that is true for such a request."""
+
 # The library's `max_connections` and `keepalive_expiry`.
 _MAX_REQUESTS = 100
 _IDLE_SECONDS = 5.0
+# An instance's second connection is needed only now and then, even by a busy client.
+_MAX_IDLE_SECONDS = 30.0
 # Two for each of 100 instances, since concurrent requests meet at some of them.
 _MAX_IDLE = 200
 _POOL_IS_FULL = f"all {_MAX_REQUESTS} connections of the client are in use"
@@ -34,27 +42,41 @@ class _IdleConnections:
         self._by_origin: dict[Hashable, list[Any]] = {}
         self._by_age = OrderedDict[Any, tuple[Hashable, float]]()
         self._returned = deque[tuple[Any, Hashable, float]]()
+        self._surplus = deque[Any]()
 
     def put(self, origin: Hashable, transport: Any) -> None:
         # No lock: the garbage collector may end a response while this thread holds it.
         self._returned.append((transport, origin, monotonic()))
 
-    def take(self, origin: Hashable) -> Any:
+    def take(self, origin: Hashable, max_age: float) -> Any:
         """Return the latest one of an origin, so that a surplus expires; None without any."""
+        now = monotonic()
         with self._lock:
             self._file_returned()
-            return self._remove(origin, -1) if origin in self._by_origin else None
+            transport = self._take_latest(origin, now - max_age)
+            self._expire(now - _MAX_IDLE_SECONDS)
+            return transport
 
     def take_surplus(self) -> Any:
-        """Return one that the caller must close, or None."""
+        """Return one that `take` has dropped, and that the caller must close; or None."""
         with self._lock:
-            self._file_returned()
-            if not self._by_age:
-                return None
+            return self._surplus.popleft() if self._surplus else None
+
+    def _take_latest(self, origin: Hashable, cutoff: float) -> Any:
+        while origin in self._by_origin:
+            transport, since = self._remove(origin, -1)
+            if since > cutoff:
+                return transport
+            self._surplus.append(transport)
+        return None
+
+    def _expire(self, cutoff: float) -> None:
+        while self._by_age:
             origin, since = next(iter(self._by_age.values()))
-            if len(self._by_age) < self._limit and monotonic() - since < _IDLE_SECONDS:
-                return None
-            return self._remove(origin, 0)
+            if since > cutoff and len(self._by_age) < self._limit:
+                return
+            transport, _ = self._remove(origin, 0)
+            self._surplus.append(transport)
 
     def _file_returned(self) -> None:
         while self._returned:
@@ -62,12 +84,12 @@ class _IdleConnections:
             self._by_origin.setdefault(origin, []).append(transport)
             self._by_age[transport] = origin, since
 
-    def _remove(self, origin: Hashable, index: int) -> Any:
+    def _remove(self, origin: Hashable, index: int) -> tuple[Any, float]:
         transport = self._by_origin[origin].pop(index)
         if not self._by_origin[origin]:
             del self._by_origin[origin]
-        del self._by_age[transport]
-        return transport
+        _, since = self._by_age.pop(transport)
+        return transport, since
 
 
 class _FairSemaphore:
@@ -127,10 +149,12 @@ class _Pool:
         self._idle = _IdleConnections()
         self._open: set[Any] = set()
 
-    def _lend(self, url: Any) -> tuple[Any, Callable[[], None]]:
+    def _lend(self, request: Any) -> tuple[Any, Callable[[], None]]:
         """Return a transport for a request that has a slot, and a function that frees both."""
+        url = request.url
         origin = url.scheme, url.raw_host, url.port
-        transport = self._idle.take(origin) or self._new_transport()
+        max_age = _MAX_IDLE_SECONDS if request.extensions.get(CAN_MOVE) else _IDLE_SECONDS
+        transport = self._idle.take(origin, max_age) or self._new_transport()
         self._open.add(transport)
         return transport, partial(self._release, origin, transport)
 
@@ -203,7 +227,7 @@ class SyncPool(_Pool):
         """Send a request, as soon as the client has fewer than the limit in flight."""
         if not self._slots.acquire(_pool_timeout(request)):
             raise self._library.PoolTimeout(_POOL_IS_FULL)
-        transport, release = self._lend(request.url)
+        transport, release = self._lend(request)
         try:
             for surplus in iter(self._idle.take_surplus, None):
                 self._close(surplus)
@@ -242,7 +266,7 @@ class AsyncPool(_Pool):
             self._slots.acquire_nowait()
         else:
             await self._wait_for_slot(request)
-        transport, release = self._lend(request.url)
+        transport, release = self._lend(request)
         try:
             # One at a time, so that after a cancellation the rest is still in the pool.
             for surplus in iter(self._idle.take_surplus, None):

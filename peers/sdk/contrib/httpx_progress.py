@@ -36,6 +36,8 @@ class Progress:
         self._watch = attempts.silence
         self._users_trace = request.extensions.get("trace")
         self._is_safe = kind_of_break is FailureKind.BROKEN
+        self.can_move = self._is_safe and self._watch.moves_safe_request
+        """Whether another instance gets the request if its connection proves to be dead."""
         # The library's own lookups scan and decode all headers each time.
         headers = {name.lower().decode("latin-1"): value for name, value in request.headers.raw}
         self._is_small = is_small_request(headers)

@@ -14,7 +14,7 @@ from gossamer.peers.balancing.balancer import is_cancellation
 from gossamer.peers.balancing.policies import FailureKind, kind_of_break, shortest
 from gossamer.peers.model import BadInput, GossamerError
 
-from .httpx_pool import AsyncPool, SyncPool
+from .httpx_pool import CAN_MOVE, AsyncPool, SyncPool
 from .httpx_progress import Progress
 from .service_calls import KEY_HEADER, AnyPeer, Attempts, Balancing, Request, ServiceCalls
 from .silence import SILENT_HOST, SilenceOption
@@ -64,7 +64,9 @@ class _Transport:
         if inner is None:
             context = self.library.create_ssl_context(trust_env=trust_env)
             self._inner = plain(verify=context)  # a test mesh replaces its sockets
-            self._connections = self._pool_class(self.library, partial(plain, verify=context))
+            limits = self.library.Limits(keepalive_expiry=None)  # our pool expires them
+            new_transport = partial(plain, verify=context, limits=limits)
+            self._connections = self._pool_class(self.library, new_transport)
         self._tls = None if inner is None and trust_env else _tls_of(self._inner)
         # The library ignores the environment's proxies if it is given a transport.
         self._has_proxies = inner is None and trust_env and bool(getproxies())
@@ -112,7 +114,7 @@ class _Transport:
         timeouts = request.extensions.get("timeout", {})
         described = Request(
             url.scheme,
-            request.headers[KEY_HEADER] if KEY_HEADER in request.headers else None,
+            request.headers.get(KEY_HEADER),
             (timeouts.get("connect"), timeouts.get("read")),
             (self._tls, name) if (name := request.extensions.get("sni_hostname")) else self._tls,
             timeouts.get("read"),
@@ -125,7 +127,9 @@ class _Transport:
             self._attempts[request] = attempts
         return attempts
 
-    def _address(self, request: Any, attempts: Attempts, trace: Any) -> tuple[Any, Any]:
+    def _address(
+        self, request: Any, attempts: Attempts, trace: Any, can_move: bool
+    ) -> tuple[Any, Any]:
         """Return a transport, and the request with the instance's address and the time left.
 
         The service's name stays in `Host`, and the instance's certificate must be for this name.
@@ -137,6 +141,7 @@ class _Transport:
             **request.extensions,
             "timeout": _timeouts(request, attempts),
             "trace": trace,
+            CAN_MOVE: can_move,
         }
         # Tracing, such as OpenTelemetry's, reads the URL in the library's own transport.
         if not self._is_plain:
@@ -243,7 +248,9 @@ class SyncTransport(_Transport):
         while True:
             progress = Progress(request, attempts, self._kind_of_break(request))
             try:
-                inner, addressed = self._address(request, attempts, progress.trace)
+                inner, addressed = self._address(
+                    request, attempts, progress.trace, progress.can_move
+                )
                 response = inner.handle_request(addressed)
             except BaseException as error:
                 if not self._retry(request, attempts, error):
@@ -294,7 +301,7 @@ class AsyncTransport(_Transport):
             progress = Progress(request, attempts, self._kind_of_break(request))
             try:
                 trace = progress.async_trace if self._traces else partial(self._detect, progress)
-                inner, addressed = self._address(request, attempts, trace)
+                inner, addressed = self._address(request, attempts, trace, progress.can_move)
                 response = await inner.handle_async_request(addressed)
             except BaseException as error:
                 is_queued = self._traces and not progress.has_connection

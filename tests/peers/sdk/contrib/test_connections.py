@@ -5,6 +5,7 @@ import resource
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from types import SimpleNamespace
 
 import pytest
 
@@ -78,12 +79,39 @@ def test_idle_connections_leave_descriptors_to_the_program(library, peer, certif
 
 @pytest.mark.parametrize("library", ["httpx", "httpx-trio"])
 def test_idle_connections_expire(library, peer, certificate, monkeypatch):
-    monkeypatch.setattr(httpx_pool, "_IDLE_SECONDS", 0)
+    monkeypatch.setattr(httpx_pool, "_MAX_IDLE_SECONDS", 0)
     with open_site(library, peer, certificate) as site:
         site.client.call("GET")
         site.deregister(site.first)
         site.client.call("GET")
         eventually(lambda: count_open([site.first]) == 0, 5)
+
+
+@pytest.mark.parametrize("library", sampled(["httpx", "httpx2-asyncio"], in_ci=["httpx"]))
+def test_only_a_request_that_can_move_takes_an_old_connection(
+    library, peer, certificate, monkeypatch
+):
+    def reconnects_after(seconds, method, **arguments):
+        pauses.append(seconds)
+        before = len(site.first.connections)
+        assert site.client.call(method, **arguments) == b"first"
+        return len(site.first.connections) > before
+
+    pauses = []
+    clock = SimpleNamespace(monotonic=lambda: sum(pauses))
+    monkeypatch.setattr(httpx_pool, "monotonic", clock.monotonic)
+    for module in ("httpcore._sync.http11", "httpcore2._async.http11"):
+        monkeypatch.setattr(f"{module}.time", clock)
+    with open_site(library, peer, certificate) as site:
+        site.client.call("GET")
+        assert not reconnects_after(4, "POST")
+        assert not reconnects_after(29, "GET")
+        assert reconnects_after(30, "GET")
+        assert reconnects_after(5, "POST")
+        assert reconnects_after(5, "GET", timeout=2)
+        site.deregister(site.second)
+        assert reconnects_after(5, "GET")
+        eventually(lambda: count_open([site.first]) == 1, 5)
 
 
 @pytest.mark.parametrize("library", ["httpx", "httpx-trio", "httpx2-asyncio"])

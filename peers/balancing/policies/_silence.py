@@ -29,7 +29,7 @@ class SilenceLimits(NamedTuple):
         if self.short is None or timeout is None or timeout >= self.short + 1:
             return self.short
         # Rounded, since a moment of a total timeout has always passed.
-        return max(int(round(timeout, 1)) - 1, MIN_SILENCE)
+        return max(int(timeout + 0.05) - 1, MIN_SILENCE)
 
     def to_end(self, timeout: float | None) -> int | None:
         """Return the limit of an attempt that cannot move."""

@@ -3,9 +3,10 @@
     python -m benchmarks calls_by_name                  # a few minutes
     python -m benchmarks calls_by_name --against DIR    # beside another checkout
 
-Each library makes one GET at a time with its default pool. The instances are ports of one other
-process on loopback. Each checkout has a process of its own, and they take turns in short rounds,
-so that a change of the machine's speed affects all alike. Figures are medians of the rounds.
+Each library makes one GET at a time, with its default pool and timeout. The instances are ports of
+one other process on loopback. Each checkout has a process of its own, and they take turns in short
+rounds, so that a change of the machine's speed affects all alike. Times are medians of the rounds;
+`reconnects` is a share of all their calls.
 """
 
 import asyncio
@@ -30,6 +31,7 @@ from benchmarks.support.report import say
 from gossamer import PeerConfig, run_in_thread
 
 CALLS_PER_ROUND = 30
+HTTPX_TIMEOUT = 5.0
 
 
 class Responder(asyncio.Protocol):
@@ -61,9 +63,11 @@ def make_calls() -> None:
                 trusted = os.environ["SSL_CERT_FILE"]
                 by_name = stack.enter_context(open_client(order["library"], peer, trusted))
                 direct = stack.enter_context(open_client(order["library"], None, trusted))
+                # It changes which socket options a call sets. The others have no read timeout.
+                timeout = HTTPX_TIMEOUT if order["library"].startswith("httpx") else None
             client = by_name if "orders" in order["url"] else direct
             began = time.process_time()
-            client.repeat(order["url"], order["calls"])
+            client.repeat(order["url"], order["calls"], timeout)
             say(str((time.process_time() - began) / order["calls"]))
 
 
@@ -73,7 +77,10 @@ async def ask(caller: subprocess.Popen[str], **order: object) -> float:
     assert caller.stdout is not None
     caller.stdin.write(json.dumps({"calls": CALLS_PER_ROUND, **order}) + "\n")
     caller.stdin.flush()
-    return float(await asyncio.to_thread(caller.stdout.readline))
+    line = await asyncio.to_thread(caller.stdout.readline)
+    if not line:
+        sys.exit("a caller ended early; its error is above")
+    return float(line)
 
 
 async def listen(stack: ExitStack, count: int, certificate: Path | None) -> list[int]:
@@ -101,22 +108,25 @@ async def measure_row(
     library, count, scheme = row
     has_tls = scheme == "https"
     url = f"{scheme}://orders/"
+    # Enough to reach nearly all instances, or else to fill the pool.
+    warm_up = min(7 * count, 700)
     with ExitStack() as stack:
         ports = await listen(stack, count, folder / "orders.pem" if has_tls else None)
         [fixed] = await listen(stack, 1, folder / "127.0.0.1.pem" if has_tls else None)
         for caller in callers:
-            await ask(caller, library=library, ports=ports, scheme=scheme, url=url, calls=3 * count)
+            await ask(caller, library=library, ports=ports, scheme=scheme, url=url, calls=warm_up)
         samples = []
+        reconnects = 0
         for _ in range(rounds):
             direct = await ask(callers[-1], url=f"{scheme}://127.0.0.1:{fixed}/")
             before = [await ask(caller, url=url) for caller in callers[:-1]]
             Responder.connections = 0
             now = await ask(callers[-1], url=url)
-            reconnects = Responder.connections / CALLS_PER_ROUND
-            samples.append(
-                [direct * 1000, now / direct, reconnects, *(now / old for old in before)]
-            )
-    return " | ".join(f"{median(column):.2f}" for column in zip(*samples, strict=True))
+            reconnects += Responder.connections
+            samples.append([direct * 1000, now / direct, *(now / old for old in before)])
+    figures = [median(column) for column in zip(*samples, strict=True)]
+    figures.append(reconnects / (rounds * CALLS_PER_ROUND))
+    return " | ".join(f"{figure:.2f}" for figure in figures)
 
 
 def start_caller(side: Side, trusted: Path) -> subprocess.Popen[str]:
@@ -138,8 +148,9 @@ def main() -> None:
     parser.add_argument("--instances", nargs="+", type=int, default=[3, 30, 300])
     parser.add_argument("--rounds", type=int, default=15)
     options = parser.parse_args()
-    heads = ["library", "instances", "scheme", "direct, ms", "by name / direct", "reconnects"]
+    heads = ["library", "instances", "scheme", "direct, ms", "by name / direct"]
     heads += ["now / before"] if options.against else []
+    heads.append("reconnects")
     say(f"| {' | '.join(heads)} |\n{'|---' * len(heads)}|")
     with TemporaryDirectory() as directory, ExitStack() as stack, asyncio.Runner() as runner:
         folder = Path(directory)

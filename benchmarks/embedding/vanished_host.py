@@ -33,8 +33,12 @@ def measure(site: Site, phase: str, method: str, timeout: float | None) -> str:
     began = time.monotonic()
     if not wait([call], MAX_WAIT).done:
         return f"waits after {MAX_WAIT} s"
-    error = call.exception()
-    return f"{type(error).__name__ if error else 'moves'}, {time.monotonic() - began:.1f} s"
+    seconds = time.monotonic() - began
+    if error := call.exception():
+        outcome = type(error).__name__
+    else:
+        outcome = "moves" if call.result() == b"second" else f"returns {call.result()!r}"
+    return f"{outcome}, {seconds:.1f} s"
 
 
 def main() -> None:

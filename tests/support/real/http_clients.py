@@ -47,9 +47,9 @@ class _Client:
     def call(self, method, url="http://orders/", body=None, timeout=None):
         return self._send(method, url, body, timeout)
 
-    def repeat(self, url, count):
+    def repeat(self, url, count, timeout=None):
         for _ in range(count):
-            self._send("GET", url, None, None)
+            self._send("GET", url, None, timeout)
 
     def statistics(self):
         [counters] = self.adapter.statistics().values()
@@ -60,10 +60,10 @@ class _AsyncClient(_Client):
     def call(self, method, url="http://orders/", body=None, timeout=None):
         return self.portal.call(self._send, method, url, body, timeout)
 
-    def repeat(self, url, count):
+    def repeat(self, url, count, timeout=None):
         async def send_all():
             for _ in range(count):
-                await self._send("GET", url, None, None)
+                await self._send("GET", url, None, timeout)
 
         self.portal.call(send_all)
 

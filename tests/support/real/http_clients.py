@@ -16,6 +16,8 @@ LIBRARIES = (
     "requests",
     "aiohttp",
 )
+# httpx and httpx2 share their adapter, so one is blocking here and the other async.
+ONE_OF_EACH = "httpx", "httpx2-asyncio", "requests", "aiohttp"
 
 
 @contextmanager

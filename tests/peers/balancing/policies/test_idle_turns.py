@@ -9,6 +9,8 @@ from samples.balanced import instance
 
 from gossamer.peers.balancing.policies import PICKERS, Target
 
+pytestmark = pytest.mark.long
+
 CALLS = 6000
 
 

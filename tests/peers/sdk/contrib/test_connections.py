@@ -1,10 +1,8 @@
 """Clients reuse their connections to many instances, and bound their number."""
 
-import os
 import resource
 import socket
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from types import SimpleNamespace
 
 import pytest
@@ -16,7 +14,8 @@ import anyio
 import httpx
 import httpx2
 import requests
-from real.http_clients import LIBRARIES
+from real.descriptors import no_descriptors
+from real.http_clients import LIBRARIES, ONE_OF_EACH
 from real.needed import sampled
 from real.processes import eventually
 from real.silent_hosts import open_site
@@ -34,22 +33,6 @@ CONNECT_ERRORS = (
     aiohttp.ClientConnectorError,
 )
 IN_TURN = {"zone": None, "policy": "round-robin"}
-
-
-@contextmanager
-def descriptor_limit(limit):
-    before = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, before[1]))
-    try:
-        yield
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, before)
-
-
-def no_descriptors():
-    lowest_free = os.open(os.devnull, os.O_RDONLY)
-    os.close(lowest_free)
-    return descriptor_limit(lowest_free)
 
 
 def grow(site, count):
@@ -114,7 +97,9 @@ def test_only_a_request_that_can_move_takes_an_old_connection(
         eventually(lambda: count_open([site.first]) == 1, 5)
 
 
-@pytest.mark.parametrize("library", ["httpx", "httpx-trio", "httpx2-asyncio"])
+@pytest.mark.parametrize(
+    "library", sampled(["httpx", "httpx-trio", "httpx2-asyncio"], in_ci=["httpx", "httpx2-asyncio"])
+)
 def test_the_limit_of_httpx_holds_for_the_whole_client(library, peer, certificate):
     with open_site(library, peer, certificate, **IN_TURN) as site:
         servers = site.first, site.second
@@ -174,7 +159,7 @@ def test_cancelled_calls_free_their_slots(library, phase, peer, certificate, mon
         assert len(site.first.methods) == 6
 
 
-@pytest.mark.parametrize("library", LIBRARIES)
+@pytest.mark.parametrize("library", sampled(LIBRARIES, in_ci=ONE_OF_EACH))
 def test_a_lack_of_descriptors_is_no_failure_of_an_instance(library, peer, certificate):
     with open_site(library, peer, certificate, eject_after=1) as site:
         site.client.call("GET")  # imports need descriptors too
@@ -192,7 +177,7 @@ def test_nor_is_it_one_in_a_balancers_call(peer):
     assert balancer.statistics()["failures"] == 0
 
 
-@pytest.mark.parametrize("library", LIBRARIES)
+@pytest.mark.parametrize("library", sampled(LIBRARIES, in_ci=ONE_OF_EACH))
 def test_a_service_without_instances_raises_the_connect_error(library, peer, certificate):
     with (
         open_site(library, peer, certificate) as site,

@@ -18,7 +18,7 @@ import aiohttp
 import httpx
 import httpx2
 import requests
-from real.http_clients import LIBRARIES
+from real.http_clients import LIBRARIES, ONE_OF_EACH
 from real.needed import outside_ci
 from real.processes import eventually
 from real.silent_hosts import can_vanish, open_site
@@ -54,7 +54,17 @@ def waits(quick, with_defaults):
 
 beyond_short_limit = waits(Wait(3, {"silence_limits": (2, 30)}), 10)
 beyond_long_limit = waits(Wait(3.5, SHORTEST), 40)
-with_and_without_tls = pytest.mark.parametrize("tls", [False, True])
+
+
+def variants(*, plain, tls):
+    """Run all libraries with and without TLS; CI runs only these."""
+    cases = []
+    for has_tls, in_ci in ((False, plain), (True, tls)):
+        name = "tls" if has_tls else "plain"
+        cases.append(pytest.param(in_ci, has_tls, id=name))
+        if others := [library for library in LIBRARIES if library not in in_ci]:
+            cases.append(pytest.param(others, has_tls, id=f"{name}-others", marks=outside_ci))
+    return pytest.mark.parametrize(("libraries", "tls"), cases)
 
 
 @pytest.fixture
@@ -81,13 +91,13 @@ def assert_waits(call, seconds):
     assert not wait([call], seconds).done, call.result()
 
 
-@with_and_without_tls
-def test_a_connect_or_a_safe_request_moves_within_8_seconds(run, tls):
+@variants(plain=LIBRARIES, tls=ONE_OF_EACH)
+def test_a_connect_or_a_safe_request_moves_within_8_seconds(run, libraries, tls):
     def check(site, phase, method, timeout):
         assert site.vanish_in(phase, method, timeout=timeout).result(8) == b"second"
 
     calls = ("connect", "POST"), ("idle", "GET"), ("waiting", "GET")
-    run(check, [(*call, timeout) for call in calls for timeout in (None, 5)], tls=tls)
+    run(check, [(*call, timeout) for call in calls for timeout in (None, 5)], libraries, tls=tls)
 
 
 def test_a_host_that_vanishes_late_in_the_read_timeout_is_left_too(run):
@@ -100,8 +110,9 @@ def test_a_host_that_vanishes_late_in_the_read_timeout_is_left_too(run):
     run(check)
 
 
-@with_and_without_tls
-def test_a_call_that_cannot_move_ends_with_a_connection_error(run, tls):
+# With TLS, the blocking libraries may not see the kernel's error.
+@variants(plain=LIBRARIES, tls=ONE_OF_EACH)
+def test_a_call_that_cannot_move_ends_with_a_connection_error(run, libraries, tls):
     def check(site, phase, method):
         call = site.vanish_in(phase, method)
         assert_waits(call, 2.5)
@@ -110,7 +121,7 @@ def test_a_call_that_cannot_move_ends_with_a_connection_error(run, tls):
         assert site.client.statistics()["failures"] == 1
 
     cases = ("idle", "POST"), ("waiting", "POST"), ("stream", "GET")
-    run(check, cases, tls=tls, silence_limits=(2, 5))
+    run(check, cases, libraries, tls=tls, silence_limits=(2, 5))
 
 
 def test_the_users_timeout_replaces_the_long_limit(run):
@@ -198,15 +209,20 @@ def test_an_upload_waits_for_a_slow_reader(run, delay):
     run(check, [("large",), ("small",)], **delay.options)
 
 
-@with_and_without_tls
-def test_silence_needs_no_retry_budget(run, tls):
+@pytest.mark.parametrize(
+    ("libraries", "tls"),
+    [
+        (ONE_OF_EACH, False),
+        pytest.param(LIBRARIES, False, marks=outside_ci),
+        pytest.param(["httpx", "requests"], True, marks=outside_ci),
+    ],
+)
+def test_silence_needs_no_retry_budget(run, libraries, tls):
     def check(site):
         calls = [site.start_held("waiting", "GET") for _ in range(40)]
         site.first.vanish()
         assert {call.result(30) for call in calls} == {b"second"}
 
-    # With TLS, the blocking libraries may not see the kernel's error.
-    libraries = ["httpx", "requests"] if tls else LIBRARIES
     run(check, libraries=libraries, tls=tls, silence_limits=(2, 30))
 
 

@@ -18,6 +18,12 @@ _PATHS = {"FILE", "[FILE]", "FILE|plain", "DIR", "PATH"}
 _ALIASES = (("ls", "list"), ("rm", "remove", "delete"))
 # The options that say which peer to call, and how.
 CONNECTION = frozenset({"http", "token_file", "cacert", "cert", "key", "tls_server_name"})
+_running: list[click.Context] = []
+
+
+def running_context() -> click.Context | None:
+    """Return the context of the running command; click has it only in the command's own thread."""
+    return click.get_current_context(silent=True) or next(reversed(_running), None)
 
 
 class Command(click.Command):
@@ -56,6 +62,14 @@ class Command(click.Command):
             # In the same form as mistakes in the settings of a peer.
             said += "".join(f"; also, {each[0].lower()}{each[1:]}" for each in others)
             raise click.UsageError(said, ctx) from first
+
+    def invoke(self, ctx: click.Context) -> Any:
+        """Run the command, and let its threads find its context."""
+        _running.append(ctx)
+        try:
+            return super().invoke(ctx)
+        finally:
+            _running.remove(ctx)
 
     def _mistakes(self, ctx: click.Context, args: list[str]) -> Iterator[click.BadParameter]:
         values, rest, order = self.make_parser(ctx).parse_args(args)

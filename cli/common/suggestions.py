@@ -18,7 +18,7 @@ from click.core import ParameterSource
 
 from gossamer.peers.inputs.sentence_parts import Part, read_parts, word_parts
 
-from .click_classes import CONNECTION
+from .click_classes import CONNECTION, running_context
 from .failures import harmless
 
 
@@ -27,7 +27,7 @@ def suggest(command: str, /, *arguments: object, **options: object) -> str:
 
     `command` has only the names of commands. An option that is True is a flag, and one that is None
     or False is left out. The connection and the namespace are added if that command takes them, and
-    `options` lacks them. Call this in the main thread: click keeps its context for each thread.
+    `options` lacks them.
     """
     for name, value in _inherited_options(command).items():
         options.setdefault(name, value)
@@ -55,7 +55,7 @@ def render(parts: Iterable[Part], *, flags: Mapping[str, str] = {}, **options: o
 
 def _inherited_options(command: str) -> dict[str, object]:
     """Return the options of the running command that `command` must repeat."""
-    context = click.get_current_context(silent=True)
+    context = running_context()
     if context is None or not context.params.keys() >= CONNECTION:
         return {}
     accepted = _parameter_names(context.find_root(), command)

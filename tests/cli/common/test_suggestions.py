@@ -77,6 +77,15 @@ def test_the_history_suggests_commands_for_its_own_peer(monkeypatch):
     assert "run 'gossamer accept-loss --http b:1'" in gossamer("events", http="b:1").out
 
 
+def test_a_thread_of_a_command_suggests_its_options(monkeypatch):
+    def in_thread(**_):
+        return trio.run(trio.to_thread.run_sync, suggest, "forget")
+
+    with running("services --http b:1") as context:
+        monkeypatch.setattr(context.command, "callback", in_thread)
+        assert context.command.invoke(context) == "gossamer forget --http b:1"
+
+
 def message_texts(file):
     """Yield the strings of a module, without docstrings and help."""
     nodes = list(ast.walk(ast.parse(file.read_bytes())))

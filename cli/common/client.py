@@ -33,7 +33,7 @@ from gossamer.peers.inputs import (
     read_server,
 )
 from gossamer.peers.inputs.routes import RequestLine, lookup
-from gossamer.peers.inputs.sentence_parts import guess_parts
+from gossamer.peers.inputs.sentence_parts import error_parts
 
 from .failures import NegativeAnswer, NoPeer, UserError
 from .local_mesh import join_local_mesh
@@ -274,11 +274,11 @@ class PeerClient:
             raise NoPeer(f"The server at {self.authority} does not use TLS; try http:// instead.")
 
     def _refused(self, reply: Reply) -> NoReturn:
-        status, _, document = reply
+        status, headers, document = reply
         said = document.pop("error", None)
         if not isinstance(said, str):
             self._stranger()
-        parts = document.pop("parts", None) or guess_parts(said)
+        parts = error_parts(said, headers)
         said = render(parts)
         if status == 401 and self._access.token is None:
             said = f"{said} For this command, set GOSSAMER_TOKEN, or give --token-file FILE."

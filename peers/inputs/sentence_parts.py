@@ -1,7 +1,9 @@
 """Reads and words the parts of a sentence; gossip/util/_sentence.py builds them."""
 
+import json
 import re
 from collections.abc import Callable, Iterable, Mapping
+from itertools import islice
 from typing import Any
 
 Part = dict[str, str]
@@ -28,6 +30,17 @@ def guess_parts(text: str) -> list[Part]:
 def read_parts(document: Mapping[str, Any], field: str = "text") -> list[Part]:
     """Return the parts of the sentence in a field of a peer's document."""
     return document.get("parts") or guess_parts(str(document.get(field)))
+
+
+def error_parts(text: str, headers: Mapping[str, str]) -> list[Part]:
+    """Return the parts of a peer's error, whose header has the length of each text."""
+    characters = iter(text)
+    try:
+        listed = json.loads(headers["x-gossamer-parts"])
+        parts = [{**part, "text": "".join(islice(characters, part["text"]))} for part in listed]
+    except (KeyError, TypeError, ValueError):
+        return guess_parts(text)
+    return [*parts, {"text": "".join(characters)}]
 
 
 def other_meshes(info: Mapping[str, Any]) -> list[list[Part]]:

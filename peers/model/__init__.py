@@ -265,6 +265,7 @@ from ._registration import (
 )
 from ._restart_grace import may_lack as may_lack
 from ._sentences import (
+    parts_headers as parts_headers,
     read_sentence as read_sentence,
     show_parts as show_parts,
 )

@@ -44,6 +44,8 @@ def test_the_errors_history_and_log_of_a_bridge(tmp_path):
     with peers_in(tmp_path) as peers:
         peer = peers.start("a", *flags)
         peer.register("web", "web-1")
+        refusal = gossamer("rtt", "see gossamer info x", http=peer.http).err
+        assert f"'see gossamer info x'; see 'gossamer members --http {peer.http}'" in refusal
         changed = []
         for name in NAMES:
             peer.ask("POST", "/v1/kv", {"values": {f"{name}/x": "1"}})

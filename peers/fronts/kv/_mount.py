@@ -28,9 +28,9 @@ from gossamer.peers.model import (
     Unavailable,
     has_effect,
     one_name,
+    parts_headers,
     read_duration,
     read_region,
-    show_parts,
 )
 from gossamer.peers.model.api import Catalog, KeyValueAccess, expect_stamp
 from gossamer.peers.system.http import (
@@ -233,7 +233,7 @@ class KeyValueMount:
         if error.field in ASKS_FOR_LOCK:
             sentence = f"There is no {error.field} here: {WHY}."
         return json_response(
-            {"error": sentence, "field": field, **show_parts(sentence)}, error.status
+            {"error": sentence, "field": field}, error.status, parts_headers(sentence)
         )
 
     def _read(self, catalog: Catalog, request: Request) -> Answer:

@@ -55,7 +55,6 @@ from gossamer.peers.system.http import (
     Route,
     Send,
     Streamed,
-    json_response,
 )
 
 from ._attach_session import (
@@ -67,7 +66,7 @@ from ._attach_session import (
     may_see_peer,
     why_not_ready,
 )
-from ._shared import error_document
+from ._shared import error_response
 
 # In one request, so that it does not stop the loop for long.
 _ADDED_MOST = 256
@@ -121,7 +120,7 @@ class FollowMount:
 
     def refuse(self, error: HttpError) -> Response:
         """Return an error in the form that all native errors have."""
-        return json_response(error_document(error), error.status)
+        return error_response(error)
 
     def _follow(self, catalog: Catalog, request: Request) -> Streamed:
         added, dropped = _read_topics(request, "add"), _read_topics(request, "drop")

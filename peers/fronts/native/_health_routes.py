@@ -19,7 +19,7 @@ from gossamer.peers.system.http import (
     read_flag,
 )
 
-from ._shared import error_document
+from ._shared import error_response
 
 
 class LiveJson(TypedDict):
@@ -117,7 +117,7 @@ class ProbesMount:
 
     def refuse(self, error: HttpError) -> Response:
         """Return an error in the form that all native errors have."""
-        return json_response(error_document(error), error.status)
+        return error_response(error)
 
 
 def _without_details(condition: Condition) -> Condition:

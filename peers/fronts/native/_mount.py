@@ -21,7 +21,6 @@ from gossamer.peers.system.http import (
     describe,
     encode_json,
     in_own_region,
-    json_response,
     reading_any,
     translating,
 )
@@ -41,7 +40,7 @@ from ._query_routes import query_route
 from ._read_routes import ReadRoutes
 from ._search_routes import SearchRoutes
 from ._settings_routes import settings_routes
-from ._shared import NativeLimits, as_http, error_document, in_namespace
+from ._shared import NativeLimits, as_http, error_response, in_namespace
 
 
 class NativeMount:
@@ -111,7 +110,7 @@ class NativeMount:
 
     def refuse(self, error: HttpError) -> Response:
         """Return an error in the form that all native errors have."""
-        return json_response(error_document(error), error.status)
+        return error_response(error)
 
 
 def _only_here(route: Route, catalog: Catalog) -> Route:

@@ -28,7 +28,7 @@ from gossamer.peers.system.http import (
 )
 
 from ._mount import NativeMount
-from ._shared import as_http, error_document, in_namespace, with_ejected
+from ._shared import as_http, error_response, in_namespace, with_ejected
 
 Point = tuple[float, int, int, int]
 """The fields of `CountsJson` in their order, with the time in Unix seconds."""
@@ -107,7 +107,7 @@ class ServicePageMount:
 
     def refuse(self, error: HttpError) -> Response:
         """Return an error in the form that all native errors have."""
-        return json_response(error_document(error), error.status)
+        return error_response(error)
 
 
 class _Routes:

@@ -17,8 +17,8 @@ from gossamer.peers.model import (
     TooLarge,
     Unavailable,
     full_name,
+    parts_headers,
     read_duration,
-    show_parts,
 )
 from gossamer.peers.system.http import (
     Answer,
@@ -26,8 +26,10 @@ from gossamer.peers.system.http import (
     NamespaceNames,
     Parameter,
     Request,
+    Response,
     Route,
     encode_json,
+    json_response,
 )
 
 
@@ -122,14 +124,14 @@ def as_http(error: GossamerError) -> HttpError:
     return HttpError(500, str(error), error.field)
 
 
+def error_response(error: HttpError) -> Response:
+    """Return an error in the form that all native errors have."""
+    return json_response(error_document(error), error.status, parts_headers(compose(error)))
+
+
 def error_document(error: HttpError) -> dict[str, object]:
     """Return the JSON document of an error."""
-    return {
-        "error": str(error),
-        "field": error.field,
-        **show_parts(compose(error)),
-        **error.document,
-    }
+    return {"error": str(error), "field": error.field, **error.document}
 
 
 def with_ejected(ejected: list[EjectedJson], document: bytes) -> bytes:

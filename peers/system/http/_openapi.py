@@ -109,7 +109,6 @@ class RefusalJson(TypedDict):
 
     error: str
     field: str | None
-    parts: NotRequired[list[dict[str, str]]]
 
 
 def describe(routes: Iterable[Route], *, title: str, version: str) -> Schema:

@@ -106,7 +106,7 @@ class Handshake(Component):
 
     def check_peer(self, update: MemberUpdate, where: Address, now: float) -> Refusal | Busy | None:
         """Return why the peer at `where` is not admitted, or how long it should wait; else None."""
-        if self._address_trial.refute(update.address, where):
+        if self._address_trial.refute(update, where):
             return Busy(_TIME_TO_MOVE)  # two hosts with one address could not reach each other
         self._note_address(update)
         return (

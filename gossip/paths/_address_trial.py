@@ -7,7 +7,7 @@ other hosts to ping it, with the request of an indirect probe.
 
 - A ping from another host confirms the address.
 - If all of them are refused, or get no answer in several rounds, the driver gets `AddressFailed`.
-- It also gets that if a peer of another host announces the same IP address in a handshake.
+- It also gets that if a peer of another host has guessed the same IP address.
 - If they do not respond, the trial ends without a result. _reachability.py still applies.
 """
 
@@ -21,6 +21,7 @@ from gossamer.gossip.state import (
     AddressFailed,
     Member,
     MemberFlags,
+    MemberUpdate,
     is_loopback,
     read_tail,
 )
@@ -72,10 +73,14 @@ class AddressTrial(Component):
         """Whether the trial is open, and a member of another host can decide it."""
         return self.is_open and any(map(self._is_witness, self._table))
 
-    def refute(self, announced: Address, sender: Address) -> bool:
-        """Fail the guess if another host announces it too; return whether to await a move."""
+    def refute(self, update: MemberUpdate, sender: Address) -> bool:
+        """Fail the guess if another host has made it too; return whether to await a move."""
+        if not self.is_open or update.address[0] != self._me.address[0]:
+            return False
+        # A container with a published port is configured with its host's address, and rightly so.
+        is_guess = MemberFlags.UNCONFIRMED in update.about.marks
         is_remote = sender[0] not in self._own_hosts and not is_loopback(sender[0])
-        if not (self.is_open and is_remote and announced[0] == self._me.address[0]):
+        if not (is_guess and is_remote):
             return False
         self._events.append(AddressFailed(sender))
         # Behind NAT, the driver has no better address.

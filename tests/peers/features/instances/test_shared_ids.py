@@ -114,3 +114,12 @@ async def test_a_crash_is_noticed_at_once_on_a_single_host_with_two_addresses(au
         await trio.sleep(0.3)
         second.abort()
         await until(lambda: not listed(first), 1.5)
+
+
+async def test_a_container_that_advertises_its_host_does_not_move_the_peer_there(autojump_clock):
+    async with open_town() as town:
+        first = await start(town, 1, default="192.168.1.5")
+        first.register("orders", port=80)
+        await town.start(2, advertise="192.168.1.5:7950")  # a published port
+        await trio.sleep(0.3)
+        assert listed(first) == {"orders-192.168.1.5-80": "192.168.1.5"}

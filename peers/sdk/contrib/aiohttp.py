@@ -207,10 +207,7 @@ class _Connector(aiohttp.TCPConnector):
             if failure.final_error is not None:
                 raise failure.final_error
             self._retried[task] = failure
-        timeouts = (
-            _shortest(limits.total, limits.connect, limits.sock_connect),
-            _shortest(limits.total, limits.sock_read),
-        )
+        timeouts = _timeouts(limits.total, limits.connect, limits.sock_connect, limits.sock_read)
         key = req.headers.get(KEY_HEADER)
         users_timeout = None if limits is _DEFAULT_TIMEOUT else timeouts[1]
         described = Request(url.scheme, key, timeouts, self._tls_of(req), users_timeout)
@@ -425,6 +422,14 @@ def _is_safe(request: aiohttp.ClientRequest) -> bool:
     has_stream = not isinstance(request.body, (bytes, aiohttp.BytesPayload))
     is_safe = kind_of_break(request.method, has_stream=has_stream) is FailureKind.BROKEN
     return is_safe and getattr(request.session, "_retry_connection", True)
+
+
+@lru_cache(256)
+def _timeouts(
+    total: float | None, connect: float | None, sock_connect: float | None, sock_read: float | None
+) -> tuple[float | None, float | None]:
+    """Return the seconds for the connection, and for the response."""
+    return _shortest(total, connect, sock_connect), _shortest(total, sock_read)
 
 
 def _shortest(*timeouts: float | None) -> float | None:

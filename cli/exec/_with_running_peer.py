@@ -68,6 +68,7 @@ class RunningPeer:
         # None until it is registered.
         self._id: str | None = None
         self._owner = ""
+        self._follows_peer = "address" not in spec.fields
         self.default_address = ""
         # The address in the other IP version, if the command listens only there.
         self._address: str | None = None
@@ -211,13 +212,17 @@ class RunningPeer:
                 await self.register()
         if self._sent != self._said and not self._is_leaving:
             await self._send_status()
-        if "address" not in self._spec.fields:
+        if self._follows_peer:
             await self._follow_peer()
 
     async def _follow_peer(self) -> None:
         """Take over the address and the id that the instance has after a move of its peer."""
         async with self._relocating:
-            listed = await self._ask(routes.find(*self._names()))
+            try:
+                listed = await self._ask(routes.find(*self._names()))
+            except UserError:  # a token may allow only registrations, and the peer logs refusals
+                self._follows_peer = False
+                return
             if listed["owner"] == self._owner:
                 self._note_listing(listed)
 

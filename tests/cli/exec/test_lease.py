@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from gossamer.cli.common.failures import NegativeAnswer, NoPeer
+from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.exec._with_running_peer import RunningPeer
 from gossamer.peers.inputs import routes
 
@@ -51,3 +51,22 @@ async def test_the_peer_ends_with_the_last_status(events, nursery, autojump_cloc
     peer.is_reachable = True
     await trio.sleep(5)
     assert peer.status == expected
+
+
+async def test_a_token_that_may_not_read_is_refused_only_once(nursery, autojump_clock):
+    peer = FakePeer()
+    requests = []
+
+    async def ask(request, body=None):
+        requests.append(request)
+        if request == routes.find("orders", "one"):
+            raise UserError("the token lacks the scope read")
+        return await peer.ask(request, body)
+
+    home = RunningPeer(SimpleNamespace(service="orders", fields={"id": "one", "port": 80}), None)
+    home._ask = ask
+    await home.register()
+    nursery.start_soon(home.beat)
+    await trio.sleep(13)
+    assert requests.count(routes.heartbeat("orders", "one")) == 3
+    assert requests.count(routes.find("orders", "one")) == 1

@@ -114,14 +114,14 @@ class Owner:
         return member.epoch if member.nonce == self.nonce else self.epoch
 
 
-# The death of an older life says nothing about the life that wrote the part, so it does not make
-# the status LOST.
 def hosts_of(member: Member | None) -> tuple[str, ...]:
     """Return the IP addresses of a member's host."""
     addresses = () if member is None else (member.told, member.about.second)
     return tuple(address[0] for address in addresses if address)
 
 
+# The death of an older life says nothing about the life that wrote the part, so it does not make
+# the status LOST.
 def _status_of(member: Member | None, epoch: int) -> OwnerStatus:
     if member is None or member.epoch > epoch:
         return OwnerStatus.GONE

@@ -55,8 +55,9 @@ def pools_in(version: str) -> dict[str, Resource]:
     """Return the endpoints that a version carries, by cluster; none if it has another format."""
     text = version.partition("~")[2][:_MAX_CHARACTERS]
     pools: dict[str, Resource] = {}
+    decompressor = zlib.decompressobj()
     try:
-        framed = zlib.decompressobj().decompress(urlsafe_b64decode(text), _MAX_BYTES)
+        framed = decompressor.decompress(urlsafe_b64decode(text), _MAX_BYTES)
         for _ in range(_MAX_POOLS):
             if not framed:
                 break
@@ -66,7 +67,7 @@ def pools_in(version: str) -> dict[str, Resource]:
             framed = framed[end:]
     except (ValueError, zlib.error, DecodeError):
         return {}
-    return pools
+    return pools if decompressor.eof else {}
 
 
 class KeptPools:

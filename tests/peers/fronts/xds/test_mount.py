@@ -15,6 +15,7 @@ from virtual.whole_peers import open_town
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount
 from gossamer.peers.fronts.xds import XdsMount
+from gossamer.peers.fronts.xds._kept_pools import pools_in
 from gossamer.peers.system.http import HttpFront
 
 pytestmark = pytest.mark.extras
@@ -187,3 +188,10 @@ async def test_a_removal_leaves_the_cluster_of_a_kept_pool(autojump_clock, peer,
         assert (await poll(wire, "endpoints", pool, "orders")).status == 304
         peer.deregister("orders", "b")
         assert (await poll(wire, "clusters", table)).status == 304
+
+
+async def test_a_truncated_version_carries_no_pool(autojump_clock, peer, wire):
+    """A part of it could pass for a smaller pool."""
+    version = (await ask(wire)).json["version_info"]
+    assert pools_in(version).keys() == {"orders"}
+    assert not any(pools_in(version[:length]) for length in range(len(version)))

@@ -34,7 +34,9 @@ class Removals:
         self.cursors: dict[str | None, str | None] = {}
         """How far the history of each service was read; None stands for the members."""
         # By service and address; or by service and owner, for an event of many instances.
-        self._last_events = BoundedMap[tuple[str | None, str | None], HistoryEvent](_LIMIT)
+        self._last_events = BoundedMap[tuple[str | None, ...], HistoryEvent](_LIMIT)
+        # By service, id and address, since instances may share an address.
+        self._own_events = BoundedMap[tuple[str | None, ...], HistoryEvent](_LIMIT)
         self._accepted_at = BoundedMap[str | None, float](_LIMIT)
         self._member_at = BoundedMap[str | None, str | None](_LIMIT)
         # By member: the arrival of another one at its address.
@@ -56,12 +58,15 @@ class Removals:
             self._accepted_at.keep(event.service, event.at)
 
     def _note_instance(self, event: HistoryEvent) -> None:
-        key = event.service, event.address if event.instance else event.member
-        previous = self._last_events.get(key, event)
-        was_drained = (previous.instance, previous.status) == (event.instance, "OUT_OF_SERVICE")
-        if was_drained and event.change == "ended":
+        if event.change in {"registered", "found"}:
+            self._accepted_at.pop(event.service, None)  # the service is back
+        own_key = event.service, event.instance, event.address
+        previous = self._own_events.get(own_key, event)
+        if event.change == "ended" and previous.status == "OUT_OF_SERVICE":
             return  # the drain stands, however the instance ends
-        self._last_events.keep(key, event)
+        self._own_events.keep(own_key, event)
+        subject = event.address if event.instance else event.member
+        self._last_events.keep((event.service, subject), event)
 
     def _note_member(self, event: HistoryEvent) -> None:
         if event.change in {"joined", "returned", "moved"}:
@@ -81,8 +86,9 @@ class Removals:
         self.cursors = cursors
         if not unread:
             return
-        for key in [key for key in self._last_events if key[0] in unread]:
-            del self._last_events[key]
+        for events in (self._last_events, self._own_events):
+            for key in [key for key in events if key[0] in unread]:
+                del events[key]
         for service in unread:
             self._accepted_at.pop(service, None)
         if None in unread:
@@ -128,9 +134,7 @@ class Removals:
 
     def _deciding_event(self, instance: Instance) -> HistoryEvent | None:
         """Return the last event that may concern an instance; one of many does not name them."""
-        own = self._last_events.get((instance.service, instance.netloc))
-        if own is not None and own.instance != instance.id:
-            own = None
+        own = self._own_events.get((instance.service, instance.id, instance.netloc))
         of_many = self._last_events.get((instance.service, instance.owner))
         events = [event for event in (own, of_many) if event and event.at >= instance.registered_at]
         if own is not None and own in events and _is_final(own):

@@ -142,3 +142,25 @@ async def test_an_accepted_loss_empties_the_pools_of_its_service(autojump_clock,
             await assert_pools(callers, set())
             assert gateway.pool(peer, "orders") == Gateway().pool(peer, "orders") == set()
             assert gateway.pool(peer, "bills") == pool
+            # The acceptance says nothing about instances that come later.
+            far_peer = await town.start(3, join=())
+            register(far_peer, "10.0.9.1")
+            callers = await callers_of(far_peer, {"10.0.9.1"})
+            register(peer, "10.0.8.1", ttl=1)
+            await trio.sleep(3)
+            await connect(callers, fronts)
+            await assert_pools(callers, {"10.0.9.1"})
+
+
+async def test_two_registrations_of_one_address_both_leave(autojump_clock):
+    async with open_town() as town:
+        peer, other = await town.start_many(2)
+        await degrade(town, peer, other)
+        gateway = Gateway()
+        for name in "ab":
+            peer.register("orders", id=name, address="10.0.8.1", port=80)
+        await trio.sleep(1)
+        assert gateway.pool(peer, "orders") == {"10.0.8.1"}
+        for name in "ab":
+            await end(peer, name, "removal")
+        assert gateway.pool(peer, "orders") == set()

@@ -5,6 +5,7 @@ alone that long before one call in twenty, at 100 instances and 60 calls a secon
 
 1. While a caller is busy, an instance that has been idle for 4 s is the next first draw.
 2. It skips a later draw for that, and is never more than three ahead, so the shares stay the same.
+3. An instance that is slow, or still warms up, gets no early turn.
 
 Calling instances in turn would not do: with few calls or a small pool, every call would reconnect.
 """
@@ -18,6 +19,8 @@ from ._picker import Target, WeightedDraw
 _DUE = 4.0
 _EXPIRED = 5.0
 _MAX_EARLY_TURNS = 3
+# In seconds. A slower instance would gain calls: it skips draws that it would have lost as busy.
+_MAX_LATENCY = 0.5
 # Beyond this, a client's pool may have dropped the connection that was idle for longest.
 _MAX_TARGETS = 100
 # Idle instances are searched after at least this many draws, and seconds.
@@ -69,5 +72,6 @@ class IdleTurns:
 
 
 def _may_go_early(target: Target) -> bool:
-    has_responded = target.latency > 0
-    return has_responded and not target.outstanding and target.early_turns < _MAX_EARLY_TURNS
+    if target.outstanding or target.early_turns >= _MAX_EARLY_TURNS:
+        return False
+    return target.warmth == 1 and 0 < target.latency < _MAX_LATENCY

@@ -48,3 +48,15 @@ def test_instances_of_a_low_weight_keep_their_share():
 @pytest.mark.parametrize(("instances", "rate"), [(101, 60), (10, 2)])
 def test_time_does_not_matter_in_a_large_service_or_with_few_calls(instances, rate):
     assert make_calls([1] * instances, rate)[0] == make_calls([1] * instances, 10**6)[0]
+
+
+@pytest.mark.parametrize(("warmth", "latency"), [(0.5, 0.001), (1.0, 1.0)])
+def test_an_instance_that_warms_up_or_is_slow_gets_no_early_turn(warmth, latency):
+    def count_calls(idle_seconds):
+        targets = [Target(instance(n + 1), 0.0) for n in range(100)]
+        targets[0].set_warmth(warmth)
+        targets[0].measure(latency, 0.0)
+        picker = PICKERS["p2c"](targets, Random(1))
+        return sum(picker.pick(idle_seconds + n / 30, None) is targets[0] for n in range(30))
+
+    assert count_calls(idle_seconds=4) == count_calls(idle_seconds=0)

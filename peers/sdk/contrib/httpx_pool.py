@@ -5,7 +5,7 @@ needs more. So each connection here is one of the library's transports, which se
 a time, and is found by its origin. The other limits are the library's, for the whole client.
 
 A connection that has been idle beyond the library's expiry may be closed by its server just as a
-request is sent. So only a request that would then move to another instance reuses it.
+request is sent. So only a request that can be sent again reuses such an old connection.
 """
 
 import threading
@@ -19,8 +19,8 @@ from typing import Any
 
 from .service_calls import max_idle_connections
 
-CAN_MOVE = "gossamer.can_move"
-"""The extension that is true for such a request."""
+ON_OLD_CONNECTION = "gossamer.on_old_connection"
+"""The extension of such a request: a function, which is called if it gets one."""
 
 # The library's `max_connections` and `keepalive_expiry`.
 _MAX_REQUESTS = 100
@@ -48,12 +48,12 @@ class _IdleConnections:
         # No lock: the garbage collector may end a response while this thread holds it.
         self._returned.append((transport, origin, monotonic()))
 
-    def take(self, origin: Hashable, max_age: float) -> Any:
+    def take(self, origin: Hashable, on_old: Callable[[], None] | None) -> Any:
         """Return the latest one of an origin, so that a surplus expires; None without any."""
         now = monotonic()
         with self._lock:
             self._file_returned()
-            transport = self._take_latest(origin, now - max_age)
+            transport = self._take_latest(origin, now, on_old)
             self._expire(now - _MAX_IDLE_SECONDS)
             return transport
 
@@ -62,10 +62,13 @@ class _IdleConnections:
         with self._lock:
             return self._surplus.popleft() if self._surplus else None
 
-    def _take_latest(self, origin: Hashable, cutoff: float) -> Any:
+    def _take_latest(self, origin: Hashable, now: float, on_old: Callable[[], None] | None) -> Any:
         while origin in self._by_origin:
             transport, since = self._remove(origin, -1)
-            if since > cutoff:
+            if now - since < _IDLE_SECONDS:
+                return transport
+            if on_old is not None and now - since < _MAX_IDLE_SECONDS:
+                on_old()
                 return transport
             self._surplus.append(transport)
         return None
@@ -153,8 +156,8 @@ class _Pool:
         """Return a transport for a request that has a slot, and a function that frees both."""
         url = request.url
         origin = url.scheme, url.raw_host, url.port
-        max_age = _MAX_IDLE_SECONDS if request.extensions.get(CAN_MOVE) else _IDLE_SECONDS
-        transport = self._idle.take(origin, max_age) or self._new_transport()
+        on_old = request.extensions.get(ON_OLD_CONNECTION)
+        transport = self._idle.take(origin, on_old) or self._new_transport()
         self._open.add(transport)
         return transport, partial(self._release, origin, transport)
 

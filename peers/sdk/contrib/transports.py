@@ -14,7 +14,7 @@ from gossamer.peers.balancing.balancer import is_cancellation
 from gossamer.peers.balancing.policies import FailureKind, kind_of_break, shortest
 from gossamer.peers.model import BadInput, GossamerError
 
-from .httpx_pool import CAN_MOVE, AsyncPool, SyncPool
+from .httpx_pool import ON_OLD_CONNECTION, AsyncPool, SyncPool
 from .httpx_progress import Progress
 from .service_calls import KEY_HEADER, AnyPeer, Attempts, Balancing, Request, ServiceCalls
 from .silence import SILENT_HOST, SilenceOption
@@ -30,6 +30,8 @@ class _Transport:
     _plain: str
     _sends: str
     _pool_class: type[SyncPool | AsyncPool]
+    # Whether an async inner transport has been seen to report its progress.
+    _traces = False
 
     def __init__(
         self,
@@ -128,7 +130,7 @@ class _Transport:
         return attempts
 
     def _address(
-        self, request: Any, attempts: Attempts, trace: Any, can_move: bool
+        self, request: Any, attempts: Attempts, progress: Progress, trace: Any
     ) -> tuple[Any, Any]:
         """Return a transport, and the request with the instance's address and the time left.
 
@@ -136,12 +138,13 @@ class _Transport:
         """
         url = request.url
         scheme, host, port = attempts.target(url.scheme)
+        on_old = progress.on_old_connection if progress.takes_old_connection else None
         extensions = {
             "sni_hostname": url.host,
             **request.extensions,
             "timeout": _timeouts(request, attempts),
             "trace": trace,
-            CAN_MOVE: can_move,
+            ON_OLD_CONNECTION: on_old,
         }
         # Tracing, such as OpenTelemetry's, reads the URL in the library's own transport.
         if not self._is_plain:
@@ -162,15 +165,20 @@ class _Transport:
         return self._direct_transport(host), addressed
 
     def _retry(
-        self, request: Any, attempts: Attempts, error: BaseException, *, is_queued: bool = False
+        self, request: Any, attempts: Attempts, progress: Progress, error: BaseException
     ) -> bool:
         """End an attempt that got no response; return whether there is another one.
 
         If there is none and the host was silent, raises the error for that.
         """
+        is_queued = self._traces and not progress.has_connection
         timed_out = _is_timeout(self.library, error) or (is_cancellation(error) and not is_queued)
         silence = _silence_error(self.library, attempts, error)
-        if attempts.retry(self._kind(request, silence or error), error, timed_out=timed_out):
+        kind = self._kind(request, silence or error)
+        is_closed = kind is FailureKind.BROKEN and not attempts.silence.is_silent
+        if is_closed and progress.has_old_connection:
+            return True  # not the instance's fault: the attempt goes on with a new connection
+        if attempts.retry(kind, error, timed_out=timed_out):
             return True
         if silence is not None:
             raise silence from error
@@ -245,15 +253,15 @@ class SyncTransport(_Transport):
         attempts = self._choose_instance(request)
         if attempts is None:
             return self._transport_for_host(request.url).handle_request(request)
+        is_first = True
         while True:
-            progress = Progress(request, attempts, self._kind_of_break(request))
+            progress = Progress(request, attempts, self._kind_of_break(request), is_first=is_first)
+            is_first = False
             try:
-                inner, addressed = self._address(
-                    request, attempts, progress.trace, progress.can_move
-                )
+                inner, addressed = self._address(request, attempts, progress, progress.trace)
                 response = inner.handle_request(addressed)
             except BaseException as error:
-                if not self._retry(request, attempts, error):
+                if not self._retry(request, attempts, progress, error):
                     raise
             else:
                 response.stream = self.Body(self.library, response, attempts)
@@ -270,8 +278,6 @@ class AsyncTransport(_Transport):
 
     _client, _plain, _sends = "AsyncClient", "AsyncHTTPTransport", "handle_async_request"
     _pool_class = AsyncPool
-    # Whether the inner transport has been seen to report its progress.
-    _traces = False
 
     class Body(_Body):
         """The stream of its responses."""
@@ -297,15 +303,16 @@ class AsyncTransport(_Transport):
         attempts = self._choose_instance(request)
         if attempts is None:
             return await self._transport_for_host(request.url).handle_async_request(request)
+        is_first = True
         while True:
-            progress = Progress(request, attempts, self._kind_of_break(request))
+            progress = Progress(request, attempts, self._kind_of_break(request), is_first=is_first)
+            is_first = False
             try:
                 trace = progress.async_trace if self._traces else partial(self._detect, progress)
-                inner, addressed = self._address(request, attempts, trace, progress.can_move)
+                inner, addressed = self._address(request, attempts, progress, trace)
                 response = await inner.handle_async_request(addressed)
             except BaseException as error:
-                is_queued = self._traces and not progress.has_connection
-                if not self._retry(request, attempts, error, is_queued=is_queued):
+                if not self._retry(request, attempts, progress, error):
                     raise
             else:
                 response.stream = self.Body(self.library, response, attempts)

@@ -97,6 +97,20 @@ def test_only_a_request_that_can_move_takes_an_old_connection(
         eventually(lambda: count_open([site.first]) == 1, 5)
 
 
+@pytest.mark.parametrize("library", ["httpx", "httpx2-asyncio"])
+def test_an_old_connection_that_breaks_is_no_failure(library, peer, certificate, monkeypatch):
+    monkeypatch.setattr(httpx_pool, "_IDLE_SECONDS", 0)
+    with open_site(library, peer, certificate) as site:
+        site.second.close()
+        site.client.call("GET")
+        call = site.start_held("waiting", "GET")
+        [connection] = site.first.connections
+        connection.shutdown(socket.SHUT_RDWR)
+        site.first.resume.set()
+        assert call.result(10) == b"first"
+        assert site.client.statistics()["failures"] == 0
+
+
 @pytest.mark.parametrize(
     "library", sampled(["httpx", "httpx-trio", "httpx2-asyncio"], in_ci=["httpx", "httpx2-asyncio"])
 )

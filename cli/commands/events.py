@@ -13,7 +13,7 @@ from gossamer.cli.common.completion import suggest_every_member, suggest_keys, s
 from gossamer.cli.common.failures import UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import moment, note, print_json
-from gossamer.cli.common.suggestions import advice
+from gossamer.cli.common.suggestions import retarget
 from gossamer.peers.inputs import Json, read_duration, routes
 
 KINDS = ("instance", "member", "key", "peer", "region")
@@ -136,9 +136,10 @@ def _takes_namespace(client: PeerClient) -> bool:
 
 
 def event_text(event: Json) -> str:
-    """Return an event's sentence; of older peers, only warnings and errors suggest commands."""
-    is_plain = event.get("level") == "info" and "parts" not in event
-    return str(event.get("text")) if is_plain else advice(event)
+    """Return an event's sentence; only warnings about peers and regions suggest commands."""
+    text = str(event.get("text"))
+    is_plain = event.get("level") == "info" or event.get("kind") in ("instance", "member", "key")
+    return text if is_plain else retarget(text)
 
 
 def _show(event: Json) -> None:

@@ -14,9 +14,8 @@ from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.mesh_problems import find_problems
 from gossamer.cli.common.options import peer_options
 from gossamer.cli.common.output import brief, moment, number, print_json, show_pairs, terminal
-from gossamer.cli.common.suggestions import advice, render, suggest
+from gossamer.cli.common.suggestions import retarget, suggest
 from gossamer.peers.inputs import Json, routes
-from gossamer.peers.inputs.sentence_parts import other_meshes
 
 from .lookup import clock, why
 from .regions import age, problems as region_problems, round_trip
@@ -90,10 +89,14 @@ def show_info(
 
 
 def _diagnose(client: PeerClient, document: Json) -> _Findings:
-    document = {**document, "other_meshes": list(map(render, other_meshes(document)))}
+    from .run import FLAGS
+
     # Older peers lack some of these fields.
     troubles = [
-        pair for name in _TROUBLES if name in document for pair in _pairs(name, document[name])
+        (label, retarget(text, flags=FLAGS if name == "reasons" else {}))
+        for name in _TROUBLES
+        if name in document
+        for label, text in _pairs(name, document[name])
     ]
     has_unnamed = bool(troubles)  # problems without a clause of their own
     clauses = []
@@ -177,9 +180,7 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
         case "uptime", float() | int():
             return [(name, brief(value) if terminal() else str(value))]
         case "reasons", list():
-            from .run import FLAGS
-
-            return [(f"reason {each['code']}", advice(each, flags=FLAGS)) for each in value]
+            return [(f"reason {each['code']}", each["text"]) for each in value]
         case "nearly_full", list():
             return [("nearly full", each) for each in value]
         case "refused", list():
@@ -200,7 +201,7 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
             return []
         case "members", dict() if terminal():
             return [(name, ", ".join(f"{count} {status}" for status, count in value.items()))]
-        case (("conflict" | "maintenance"), None) | ("other_meshes_parts", _):
+        case (("conflict" | "maintenance"), None):
             return []
         case _, dict():
             return [(f"{name} {key}", _word(inner)) for key, inner in value.items()]
@@ -232,10 +233,10 @@ def _missing(part: Json) -> str:
 
 def _failing(component: Json) -> str:
     if component["name"] in ("reload", "restore", "installation"):
-        return advice(component, "reason")
+        return str(component["reason"])
     now = "runs" if component["running"] else "does not run"
     times = number(component["failures"], "failure")
-    return f"{now}, {times} since {moment(component['since'])}: {advice(component, 'reason')}"
+    return f"{now}, {times} since {moment(component['since'])}: {component['reason']}"
 
 
 def _set_aside(found: Json) -> tuple[str, str]:

@@ -26,6 +26,7 @@ from gossamer.cli.common.options import namespace_option, not_empty, peer_option
 from gossamer.cli.common.output import STYLES, natural, note, print_json
 from gossamer.cli.common.regions import find_regions, region_option
 from gossamer.peers.inputs import REGISTERED_FIELDS, Json, routes
+from gossamer.peers.inputs.event_text import split_event
 
 from .lookup import address, portless_hint, remark
 
@@ -214,8 +215,8 @@ class Causes:
         event = self._known.get((service, instance)) or self._known.get((service, None))
         if event is None or event["change"] in _EVIDENT:
             return ""
-        # Peers before 0.16.0 send only the text.
-        return str(event.get("detail") or event["text"].partition(f" of {service} ")[2])
+        _, cause = split_event(str(event["text"]), service, event["instance"])
+        return cause
 
 
 def _show_changes(

@@ -160,7 +160,7 @@ def _said(record: logging.LogRecord) -> tuple[str, str]:
     """Return the sentence of a message, and its remark about suppressed lines."""
     from gossamer.peers.system.log import sentence_of
 
-    return getattr(record, "sentence", None) or sentence_of(record), getattr(record, "remark", "")
+    return sentence_of(record), getattr(record, "_remark", "")
 
 
 def _moment(record: logging.LogRecord) -> str:

@@ -11,12 +11,11 @@ import os
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
-from typing import Any
 
 import click
 from click.core import ParameterSource
 
-from gossamer.peers.inputs.sentence_parts import Part, read_parts, word_parts
+from gossamer.peers.inputs.sentence_parts import Part, guess_parts, word_parts
 
 from .click_classes import CONNECTION, running_context
 from .failures import harmless
@@ -40,11 +39,9 @@ def suggest(command: str, /, *arguments: object, **options: object) -> str:
     return " ".join(["gossamer", command, *map(_quote, words)])
 
 
-def advice(
-    document: Mapping[str, Any], field: str = "text", *, flags: Mapping[str, str] = {}
-) -> str:
-    """Return the sentence in a field of a peer's document, as `render` does."""
-    return render(read_parts(document, field), flags=flags)
+def retarget(text: str, *, flags: Mapping[str, str] = {}) -> str:
+    """As `render`, for a text without parts, such as a reason."""
+    return render(guess_parts(text), flags=flags)
 
 
 def render(parts: Iterable[Part], *, flags: Mapping[str, str] = {}, **options: object) -> str:

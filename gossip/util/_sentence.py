@@ -3,20 +3,21 @@
 The command line shows a setting as its flag, and adds its own options to a command. It cannot find
 them in finished text, where a user's name may look the same, so such a sentence keeps its parts.
 An f-string or `str` drops the parts: to extend a sentence, use `compose`.
+
+Users must get plain `str`, since serializers such as `yaml.safe_dump` refuse a subclass. So errors
+and log records keep the parts beside their text (`move_parts`), and results have none.
 """
 
 from collections.abc import Iterable
 from enum import StrEnum
 
+_PARTS = "_sentence_parts"
+
 
 class Sentence(str):
-    """A text whose `parts` each have a `text`, and may name a `setting` or a `command`."""
+    """A text whose parts each have a `text`, and may name a `setting` or a `command`."""
 
-    __slots__ = ("parts",)
-    parts: list[dict[str, str]]
-
-    def __reduce__(self) -> tuple[type[str], tuple[str]]:
-        return str, (str(self),)  # users' pickles must not depend on this class
+    __slots__ = (_PARTS,)
 
 
 def from_parts(parts: Iterable[dict[str, str]]) -> str:
@@ -26,18 +27,33 @@ def from_parts(parts: Iterable[dict[str, str]]) -> str:
     if all(len(part) == 1 for part in parts):
         return text
     sentence = Sentence(text)
-    sentence.parts = parts
+    setattr(sentence, _PARTS, parts)
     return sentence
 
 
-def parts_of(text: str) -> list[dict[str, str]]:
-    """Return the parts of a sentence; a plain text is one part."""
-    return text.parts if isinstance(text, Sentence) else [{"text": text}]
+def has_parts(value: object) -> bool:
+    """Return whether a text, an error or a log record names a setting or a command."""
+    return hasattr(value, _PARTS)
+
+
+def parts_of(value: object) -> list[dict[str, str]]:
+    """Return the parts of a sentence or of their holder; any other value is one part."""
+    return getattr(value, _PARTS, None) or [{"text": str(value)}]
+
+
+def move_parts(text: str, holder: object) -> str:
+    """Store the parts of a text in an error or a log record, and return the plain text."""
+    if not isinstance(text, Sentence):
+        return text
+    setattr(holder, _PARTS, parts_of(text))
+    return str(text)
 
 
 def compose(*pieces: object) -> str:
     """Concatenate texts, sentences, and the messages of errors."""
-    return from_parts(part for piece in pieces for part in parts_of(_message(piece)))
+    if not any(map(has_parts, pieces)):
+        return "".join(map(str, pieces))
+    return from_parts(part for piece in pieces for part in parts_of(piece))
 
 
 def the_setting(name: str, *, bare: bool = False) -> str:
@@ -48,11 +64,6 @@ def the_setting(name: str, *, bare: bool = False) -> str:
 def the_command(name: str) -> str:
     """Return "gossamer NAME", for a command that must be run at this peer."""
     return from_parts([{"text": f"gossamer {name}", "command": name}])
-
-
-def _message(value: object) -> str:
-    message = value.args[0] if isinstance(value, Exception) and value.args else value
-    return message if isinstance(message, Sentence) else str(value)
 
 
 def join_clauses(clauses: Iterable[str], separator: str = "; ") -> str:

@@ -4,32 +4,26 @@ import json
 import re
 from collections.abc import Callable, Iterable, Mapping
 from itertools import islice
-from typing import Any
 
 Part = dict[str, str]
 
-# The wording of peers before 0.16.0. They suggest `keys list` and `regions` for other peers too.
-_IN_OLDER_TEXT = re.compile(
+# What a peer suggests for itself; it suggests `keys list` and `regions` for other peers too.
+_ADVICE = re.compile(
     r"(the setting (?P<setting>\w+))|\b(?:run|see|use|when|with) '?(gossamer (?P<command>"
     r"accept-loss|forget|info|join|keys add|keys remove|members|ready|snapshot restore))(?=[' ])"
 )
 
 
 def guess_parts(text: str) -> list[Part]:
-    """Split a sentence that came in a format of peers before 0.16.0, which has only the text."""
+    """Split a sentence whose released format has only the text, such as a reason."""
     parts = []
     position = 0
-    for match in _IN_OLDER_TEXT.finditer(text):
+    for match in _ADVICE.finditer(text):
         kind, group = ("setting", 1) if match["setting"] else ("command", 3)
         parts.append({"text": text[position : match.start(group)]})
         parts.append({"text": match[group], kind: match[kind]})
         position = match.end()
     return [*parts, {"text": text[position:]}]
-
-
-def read_parts(document: Mapping[str, Any], field: str = "text") -> list[Part]:
-    """Return the parts of the sentence in a field of a peer's document."""
-    return document.get("parts") or guess_parts(str(document.get(field)))
 
 
 def error_parts(text: str, headers: Mapping[str, str]) -> list[Part]:
@@ -41,11 +35,6 @@ def error_parts(text: str, headers: Mapping[str, str]) -> list[Part]:
     except (KeyError, TypeError, ValueError):
         return guess_parts(text)
     return [*parts, {"text": "".join(characters)}]
-
-
-def other_meshes(info: Mapping[str, Any]) -> list[list[Part]]:
-    """Return the parts of each sentence about another mesh in a peer's info."""
-    return info.get("other_meshes_parts") or list(map(guess_parts, info.get("other_meshes", ())))
 
 
 def word_parts(

@@ -101,7 +101,6 @@ from ._event import (
     EventLine as EventLine,
     HistoryEvent as HistoryEvent,
     is_important_change as is_important_change,
-    name_instances as name_instances,
 )
 from ._failover import (
     best_rank as best_rank,
@@ -265,9 +264,9 @@ from ._registration import (
 )
 from ._restart_grace import may_lack as may_lack
 from ._sentences import (
+    as_sentence as as_sentence,
+    join_reasons as join_reasons,
     parts_headers as parts_headers,
-    read_sentence as read_sentence,
-    show_parts as show_parts,
 )
 from ._sidecar_ports import (
     PROGRAM_PORTS as PROGRAM_PORTS,

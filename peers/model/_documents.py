@@ -48,16 +48,7 @@ def from_document(kind: type[Record], shape: type, shown: Any, /, **converted: o
     return kind(**plain, **converted)
 
 
-class PartsJson(TypedDict, total=False):
-    """The parts of a sentence, for readers that have their own form of settings and commands."""
-
-    parts: Annotated[
-        list[dict[str, str]],
-        "The sentence in parts: a `text`, and perhaps a `setting` or `command`.",
-    ]
-
-
-class ReasonJson(PartsJson):
+class ReasonJson(TypedDict):
     """Why the peer's answers may be out of date or incomplete."""
 
     code: str
@@ -305,7 +296,7 @@ class SetAsideJson(TypedDict):
     reason: str
 
 
-class FailingJson(PartsJson):
+class FailingJson(TypedDict):
     """A front, a source or a task of the peer that failed recently."""
 
     name: str
@@ -404,7 +395,6 @@ class InfoJson(DoubtJson):
     regions: NotRequired[list[RegionJson]]
     """Only if its mesh has bridges."""
     other_meshes: NotRequired[list[str]]
-    other_meshes_parts: NotRequired[list[list[dict[str, str]]]]
     """Only if it has met peers of other meshes lately."""
     order_uncertain_until: NotRequired[Moment]
     """Only after the mesh's time was set back: until then a change can lose to an earlier one."""

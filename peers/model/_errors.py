@@ -3,7 +3,16 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from gossamer.gossip import Reason, compose, from_parts, join_clauses, parts_of, the_setting
+from gossamer.gossip import (
+    Reason,
+    compose,
+    from_parts,
+    move_parts,
+    parts_of,
+    the_setting,
+)
+
+from ._sentences import join_reasons
 
 
 class GossamerError(Exception):
@@ -14,7 +23,7 @@ class GossamerError(Exception):
     """
 
     def __init__(self, sentence: str, field: str | None = None) -> None:
-        super().__init__(sentence)
+        super().__init__(move_parts(sentence, self))
         self.field = field
 
     # By default, `pickle` calls the class of an exception with its message alone. That fails for
@@ -133,9 +142,7 @@ def missing(
         if meant is not None and meant.rpartition("/")[0] == service.rpartition("/")[0]:
             remedy = f": did you mean {meant}?"
         elif reasons:
-            remedy = compose(
-                ", but ", join_clauses(dict.fromkeys(reason.text for reason in reasons))
-            )
+            remedy = compose(", but ", join_reasons(reasons))
         return NotFound(
             compose(f"there is no service {shorten(service)!r} here", remedy), field="service"
         )
@@ -161,7 +168,7 @@ def shorten(text: str) -> str:
 
 def with_subject(error: GossamerError) -> str:
     """Return the message of an error; if it begins with its `field`, that is a part."""
-    first, *others = parts_of(compose(error))
+    first, *others = parts_of(error)
     if not error.field or not first["text"].startswith(f"{error.field} "):
         return compose(error)
     predicate = first["text"].removeprefix(error.field)

@@ -8,13 +8,12 @@ from typing import Annotated, Literal, NamedTuple, NotRequired, Self, TypedDict,
 from gossamer.gossip import frozen, late_dataclass
 
 from ._arguments import check_arguments
-from ._documents import Moment, PartsJson
+from ._documents import Moment
 from ._errors import BadInput, shorten
 from ._instance import read_moment, show_moment
 from ._limits import KV_KEY_BYTES, NAMESPACE_LENGTH, SERVICE_LENGTH
 from ._namespaces import split_name
 from ._registration import Copyable
-from ._sentences import read_sentence, show_parts
 from ._traffic_rules import ruled_service
 from ._validation import check_text, one_name
 
@@ -50,7 +49,7 @@ class EventLine(NamedTuple):
     text: str
 
 
-class EventJson(PartsJson):
+class EventJson(TypedDict):
     """An event, as the peer observed it."""
 
     id: Annotated[str, "The position in the history: give it as `since` to continue from there."]
@@ -72,7 +71,6 @@ class EventJson(PartsJson):
         dict[str, tuple[str, str]], "Each changed field, with its value before and after."
     ]
     region: NotRequired[Annotated[str, "Only for the kind `region`: its name."]]
-    detail: NotRequired[Annotated[str, "For a change of instances: `text` without their name."]]
 
 
 @late_dataclass(frozen=True, slots=True, kw_only=True)
@@ -108,8 +106,6 @@ class HistoryEvent(Copyable):
     """The changed fields, each with its value before and after, shortened."""
     region: str | None = None
     """For the kind `region`: its name."""
-    detail: str | None = field(default=None, compare=False, repr=False)
-    """For a change of instances: `text` without their name."""
 
     @property
     def namespace(self) -> str | None:
@@ -133,10 +129,9 @@ class HistoryEvent(Copyable):
             at=read_moment(shown["at"]),
             kind=shown["kind"],
             change=shown["change"],
-            text=read_sentence(shown),
+            text=shown["text"],
             why=shown["why"],
             region=shown.get("region"),
-            detail=shown.get("detail"),
             by=shown["by"],
             level=shown["level"],
             service=shown["service"],
@@ -159,7 +154,7 @@ class HistoryEvent(Copyable):
             "why": self.why,
             "by": self.by,
             "level": self.level,
-            "text": str(self.text),
+            "text": self.text,
             "service": self.service,
             "instance": self.instance,
             "member": self.member,
@@ -168,22 +163,10 @@ class HistoryEvent(Copyable):
             "status": self.status,
             "count": self.count,
             "changed": dict(self.changed),
-            **show_parts(self.text),
         }
         if self.region is not None:
             shown["region"] = self.region
-        if self.detail is not None:
-            shown["detail"] = self.detail
         return shown
-
-
-def name_instances(service: str, instance: str | None, address: str | None, count: int) -> str:
-    """Return what an event calls its instances: their count, an id, or an address."""
-    if instance is None or address is None or count > 1:
-        return f"{count} instances"
-    host, _, port = address.rpartition(":")
-    generated_id = f"{service.rpartition('/')[2]}-{host.strip('[]')}-{port}"
-    return address if instance == generated_id else instance
 
 
 class EventFields(TypedDict, total=False):

@@ -4,16 +4,7 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import TYPE_CHECKING, Annotated, Any, Self, TypedDict
 
-from gossamer.gossip import (
-    MissingPart,
-    Profile,
-    Reason,
-    SetAside,
-    from_parts,
-    late_dataclass,
-    parts_of,
-)
-from gossamer.peers.inputs.sentence_parts import other_meshes
+from gossamer.gossip import MissingPart, Profile, Reason, SetAside, late_dataclass
 
 from ._documents import (
     FailingJson,
@@ -32,7 +23,6 @@ from ._drains import Drain
 from ._instance import Preserved, read_moment, read_reasons, show_moment, show_reasons
 from ._member import Maintenance, read_maintenance, release_of, show_offset
 from ._registration import MemberStatus
-from ._sentences import read_sentence, show_parts
 
 if TYPE_CHECKING:
     from .regions import RegionInfo
@@ -220,7 +210,7 @@ class PeerInfo(dict[str, Any]):
             ),
             region=shown.get("region"),
             regions=tuple(map(_read_region, shown.get("regions", ()))),
-            other_meshes=tuple(map(from_parts, other_meshes(shown))),
+            other_meshes=tuple(shown.get("other_meshes", ())),
             lost_services=tuple(
                 from_document(LostService, LostServiceJson, lost, since=read_moment(lost["since"]))
                 for lost in shown.get("lost_services", ())
@@ -233,13 +223,7 @@ class PeerInfo(dict[str, Any]):
             refused=tuple(shown.get("refused", ())),
             nearly_full=tuple(shown.get("nearly_full", ())),
             failing=tuple(
-                from_document(
-                    FailingComponent,
-                    FailingJson,
-                    each,
-                    since=read_moment(each["since"]),
-                    reason=read_sentence(each, "reason"),
-                )
+                from_document(FailingComponent, FailingJson, each, since=read_moment(each["since"]))
                 for each in shown.get("failing", ())
             ),
         )
@@ -291,14 +275,7 @@ class PeerInfo(dict[str, Any]):
             "uptime": round(self.uptime, 3),
             "counters": dict(self.counters),
             "failing": [
-                {
-                    "name": each.name,
-                    "running": each.running,
-                    "failures": each.failures,
-                    "since": show_moment(each.since),
-                    "reason": str(each.reason),
-                    **show_parts(each.reason),
-                }
+                to_document(FailingJson, each, since=show_moment(each.since))
                 for each in self.failing
             ],
             "nearly_full": list(self.nearly_full),
@@ -321,8 +298,7 @@ class PeerInfo(dict[str, Any]):
         if self.refused:
             shown["refused"] = list(self.refused)
         if self.other_meshes:
-            shown["other_meshes"] = list(map(str, self.other_meshes))
-            shown["other_meshes_parts"] = list(map(parts_of, self.other_meshes))
+            shown["other_meshes"] = list(self.other_meshes)
         if self.regions:
             shown["regions"] = [each.to_json() for each in self.regions]
         return shown

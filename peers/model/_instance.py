@@ -31,7 +31,6 @@ from ._registration import (
     KnownStatus,
     Registration,
 )
-from ._sentences import read_sentence, show_parts
 from ._validation import check_port, check_scheme, escape_path
 
 NO_PORTS: Mapping[str, int] = MappingProxyType({})
@@ -387,15 +386,13 @@ def _read_check(shown: CheckJson) -> CheckState:
 
 def show_reasons(reasons: Sequence[Reason]) -> DoubtJson:
     """Return the JSON fields `degraded` and `reasons` of an answer."""
-    shown: list[ReasonJson] = [
-        {"code": code, "text": str(text), **show_parts(text)} for code, text in reasons
-    ]
+    shown = [ReasonJson(code=each.code, text=each.text) for each in reasons]
     return {"degraded": bool(reasons), "reasons": shown}
 
 
 def read_reasons(shown: DoubtJson) -> tuple[Reason, ...]:
     """Return the reasons in the fields of `show_reasons`."""
-    return tuple(Reason(each["code"], read_sentence(each)) for each in shown["reasons"])
+    return tuple(Reason(each["code"], each["text"]) for each in shown["reasons"])
 
 
 def show_moment(seconds: float) -> str:

@@ -1,27 +1,25 @@
-"""The parts of sentences in JSON documents and in errors."""
+"""The parts of sentences in errors and log lines."""
 
 import json
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Iterable
 
-from gossamer.gossip import from_parts, parts_of
-from gossamer.peers.inputs.sentence_parts import guess_parts, read_parts
-
-from ._documents import PartsJson
+from gossamer.gossip import Reason, from_parts, has_parts, parts_of
+from gossamer.peers.inputs.sentence_parts import guess_parts
 
 
-def show_parts(text: str) -> PartsJson:
-    """Return the field `parts`, unless no reader could find a setting or a command in the text."""
-    parts = parts_of(text)
-    return {"parts": parts} if len(parts) > 1 or len(guess_parts(text)) > 1 else {}
+def as_sentence(text: str) -> str:
+    """Return the text of a reason, or of another peer, with parts for an error or a log line."""
+    return from_parts(guess_parts(text))
 
 
-def parts_headers(text: str) -> tuple[tuple[bytes, bytes], ...]:
-    """As `show_parts` for an error, whose JSON fields are fixed; lengths stand for the texts."""
-    parts = [{**part, "text": len(part["text"])} for part in show_parts(text).get("parts", ())]
-    return ((b"X-Gossamer-Parts", json.dumps(parts).encode()),) if parts else ()
+def join_reasons(reasons: Iterable[Reason]) -> str:
+    """Return the distinct texts of reasons as one sentence."""
+    return as_sentence("; ".join(dict.fromkeys(reason.text for reason in reasons)))
 
 
-def read_sentence(document: Mapping[str, Any], field: str = "text") -> str:
-    """Return the sentence in a field of a document, with its parts."""
-    return from_parts(read_parts(document, field))
+def parts_headers(error: object) -> tuple[tuple[bytes, bytes], ...]:
+    """Return the header that `error_parts` reads, unless it could find no setting or command."""
+    if not has_parts(error) and len(guess_parts(str(error))) == 1:
+        return ()
+    lengths = [{**part, "text": len(part["text"])} for part in parts_of(error)]
+    return ((b"X-Gossamer-Parts", json.dumps(lengths).encode()),)

@@ -5,8 +5,6 @@ from typing import Self
 from gossamer.gossip import Reason, late_dataclass, set_module
 
 from ._documents import RegionJson, RegionStatus
-from ._instance import show_reasons
-from ._sentences import read_sentence
 
 
 @late_dataclass(frozen=True, slots=True)
@@ -43,7 +41,7 @@ class RegionInfo:
             shown["instances"],
             tuple(shown["bridges"]),
             shown["own"],
-            tuple(Reason(each["code"], read_sentence(each)) for each in shown["reasons"]),
+            tuple(Reason(each["code"], each["text"]) for each in shown["reasons"]),
             tuple(shown.get("left_out", ())),
             shown.get("left_out_count", 0),
         )
@@ -59,7 +57,7 @@ class RegionInfo:
             "instances": self.instances,
             "bridges": list(self.bridges),
             "own": self.own,
-            "reasons": show_reasons(self.reasons)["reasons"],
+            "reasons": [{"code": each.code, "text": each.text} for each in self.reasons],
         }
         if self.left_out or self.left_out_count:
             shown["left_out"], shown["left_out_count"] = list(self.left_out), self.left_out_count

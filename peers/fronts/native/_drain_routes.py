@@ -17,6 +17,7 @@ from gossamer.peers.model import (
     Effect,
     GossamerError,
     Selector,
+    as_sentence,
     check_reason,
     check_seconds,
     is_older,
@@ -141,7 +142,9 @@ class DrainRoutes:
         remedy = "Nothing was changed; add --force (force=true) to drain anyway."
         if reasons := with_effect(self._catalog.condition().reasons, Effect.NOT_JOINED):
             raise HttpError(
-                409, compose("The impact is unknown: ", reasons[0].text, f". {remedy}"), "force"
+                409,
+                compose("The impact is unknown: ", as_sentence(reasons[0].text), f". {remedy}"),
+                "force",
             )
         if impact.emptied:
             names = impact.to_json()["emptied"][:_NAMED]

@@ -14,7 +14,8 @@ from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterator
 from typing import Annotated, Literal, NotRequired, TypedDict
 
-from gossamer.peers.model import HistoryEvent, name_instances, show_moment
+from gossamer.peers.inputs.event_text import split_event
+from gossamer.peers.model import HistoryEvent, show_moment
 
 Severity = Literal["error", "warning", "ok", "info"]
 """`ok` means that a fault has ended."""
@@ -287,7 +288,7 @@ def _restarts(event: HistoryEvent) -> bool:
 
 def _say_one(event: HistoryEvent) -> Iterator[PartJson]:
     """Yield the event's own sentence, with its names as parts."""
-    rest = event.text if event.detail is None else f" {event.detail}"
+    rest = event.text
     if (event.change, event.why) == ("degraded", "overloaded"):
         rest = "this peer is too busy, or was paused: its responses may be out of date"
     elif (event.change, event.why) == ("degraded", "unverified"):
@@ -297,13 +298,15 @@ def _say_one(event: HistoryEvent) -> Iterator[PartJson]:
         )
     elif event.why == "replaced" and "status" in event.changed:
         rest += f"; it is {event.status}"
-    if event.service is not None and event.detail is not None:
-        name = name_instances(event.service, event.instance, event.address, event.count)
-        if name.startswith(f"{event.service}-"):  # `orders-2` says its service
-            yield {"text": name, "service": event.service}
-        else:
-            yield {"text": f"{name} of "}
-            yield {"text": event.service, "service": event.service}
+    if event.service is not None:
+        name, after = split_event(rest, event.service, event.instance)
+        if after:
+            rest = f" {after}"
+            if name.startswith(f"{event.service}-"):  # `orders-2` says its service
+                yield {"text": name, "service": event.service}
+            else:
+                yield {"text": f"{name} of "}
+                yield {"text": event.service, "service": event.service}
     elif event.key is not None and event.change != "deleted":
         before, found, after = rest.partition(f"the key {event.key} ")
         if found:

@@ -9,7 +9,7 @@ from typing import Annotated, TypedDict
 
 import trio
 
-from gossamer.gossip import compose, join_clauses
+from gossamer.gossip import compose
 from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
@@ -28,6 +28,7 @@ from gossamer.peers.model import (
     RegionJson,
     SummaryJson,
     full_name,
+    join_reasons,
     missing,
     read_region,
     show_reasons,
@@ -402,7 +403,7 @@ def _missing_in(region: str | None, found: Lookup) -> NotFound:
         if reason.code == "region-unknown":
             return NotFound(reason.text, field="region")
     where = "any region" if region == ALL_REGIONS else f"region {region}"
-    why = join_clauses(dict.fromkeys(reason.text for reason in found.reasons))
+    why = join_reasons(found.reasons)
     remedy = compose(", but ", why) if why else ": list the services; a region may export only some"
     return NotFound(
         compose(f"there is no service {shorten(found.service)!r} in {where}", remedy),

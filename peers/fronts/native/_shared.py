@@ -126,7 +126,7 @@ def as_http(error: GossamerError) -> HttpError:
 
 def error_response(error: HttpError) -> Response:
     """Return an error in the form that all native errors have."""
-    return json_response(error_document(error), error.status, parts_headers(compose(error)))
+    return json_response(error_document(error), error.status, parts_headers(error))
 
 
 def error_document(error: HttpError) -> dict[str, object]:

@@ -17,11 +17,9 @@ from gossamer.gossip import (
     SetAside,
     Statistic,
     Status,
-    compose,
     counter,
     family,
     gauge,
-    the_command,
 )
 from gossamer.peers.model import (
     FailingComponent,
@@ -278,10 +276,9 @@ def report(
 
 def _other_mesh(address: Address) -> str:
     peer = format_address(address)
-    return compose(
-        f"{peer} belongs to another mesh: run '",
-        the_command("join"),
-        f" {peer}' to merge the two, or remove the seeds that lead from one to the other",
+    return (
+        f"{peer} belongs to another mesh: run 'gossamer join {peer}' to merge the two, or remove"
+        " the seeds that lead from one to the other"
     )
 
 

@@ -78,7 +78,7 @@ class Reloader:
             refused = list(dict.fromkeys(map(compose, errors)))
             restart = self._restart_required()
             self._report(restart, refused)
-            refused = list(dict.fromkeys(refused + await self._service_problems()))
+            refused = list(dict.fromkeys([*map(str, refused), *await self._service_problems()]))
             applied = [name for name in _changed(previous, self._latest) if name in _LIVE_SETTINGS]
             if applied:
                 self._log(logging.INFO, f"applied {', '.join(applied)}")

@@ -168,7 +168,7 @@ class EventLog:
 
 def _size(event: HistoryEvent) -> int:
     fields = (event.text, event.service, event.instance, event.member, event.key, event.address)
-    texts = [each for each in (*fields, event.detail) if each is not None]
+    texts = [each for each in fields if each is not None]
     for name, values in event.changed.items():
         texts += (name, *values)
     return _OVERHEAD + _TEXT * len(texts) + len("".join(texts).encode("utf-8", "replace"))

@@ -43,7 +43,6 @@ from gossamer.gossip import (
     Refuted,
     StrangeMeshMet,
     VersionRefused,
-    compose,
     format_address,
 )
 from gossamer.peers.model import (
@@ -54,7 +53,6 @@ from gossamer.peers.model import (
     Override,
     holds_rules,
     is_important_change,
-    name_instances,
     shorten,
 )
 from gossamer.peers.state.records import Replication
@@ -113,8 +111,6 @@ def describe_instance(change: InstanceChange | Contested) -> dict[str, Any]:
     shown = after or before
     assert shown is not None
     count = change.number
-    name = name_instances(shown.service, shown.id, shown.netloc, count)
-    detail = _sentence(change, shown, name)
     fields: dict[str, Any] = {
         "kind": "instance",
         "change": _word(change),
@@ -126,8 +122,7 @@ def describe_instance(change: InstanceChange | Contested) -> dict[str, Any]:
         "address": shown.netloc if count == 1 else None,
         "status": None if change.after is None or count > 1 else shown.status,
         "count": count,
-        "text": f"{name} of {shown.service} {detail}",
-        "detail": detail,
+        "text": f"{_name(shown, count)} {_sentence(change, shown)}",
     }
     if before is not None and after is not None:
         fields["changed"] = dict(islice(_differences(before, after, change.fields), _FIELDS_MOST))
@@ -155,10 +150,21 @@ def _word(change: InstanceChange) -> str:
     return "found" if change.why == "unverified" else change.why or "registered"
 
 
-def _sentence(change: InstanceChange, shown: Instance, subject: str) -> str:
+def _name(shown: Instance, count: int) -> str:
+    if count > 1:
+        return f"{count} instances of {shown.service}"
+    return f"{shown.netloc if _is_named_by_address(shown) else shown.id} of {shown.service}"
+
+
+def _is_named_by_address(shown: Instance) -> bool:
+    """Whether the id says only the service and the address, as those do that a peer makes."""
+    return shown.id == f"{shown.service.rpartition('/')[2]}-{shown.address}-{shown.port}"
+
+
+def _sentence(change: InstanceChange, shown: Instance) -> str:
     why, is_one = change.why, change.number == 1
     if change.before is None:
-        where = f" with {shown.netloc}" if is_one and subject == shown.id else ""
+        where = f" with {shown.netloc}" if is_one and not _is_named_by_address(shown) else ""
         if why == "unverified":
             verb = "is" if is_one else "are"
             return f"{verb} listed again, unverified: {shown.owner} may only be cut off"
@@ -490,7 +496,7 @@ class HistoryRecorder:
             return
         for code, reason in reasons.items():
             if code not in before:
-                text = compose("responses may be out of date: ", reason.text)
+                text = f"responses may be out of date: {reason.text}"
                 yield _describe_reason("degraded", code, text, level="warning")
         for code in before:
             if code not in reasons:

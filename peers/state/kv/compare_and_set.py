@@ -21,9 +21,15 @@ from hashlib import blake2b
 from itertools import count
 from math import inf
 
-from gossamer.gossip import Gossip, QuestionCall, compose, from_parts, slotted
-from gossamer.peers.inputs.sentence_parts import guess_parts
-from gossamer.peers.model import Changed, GossamerError, KeyValue, Unavailable, one_name
+from gossamer.gossip import Gossip, QuestionCall, compose, slotted
+from gossamer.peers.model import (
+    Changed,
+    GossamerError,
+    KeyValue,
+    Unavailable,
+    as_sentence,
+    one_name,
+)
 from gossamer.peers.model.api import Expected
 from gossamer.peers.state.records import written_at
 
@@ -211,7 +217,7 @@ class CompareAndSet:
             try:
                 yield from self._attempt(request)
             except _Again as again:
-                request.obstacle = compose(again)
+                request.obstacle = again.args[0]
             else:
                 return
             if self.decider.is_cut_off(self._now):
@@ -335,7 +341,7 @@ class CompareAndSet:
         if answer is None:
             raise _Again(f"peer {name} does not respond")
         if answer.result == Result.REFUSED:
-            raise _Again(compose(f"peer {name} ", from_parts(guess_parts(answer.text))))
+            raise _Again(compose(f"peer {name} ", as_sentence(answer.text)))
         if answer.result >= Result.WRITTEN:
             request.written = max(request.written, answer.text)
             request.holders.add(name)

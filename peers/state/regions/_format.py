@@ -39,8 +39,7 @@ from math import inf
 from types import MappingProxyType
 from typing import Any, NamedTuple, TypeVar, get_args
 
-from gossamer.gossip import Malformed, Reason, decode, encode, from_parts
-from gossamer.peers.inputs.sentence_parts import guess_parts
+from gossamer.gossip import Malformed, Reason, decode, encode
 from gossamer.peers.model import (
     MOMENT_MOST,
     BadInput,
@@ -435,8 +434,7 @@ def _pairs(reasons: Iterable[Reason]) -> list[tuple[str, str]]:
 
 
 def _reasons(value: object) -> tuple[Reason, ...]:
-    pairs = map(_pair, read_list(value))
-    return tuple(Reason(code, from_parts(guess_parts(text))) for code, text in pairs)
+    return tuple(Reason(*_pair(each)) for each in read_list(value))
 
 
 def _region(value: object) -> str:

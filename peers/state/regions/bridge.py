@@ -24,7 +24,6 @@ from gossamer.gossip import (
     PreviousLife,
     Reason,
     Status,
-    compose,
     format_address,
 )
 from gossamer.peers.model import Effect, effects_of
@@ -433,7 +432,7 @@ class Bridge:
             if not (is_current and member.status.living):
                 continue
             yield from (
-                Reason(CONFLICT, compose(f"in region {header.region}, ", reason.text))
+                Reason(CONFLICT, f"in region {header.region}, {reason.text}")
                 for reason in header.reasons
                 if reason.code == CONFLICT and header.peer not in siblings
             )

@@ -11,7 +11,7 @@ from dataclasses import field
 from types import MappingProxyType
 from typing import Any
 
-from gossamer.gossip import slotted
+from gossamer.gossip import move_parts, slotted
 
 
 class Query(dict[str, str]):
@@ -128,7 +128,7 @@ class HttpError(Exception):
         headers: Headers = (),
         document: Mapping[str, object] = MappingProxyType({}),
     ) -> None:
-        super().__init__(sentence)
+        super().__init__(move_parts(sentence, self))
         self.status = status
         self.field = field
         self.headers = headers

@@ -6,8 +6,8 @@ from ._rate_limits import (
     LineLimits as LineLimits,
     keep_log as keep_log,
     log_frequent as log_frequent,
-    sentence_of as sentence_of,
 )
+from ._record_parts import sentence_of as sentence_of
 from ._sentences import (
     BRIDGE_NAMES as BRIDGE_NAMES,
     BridgeLog as BridgeLog,

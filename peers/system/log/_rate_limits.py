@@ -29,13 +29,14 @@ import traceback
 from collections.abc import Callable, Hashable, Mapping
 from contextlib import suppress
 from functools import partial
-from itertools import chain
 from math import inf
 from typing import Any
 
 import trio
 
-from gossamer.gossip import BoundedMap, compose, slotted
+from gossamer.gossip import BoundedMap, compose, move_parts, slotted
+
+from ._record_parts import keep_parts, sentence_of
 
 # In seconds.
 _WINDOW = 600.0
@@ -167,6 +168,7 @@ def limit_lines(record: logging.LogRecord) -> bool:
     """Return whether to write a line immediately: a filter for the library's loggers."""
     if hasattr(record, "left_out"):
         return True  # it was delayed, and is due
+    keep_parts(record)
     if getattr(record, "always", False):
         return True
     try:
@@ -216,7 +218,7 @@ def _write(line: Line, left_out: int) -> None:
     """Write a line that has passed the limits; a delayed one keeps the time of its event."""
     record = line.record() if callable(line.record) else line.record
     if line.is_outdated:
-        record.msg = compose("earlier: ", sentence_of(record))
+        record.msg = move_parts(compose("earlier: ", sentence_of(record)), record)
     _mark(record, left_out)
     logging.getLogger(record.name).handle(record)
 
@@ -245,16 +247,6 @@ def _describe(
     )
 
 
-def sentence_of(record: logging.LogRecord) -> str:
-    """As `record.getMessage()`, but sentences keep their parts if the template has only `%s`."""
-    if not record.args:
-        return compose(record.msg)
-    texts = str(record.msg).split("%s")
-    if not isinstance(record.args, tuple) or any("%" in text for text in texts):
-        return record.getMessage()
-    return compose(*chain(*zip(texts, (*record.args, ""), strict=True)))
-
-
 def origin(error: BaseException) -> tuple[str, str, int]:
     """Return the type of an error, and the file and line that raised it."""
     while isinstance(error, BaseExceptionGroup):
@@ -273,14 +265,15 @@ def _reduce_to_text(record: logging.LogRecord) -> None:
     if record.exc_info and record.exc_info[1]:
         error = traceback.format_exception_only(record.exc_info[1])[-1].strip()
         sentence = compose(sentence, f": {error}")
-    record.msg, record.args, record.exc_info = sentence, (), None
+    record.msg, record.args, record.exc_info = move_parts(sentence, record), (), None
 
 
 def _mark(record: logging.LogRecord, left_out: int) -> None:
     """Add the number of lines left out to a line; formatters find the two parts in its fields."""
-    sentence = sentence_of(record)
+    sentence = record.getMessage()
     vars(record).update(sentence=sentence, left_out=left_out)
     if left_out:
         lines = "line" if left_out == 1 else "lines"
-        remark = vars(record)["remark"] = f" ({left_out} similar {lines} suppressed)"
+        remark = f" ({left_out} similar {lines} suppressed)"
+        vars(record)["_remark"] = remark
         record.msg, record.args = f"{sentence}{remark}", ()

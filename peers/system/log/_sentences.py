@@ -53,9 +53,10 @@ from gossamer.gossip import (
     the_setting,
 )
 from gossamer.peers.inputs.sentence_parts import word_parts
-from gossamer.peers.model import EventLevel, EventLine, format_address
+from gossamer.peers.model import EventLevel, EventLine, as_sentence, format_address
 
-from ._rate_limits import outdate_lines, sentence_of
+from ._rate_limits import outdate_lines
+from ._record_parts import format_sentence
 
 logger = logging.getLogger("gossamer")
 Log: TypeAlias = "logging.Logger | BridgeLog"
@@ -122,7 +123,7 @@ class BridgeLog(logging.LoggerAdapter[logging.Logger]):
 
     def log(self, level: int, msg: object, *args: object, **more: Any) -> None:
         """Write a line; its event gets a name of its own, which alerts can tell apart."""
-        parts = parts_of(sentence_of(logging.makeLogRecord({"msg": msg, "args": args})))
+        parts = parts_of(format_sentence(msg, args))
         extra = {**more.get("extra", {}), **(self.extra or {})}
         extra["event"] = f"Bridge{extra.get('event', '')}"
         self.logger.log(
@@ -150,7 +151,7 @@ def log_event(peer: str, event: Event, log: Log = logger) -> None:
 def describe_event(peer: str, event: Event) -> EventLine | None:
     """Return the log's level, member and sentence for an event; None if it is not logged."""
     found = _sentence(peer, event, Speaker.PEER)
-    return None if found is None else EventLine(_LEVELS[found[0]], found[1], found[2])
+    return None if found is None else EventLine(_LEVELS[found[0]], found[1], str(found[2]))
 
 
 def _marks(event: Event, member: str | None) -> dict[str, object]:
@@ -275,7 +276,7 @@ def _own_sentence(peer: str, event: Event, me: Speaker) -> tuple[int, str | None
             return logging.INFO, None, f"probes succeed again: {me} is no longer isolated"
         case ReachChanged(reason):
             if reason is not None:
-                return logging.WARNING, None, compose("degraded: ", reason.text)
+                return logging.WARNING, None, compose("degraded: ", as_sentence(reason.text))
             return logging.INFO, None, f"other peers reach {me} at its address"
         case SeedIsSelf(address):
             # Harmless where all peers share one list of seeds.

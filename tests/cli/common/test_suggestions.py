@@ -24,7 +24,6 @@ from gossamer.cli.importing._consul_unsupported import _FEATURES
 from gossamer.cli.importing._key_copies import ForeignValue, KeyCopies
 from gossamer.gossip import Reason, compose, the_command
 from gossamer.peers.inputs.sentence_parts import guess_parts
-from gossamer.peers.model import read_reasons, show_parts, show_reasons
 from gossamer.peers.runtime.peer._info import _other_mesh
 from gossamer.peers.runtime.storage._unmerged import _describe as describe_unmerged
 
@@ -110,26 +109,27 @@ def test_no_message_spells_out_a_command():
 
 
 @pytest.mark.long
-def test_a_peer_gives_its_settings_and_commands_as_parts():
+def test_errors_and_log_lines_give_settings_and_commands_as_parts():
     root = Path(__file__).parents[3]
     # The command line shows no text of the other fronts, or of the SDK.
     packages = ("gossip", "peers/state", "peers/system", "peers/runtime")
     files = [file for package in packages for file in (root / package).rglob("*.py")]
     spelled_out = {
-        part["text"]
+        file.stem
         for file in files
         if re.search(r"setting|gossamer[ \"]", file.read_text())
         for text in message_texts(file)
-        for part in guess_parts(text)[1::2]
+        if len(guess_parts(text)) > 1
     }
-    assert spelled_out == {"the setting registry"}  # a table, which has no flag
+    in_results = {"_claims", "_info", "_local_health", "_mass_loss", "_reachability", "directory"}
+    assert spelled_out - in_results == {"_writer"}  # it names a table, which has no flag
 
 
 def test_a_gateway_suggests_commands_for_its_own_peer():
-    loss = Reason("loss", compose("run ", the_command("accept-loss")))
+    loss = Reason("loss", "run 'gossamer accept-loss'")
     with running("services --http b:1"):
-        error = PoolUncertain("web", read_reasons(show_reasons([loss])))
-    assert str(error).endswith("run gossamer accept-loss --http b:1")
+        error = PoolUncertain("web", [loss])
+    assert str(error).endswith("run 'gossamer accept-loss --http b:1'")
 
 
 def paste(command):
@@ -234,7 +234,7 @@ def test_pasted_commands_that_a_peer_suggests_reach_that_peer(peers, tmp_path, m
     host, _, port = other.gossip.partition(":")
     reason = describe_unmerged(tmp_path / "snap")
     problems = {
-        "failing": [{"name": "restore", "reason": reason, **show_parts(reason)}],
+        "failing": [{"name": "restore", "reason": reason}],
         "other_meshes": [_other_mesh((host, int(port)))],
     }
     canned_peer(monkeypatch, {"/v1/info": peer.info() | problems, "/v1/services": {}})

@@ -1,5 +1,6 @@
 """Users' names come through messages unchanged, also if they look like our own words."""
 
+import marshal
 from random import Random
 
 import pytest
@@ -7,6 +8,9 @@ from real.command_line import LIMIT, gossamer
 from real.processes import eventually, peers_in
 
 from gossamer import ConfigError, PeerConfig
+from gossamer.cli.commands.run import for_log
+from gossamer.gossip import StrangeMeshMet
+from gossamer.peers.system.log import describe_event, log_event, sentence_of
 
 PHRASES = (
     "credits-1", "the setting bind", "zone one", "x; also, zone y", "x and bind a:1", "this peer",
@@ -32,6 +36,24 @@ def test_errors_of_variables(monkeypatch):
         with pytest.raises(ConfigError, match=r"^GOSSAMER_PROFILE must") as caught:
             PeerConfig.from_env()
         assert name in str(caught.value)
+
+
+def test_an_error_names_its_variable_once(monkeypatch):
+    monkeypatch.setenv("GOSSAMER_PROFILE", "x")
+    assert gossamer("run").err.count("GOSSAMER_PROFILE") == 1
+
+
+def test_programs_get_plain_text(caplog):
+    with pytest.raises(ConfigError, match="the setting region") as caught:
+        PeerConfig(bridge="127.0.0.1:1")
+    event = StrangeMeshMet(("127.0.0.1", 1))
+    log_event("a", event)
+    [record] = caplog.records
+
+    values = [caught.value.args, vars(caught.value), vars(record), describe_event("a", event).text]
+
+    assert marshal.loads(marshal.dumps(values)) == values  # it refuses subclasses of str
+    assert "'gossamer join --http b:1'" in for_log(PeerConfig(http="b:1"), sentence_of(record))
 
 
 @pytest.mark.processes

@@ -11,6 +11,7 @@ from dataclasses import replace
 from gossamer.gossip import BoundedMap
 from gossamer.peers.model import split_name
 from gossamer.peers.state.records import InstanceKey, Record, Standing, with_standing, write_tail
+from gossamer.peers.state.registry.entries import Entry
 from gossamer.peers.state.registry.view import RegistryView
 
 
@@ -34,22 +35,29 @@ class SharedIds:
         """The instances to rename; `notify` is called after each addition."""
         self.notify: Callable[[], object] = lambda: None
 
+    def names_former_address(self, subject: InstanceKey, mine: Record) -> bool:
+        """Whether an own instance has the default id of another address of this host."""
+        return self._named_host(subject, mine) not in {None, mine.address}
+
     def resolves(self, subject: InstanceKey, mine: Record) -> bool:
         """Review an own record with rivals; return whether their conflict ends without a user."""
-        if self._named_host(subject, mine) in {None, mine.address}:
+        if not self.names_former_address(subject, mine):
             return False
         if self._must_yield(subject):
             self.due[subject] = None
             self.notify()
         return True
 
-    def is_undecided(self, subject: InstanceKey, mine: Record) -> bool:
-        """Whether a record with the same id and place may be that of another host's service."""
-        return self.may_move() and self._named_host(subject, mine) == mine.address
+    def is_undecided(self, subject: InstanceKey, entry: Entry) -> bool:
+        """Whether another record with an own instance's id may be that of another host."""
+        if len(entry.records) == 1 or not self.may_move():
+            return False
+        mine = entry.records[self._me]
+        return self._named_host(subject, mine) == mine.address
 
     def renamed(self, subject: InstanceKey, mine: Record) -> tuple[InstanceKey, Record] | None:
         """Return the registration that replaces a due one; None if that is no longer needed."""
-        if self._named_host(subject, mine) in {None, mine.address} or not self._must_yield(subject):
+        if not (self.names_former_address(subject, mine) and self._must_yield(subject)):
             return None
         # The mark `failing` expires by a timer of the former id; its author sets it again.
         tail = write_tail(

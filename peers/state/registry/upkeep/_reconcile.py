@@ -244,9 +244,13 @@ class OwnRecordReconciler:
                 self._end_edit(subject, mine, now)
             case Action.BREAK_TIE:
                 self._break_tie(subject, entry, now)
+            case Action.MERGE if self._rivals.shared_ids.is_undecided(subject, entry):
+                self._unconfirmed[subject] = None
             case Action.MERGE:
                 self._merge(subject, entry, report, now)
-                self._contests.review(subject, entry, now)
+                # The rival of such a record is another server, not its successor.
+                if not self._rivals.shared_ids.names_former_address(subject, mine):
+                    self._contests.review(subject, entry, now)
                 if not facts.is_standby and len(entry.records) > 1:
                     self._end_outgrown(subject, entry, now)
 
@@ -353,9 +357,6 @@ class OwnRecordReconciler:
 
     def _merge(self, subject: InstanceKey, entry: Entry, report: StatusReport, now: float) -> None:
         mine = entry.records[self._me]
-        if len(entry.records) > 1 and self._rivals.shared_ids.is_undecided(subject, mine):
-            self._unconfirmed[subject] = None
-            return
         self._rivals.note(subject, mine, now)
         active = self._rivals.above(subject)
         if active is not None and active.owner == self._own.provenance[subject].taken_from:

@@ -1,6 +1,7 @@
 """Hosts with a common address, as in Vagrant, find their own, and share no default id."""
 
 import random
+from contextlib import suppress
 
 import pytest
 import trio
@@ -8,7 +9,7 @@ from real.needed import sampled
 from virtual.whole_peers import PORT, open_town, schedule_by_seed, until
 
 from gossamer import NotFound
-from gossamer.peers.model import HostAddress
+from gossamer.peers.model import HostAddress, IdTaken
 
 pytestmark = pytest.mark.long
 
@@ -123,3 +124,18 @@ async def test_a_container_that_advertises_its_host_does_not_move_the_peer_there
         await town.start(2, advertise="192.168.1.5:7950")  # a published port
         await trio.sleep(0.3)
         assert listed(first) == {"orders-192.168.1.5-80": "192.168.1.5"}
+
+
+async def test_the_lease_that_keeps_the_id_need_not_register_again(autojump_clock):
+    async with open_town() as town:
+        first = await start(town, 1)
+        first.register("orders", port=80, ttl=60)
+        await trio.sleep(1)
+        second = await start(town, 2)
+        second.register("orders", port=80, ttl=60)
+        await second.join(["10.0.0.1"])
+        for _ in range(50):
+            with suppress(IdTaken):  # the lease is renewed all the same
+                first.heartbeat("orders", SHARED_ID)
+            await trio.sleep(0.1)
+        assert listed(second) == {SHARED_ID: "10.0.0.1", "orders-10.0.0.2-80": "10.0.0.2"}

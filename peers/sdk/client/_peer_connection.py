@@ -403,7 +403,7 @@ class PeerConnection:
             piece = next(pieces, None)
             if piece is None:
                 if not is_interrupted:
-                    raise Unavailable("it is leaving")
+                    raise Unavailable("it is leaving, or has yet to join a mesh")
                 self._patience = _INTERRUPT
                 return connection.is_reusable
             *lines, rest = (rest + piece).split(b"\n")

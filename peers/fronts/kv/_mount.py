@@ -8,7 +8,6 @@ from typing import Annotated
 
 import trio
 
-from gossamer.gossip import compose
 from gossamer.peers.model import (
     ALL_REGIONS,
     KV_BATCH,
@@ -32,7 +31,7 @@ from gossamer.peers.model import (
     read_duration,
     read_region,
 )
-from gossamer.peers.model.api import Catalog, KeyValueAccess, expect_stamp
+from gossamer.peers.model.api import Catalog, KeyValueAccess, compose, expect_stamp
 from gossamer.peers.system.http import (
     OWN_REGION,
     SECURING,

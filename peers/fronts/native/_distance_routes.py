@@ -4,7 +4,6 @@ import re
 
 import trio
 
-from gossamer.gossip import compose, the_command
 from gossamer.peers.model import (
     DistancesJson,
     Lookup,
@@ -13,7 +12,7 @@ from gossamer.peers.model import (
     RttJson,
     one_name,
 )
-from gossamer.peers.model.api import Catalog
+from gossamer.peers.model.api import Catalog, compose, the_command
 from gossamer.peers.system.http import (
     Answer,
     Contract,

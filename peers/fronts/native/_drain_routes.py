@@ -5,7 +5,6 @@ from typing import Annotated, TypedDict
 
 import trio
 
-from gossamer.gossip import compose
 from gossamer.peers.model import (
     DRAIN_KEYS,
     MAX_DRAINS,
@@ -25,7 +24,7 @@ from gossamer.peers.model import (
     selectors_of,
     with_effect,
 )
-from gossamer.peers.model.api import Catalog, KeyValueAccess
+from gossamer.peers.model.api import Catalog, KeyValueAccess, compose
 from gossamer.peers.system.http import (
     Contract,
     HttpError,

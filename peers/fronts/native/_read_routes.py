@@ -9,7 +9,6 @@ from typing import Annotated, TypedDict
 
 import trio
 
-from gossamer.gossip import compose
 from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
@@ -33,7 +32,7 @@ from gossamer.peers.model import (
     read_region,
     show_reasons,
 )
-from gossamer.peers.model.api import Catalog, Operator, unguarded
+from gossamer.peers.model.api import Catalog, Operator, compose, unguarded
 from gossamer.peers.system.http import (
     Answer,
     Contract,

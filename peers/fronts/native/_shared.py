@@ -5,7 +5,6 @@ from dataclasses import dataclass, replace
 from functools import wraps
 from typing import Annotated
 
-from gossamer.gossip import compose
 from gossamer.peers.model import (
     BadInput,
     Changed,
@@ -20,6 +19,7 @@ from gossamer.peers.model import (
     parts_headers,
     read_duration,
 )
+from gossamer.peers.model.api import compose
 from gossamer.peers.system.http import (
     Answer,
     HttpError,

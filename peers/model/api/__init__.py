@@ -12,10 +12,13 @@ from gossamer.gossip import (
     Kind as Kind,
     Metric as Metric,
     Statistic as Statistic,
+    compose as compose,
     counter as counter,
     family as family,
     gauge as gauge,
     measured as measured,
+    the_command as the_command,
+    the_setting as the_setting,
 )
 
 from ._expected import CAS_WITHIN as CAS_WITHIN, Expected as Expected, expect_stamp as expect_stamp

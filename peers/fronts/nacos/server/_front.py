@@ -6,9 +6,8 @@ from functools import partial
 
 import trio
 
-from gossamer.gossip import compose, the_setting
 from gossamer.peers.model import ConfigError, format_address
-from gossamer.peers.model.api import Address, Catalog, KeyValueAccess, Metric
+from gossamer.peers.model.api import Address, Catalog, KeyValueAccess, Metric, compose, the_setting
 from gossamer.peers.system.grpc import GrpcHost, GrpcLimits
 from gossamer.peers.system.http import AccessControl, HttpFront
 from gossamer.peers.system.process import Supervisor, open_listeners

@@ -123,9 +123,15 @@ class Reach:
                     click.echo(f"Left out, since it fails without a mutant: {result.test}")
 
     def covering(self, mutant: Mutant, files: Iterable[str]) -> list[Result]:
-        """Return the tests in these files that run the mutant's statement."""
+        """Return the tests that run the mutant's statement, with its file's probes."""
         number = self._numbers[mutant.file, mutant.change.statement_line]
-        return [test for file in files for test in self._results[file] if number in test.probes]
+        nearby = {number for (file, _), number in self._numbers.items() if file == mutant.file}
+        return [
+            result._replace(probes=tuple(sorted(nearby.intersection(result.probes))))
+            for file in files
+            for result in self._results[file]
+            if number in result.probes
+        ]
 
     def _path(self, file: str) -> Path:
         return _RECORDINGS / file / f"{_digest(self._source_digest, Path(file).read_bytes())}.json"
@@ -150,13 +156,14 @@ class Reach:
 
 def _plan(mutant: Mutant, covering: list[Result], cpu_seconds: float) -> list[Result]:
     """Return the tests that fit in the CPU time; prefer cheap and nearby ones, and variety."""
-    cases = Counter[str]()
+    repeats = Counter()
     costs = {}
-    for result in covering:
+    for result in sorted(covering, key=lambda result: result.cpu_seconds):
         function = result.test.partition("[")[0]
-        cases[function] += 1
+        repeats.update([function, result.probes])
+        similar = repeats[function] * repeats[result.probes]
         distance = 1 if result.test.startswith(f"tests/{Path(mutant.file).parent}") else 4
-        costs[result.test] = (result.cpu_seconds + result.seconds / 10) * cases[function] * distance
+        costs[result.test] = (result.cpu_seconds + result.seconds / 10) * similar * distance
     plan = []
     for result in sorted(covering, key=lambda result: costs[result.test]):
         if cpu_seconds > 0:

@@ -2,6 +2,7 @@
 
 from contextlib import nullcontext
 from dataclasses import replace
+from datetime import UTC, datetime
 from itertools import product
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
@@ -11,7 +12,13 @@ import trio
 
 from gossamer import CheckFailed, CheckWarning, HttpCheck, PeerConfig, TcpCheck
 from gossamer.cli.common.failures import UserError
-from gossamer.cli.exec import _envoy_admin, _envoy_check, _envoy_process, _proxy_ports
+from gossamer.cli.exec import (
+    _envoy_admin,
+    _envoy_check,
+    _envoy_process,
+    _proxy_ports,
+    _sidecar_metrics,
+)
 from gossamer.cli.exec._envoy_admin import EnvoyAdmin
 from gossamer.cli.exec._envoy_process import RunningProxy
 from gossamer.cli.exec._specs import CommandSpec, ProxySpec
@@ -254,3 +261,17 @@ async def test_a_start_is_refused_if_the_peer_would_refuse_envoy(tmp_path):
             _envoy_process._check_access(
                 peer, Credentials(token, certificate=certificate), namespace
             )
+
+
+@pytest.mark.parametrize("is_well", [False, True])
+async def test_metrics_show_a_silent_envoy_and_an_expiring_certificate(is_well, monkeypatch):
+    monkeypatch.setattr(_sidecar_metrics, "expose_metrics", AsyncMock(return_value=Mock(body=b"")))
+    admin = Mock(ask=AsyncMock(return_value=b"" if is_well else None))
+    certificates = Mock(expires_at=datetime.fromtimestamp(99, UTC))
+    certificates.expiry_warning.return_value = None if is_well else "expires soon"
+    response = await _sidecar_metrics._MetricsMount(admin, certificates)._expose(None)
+    assert [line for line in response.body.decode().splitlines() if line[0] != "#"] == [
+        "gossamer_tls_expiry_timestamp_seconds 99",
+        f"gossamer_tls_expiring {not is_well:d}",
+        f"gossamer_envoy_up {is_well:d}",
+    ]

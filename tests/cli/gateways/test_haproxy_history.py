@@ -1,14 +1,18 @@
 """`haproxy sync` repairs a model of HAProxy after changes, reloads and interrupted updates."""
 
 from dataclasses import dataclass, field
+from functools import partial
 from random import Random
 
 import pytest
 import trio
+from real.command_line import gossamer
 
+from gossamer.cli.common import daemon
 from gossamer.cli.gateways import _haproxy_sync
 from gossamer.cli.gateways._haproxy_sync import HaproxySync, RuntimeApi
 from gossamer.cli.gateways._pools import Pools
+from gossamer.cli.gateways._service_watch import ServiceWatch
 from gossamer.peers.model import Lookup, Reason
 from gossamer.testing import make_instance
 
@@ -36,7 +40,7 @@ class Haproxy:
     async def ask(self, command):
         self.commands_until_failure -= 1
         if self.commands_until_failure == 0:
-            raise TimeoutError(None, "too slow")
+            raise OSError("too slow") if self.changes % 2 else TimeoutError(None, "too slow")
         verb, subject, path, *arguments = command.split()
         if verb in self.refusals:
             return self.refusals[verb]
@@ -197,3 +201,23 @@ async def test_a_response_is_limited(socket, address, response, error, monkeypat
     else:
         assert await RuntimeApi(socket).ask("help") == "Done."
     assert await theirs.receive_some() == b"help\n"
+
+
+def test_the_command_syncs_only_the_instances_of_its_filter(monkeypatch):
+    haproxy = Haproxy()
+
+    async def serve(watch, task_status):
+        instances = [make_instance(port=1, tags=("v2",)), make_instance(port=2)]
+        watch.pools.store_lookup(Lookup("orders", instances))
+        task_status.started()
+
+    async def for_a_second(work):
+        with trio.move_on_after(1):
+            await work()
+
+    clock = trio.testing.MockClock(autojump_threshold=0)
+    monkeypatch.setattr(daemon, "run_until_stopped", partial(trio.run, for_a_second, clock=clock))
+    monkeypatch.setattr(ServiceWatch, "serve", serve)
+    monkeypatch.setattr(RuntimeApi, "ask", haproxy.ask)
+    assert gossamer("haproxy", "sync", "orders=web", "--tag", "v2").code == 0
+    assert haproxy.servers == {"10.0.0.1:1": Server(1, "ready", {"health"})}

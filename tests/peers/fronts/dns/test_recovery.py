@@ -4,12 +4,14 @@ import errno
 from collections import Counter
 from itertools import product
 from random import Random
+from socket import AF_INET, AF_INET6, has_dualstack_ipv6
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import dns.message
 import pytest
 import trio
+from real.ports import free_port
 
 from gossamer.peers.fronts.dns import _front, _responder, _transports
 from gossamer.peers.fronts.dns._answers import Directory
@@ -210,3 +212,15 @@ async def test_tcp_keeps_the_connections_that_were_used_last(nursery, autojump_c
             client: at for client, at in last_used.items() if at + 10 > trio.current_time()
         }
         assert counts == Counter(expected, connections_open=len(last_used))
+
+
+@pytest.mark.sockets
+@pytest.mark.skipif(not has_dualstack_ipv6(), reason="needs IPv6")
+def test_a_socket_for_ipv6_leaves_its_port_to_ipv4():
+    port = free_port()
+    with (
+        _transports.open_datagrams("::", port, AF_INET6).own,
+        _transports.open_datagrams("127.0.0.1", port, AF_INET).own,
+        pytest.raises(OSError, match="in use"),
+    ):
+        _transports.open_datagrams("127.0.0.1", port, AF_INET)

@@ -256,3 +256,19 @@ async def test_a_move_does_not_deregister_another_server_with_the_former_id(auto
             await server.run(5)
         assert [server.loop.decisions.removal for server in servers] == [None, None]
         assert [instance.id for instance in servers[0].listed()] == ["orders-192.168.56.7-8000"]
+
+
+@pytest.mark.long
+async def test_an_operators_deregistration_lasts_until_a_reload(caplog, autojump_clock):
+    async with memory_mesh(1, registry={"preserve_for": 1}) as mesh:
+        world = World(mesh, id="one", address="10.1.1.1")
+        world.finish_import()
+        world.open_port()
+        await world.settle()
+        world.operator.deregister("orders", "one")
+        world.taken_out.add("deregistration")
+        for event in (world.recycle_worker, world.kill_keeper, world.reload):
+            await world.settle()
+            event()
+        await world.settle()
+    assert caplog.text.count("was deregistered, and stays so") == 1

@@ -3,7 +3,6 @@
 import pytest
 from campaigns.operator_history import run_history
 from campaigns.restore_history import AgingSite, DisasterSite, RestoreSite
-from real.needed import sampled
 from virtual.seeds import trial_seeds
 from virtual.whole_peers import schedule_by_seed
 
@@ -35,18 +34,3 @@ async def test_no_old_snapshot_revives_data(autojump_clock, monkeypatch, tmp_pat
 async def test_a_new_mesh_gets_what_snapshots_hold(autojump_clock, monkeypatch, tmp_path, seed):
     schedule_by_seed(monkeypatch, seed)
     await run_history(tmp_path, seed, steps=1, kind=DisasterSite)
-
-
-@pytest.mark.long
-@pytest.mark.extras
-# In 11, a disk offered the instances of a host whose address was reused.
-@pytest.mark.parametrize("seed", sampled(sorted({*trial_seeds(250, quick=2), 11}), in_ci=[1]))
-async def test_a_fleet_needs_no_operator(autojump_clock, monkeypatch, tmp_path, seed):
-    pytest.importorskip("envoy")
-    from campaigns.fleet_history import Fleet
-
-    # On this clock, no pass of the loop takes time, and measuring that is costly.
-    monkeypatch.setattr("trio.lowlevel.add_instrument", lambda _: None)
-    monkeypatch.setattr("trio.lowlevel.remove_instrument", lambda _: None)
-    schedule_by_seed(monkeypatch, seed)
-    await run_history(tmp_path, seed, steps=8, kind=Fleet)

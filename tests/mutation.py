@@ -49,7 +49,9 @@ AREAS = {
         ["gossip", "mesh", "peers/state", "peers/features", "peers/runtime/storage"],
     ),
     "balancing": Area(["peers/balancing"], ["peers/features/routing", "peers/sdk"]),
-    "sdk": Area(["peers/sdk"], ["peers/features/embedding", "peers/features/routing"]),
+    "sdk": Area(
+        ["peers/sdk"], ["peers/features/embedding", "peers/features/routing", "cli/gateways"]
+    ),
     "exec": Area(
         ["cli/exec"],
         ["cli/test_starting_peers.py", "cli/test_usage.py", "interop/test_envoy_life.py"],

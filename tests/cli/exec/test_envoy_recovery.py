@@ -9,6 +9,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
+from real.command_line import gossamer
 
 from gossamer import CheckFailed, CheckWarning, HttpCheck, PeerConfig, TcpCheck
 from gossamer.cli.common.failures import UserError
@@ -275,3 +276,8 @@ async def test_metrics_show_a_silent_envoy_and_an_expiring_certificate(is_well, 
         f"gossamer_tls_expiring {not is_well:d}",
         f"gossamer_envoy_up {is_well:d}",
     ]
+
+
+def test_a_sidecar_asks_for_a_missing_port():
+    refused = gossamer("sidecar", "orders", "--", "true")
+    assert (refused.code, "--port" in refused.err) == (2, True)

@@ -239,3 +239,12 @@ async def test_a_late_server_is_followed(
     with trio.move_on_after(10):
         await _server_address.follow_server(home, spec)
     assert (list(relocations), len(log)) == (addresses, warnings)
+
+
+async def test_a_sidecar_edits_only_its_own_instance(peer, client, autojump_clock):
+    peer.register("web", port=81)
+    async with open_home("own", client) as home:
+        await home.register()
+        home._edit(lambda instance: instance.change(weight=7))
+        weights = {instance.port: instance.weight for instance in peer.lookup("web", all=True)}
+        assert weights == {80: 7, 81: 1}

@@ -13,6 +13,7 @@ from gossamer.cli.gateways import _haproxy_sync
 from gossamer.cli.gateways._haproxy_sync import HaproxySync, RuntimeApi
 from gossamer.cli.gateways._pools import Pools
 from gossamer.cli.gateways._service_watch import ServiceWatch
+from gossamer.cli.gateways.command import _read_line
 from gossamer.peers.model import Lookup, Reason
 from gossamer.testing import make_instance
 
@@ -221,3 +222,11 @@ def test_the_command_syncs_only_the_instances_of_its_filter(monkeypatch):
     monkeypatch.setattr(RuntimeApi, "ask", haproxy.ask)
     assert gossamer("haproxy", "sync", "orders=web", "--tag", "v2").code == 0
     assert haproxy.servers == {"10.0.0.1:1": Server(1, "ready", {"health"})}
+
+
+@pytest.mark.parametrize("question", [b"orders/one\n", b"x" * 1024], ids=["line", "too long"])
+async def test_an_agent_reads_no_further_than_a_line_or_its_limit(question, autojump_clock):
+    ours, theirs = trio.testing.memory_stream_pair()
+    await theirs.send_all(question)
+    with trio.fail_after(1):
+        assert await _read_line(ours) == question.decode().strip()

@@ -194,13 +194,15 @@ def test_drains_and_removals_leave_a_kept_pool_one_by_one(reason):
     assert not pools.in_doubt()
 
 
-def test_a_removal_of_many_covers_only_earlier_instances_of_that_owner():
+@pytest.mark.parametrize("lifetime", [0, 1])
+def test_a_removal_of_many_covers_only_earlier_instances_of_that_owner(lifetime):
     later = replace(TWO, registered_at=TWO.registered_at + 2)
     other = make_instance(port=8083, owner="other")
     pools = Pools()
     pools.store_lookup(orders(ONE, later, other))
     pools.lookup("orders")
-    pools.removals.note(replace(ending(ONE, "deregistered"), instance=None, count=20))
+    at = ONE.registered_at + lifetime
+    pools.removals.note(replace(ending(ONE, "deregistered"), at=at, instance=None, count=20))
     pools.store_lookup(orders(reason=CUT_OFF))
     assert list(pools.lookup("orders")) == [later, other]
 

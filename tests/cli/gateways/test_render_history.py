@@ -179,3 +179,13 @@ async def test_once_has_one_timeout_for_all_its_waits(gateway, nursery, autojump
     with pytest.raises(NoPeer), trio.fail_after(60):
         await gateway.loop.once(15)
     assert trio.current_time() == 15
+
+
+async def test_a_template_reads_services_and_keys_of_another_region(gateway, autojump_clock):
+    remote = gateway.pools.of("us")
+    remote.store_lookup(Lookup("orders", [make_instance()]))
+    remote.list({"orders"})
+    remote.values["port"] = "7"
+    gateway.edit("{{ services(region='us') | length }} {{ kv('port', region='us') }}")
+    await gateway.loop.once(1)
+    assert gateway.reloads == [(0, {1, 7})]

@@ -140,11 +140,11 @@ async def test_after_each_restart_a_pool_is_kept_for_a_minute_or_until_it_return
 ):
     peer = FakePeer("a")
     watch, log = await start(nursery, peer)
-    for does_return in (True, False, False):
+    for downtime, does_return in [(3, True), (3, False), (0.1, False)]:
         peer.update(ports=[1])
         await trio.sleep(100)
         peer.update(error=NoPeer)
-        await trio.sleep(3)
+        await trio.sleep(downtime)
         log.clear()
         peer.update(error=None, ports=[])
         await trio.sleep(55)

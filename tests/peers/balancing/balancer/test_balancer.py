@@ -202,3 +202,11 @@ def test_bad_arguments_are_named() -> None:
         Balancer(peer, "orders").call(key=5)  # type: ignore[arg-type]
     with pytest.raises(BadInput, match="exclude must be"):
         Balancer(peer, "orders").call(exclude="orders-1")  # type: ignore[arg-type]
+
+
+def test_forked_workers_do_not_share_their_random_choices():
+    rng = random.Random(1)
+    balancer = Balancer(Shown(instance(1)), "orders", rng=rng)._shared(rules=None)
+    in_parent = rng.getstate()
+    balancer._after_fork()
+    assert rng.getstate() != in_parent

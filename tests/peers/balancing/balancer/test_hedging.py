@@ -97,3 +97,14 @@ def test_requests_are_hedged_under_asyncio() -> None:
         asyncio.run(balancer.hedge(refuse))
     statistics = balancer.statistics()
     assert (statistics["outstanding"], statistics["failures"]) == (0, 1)
+
+
+def test_the_losing_request_has_ended_when_a_hedge_returns_under_asyncio():
+    balancer = warmed(Shown(instance(1), instance(2)))
+    seconds = [0, 60]
+
+    async def hedge():
+        await balancer.hedge(lambda _: asyncio.sleep(seconds.pop()))
+        return balancer.statistics()["outstanding"]
+
+    assert asyncio.run(hedge()) == 0

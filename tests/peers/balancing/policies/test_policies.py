@@ -163,3 +163,18 @@ def test_maglev_follows_weights() -> None:
     """An instance of weight 3 has three times the places of one of weight 1."""
     places = Counter(Maglev(targets([1, 3]), random.Random(1)).table)
     assert abs(places[1] / places[0] - 3) < 0.01
+
+
+def test_peak_ewma_prefers_a_busy_instance_only_once_it_is_known_to_be_fast():
+    busy, slow = targets([1, 1])
+    busy.outstanding = 1
+    slow.measure(1, 0)
+    picker = PICKERS["peak-ewma"]([busy, slow], random.Random(1))
+    assert picker.pick(0, None) is slow
+    busy.measure(0.1, 0)
+    assert picker.pick(0, None) is busy
+
+
+def test_half_the_weight_takes_every_second_turn_at_the_maglev_table():
+    """Callers of different versions must build the same table."""
+    assert Counter(Maglev(targets([1, 2]), random.Random(1), places=5).table) == {0: 2, 1: 3}

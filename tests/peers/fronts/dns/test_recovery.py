@@ -15,8 +15,11 @@ from real.ports import free_port
 
 from gossamer.peers.fronts.dns import _front, _responder, _transports
 from gossamer.peers.fronts.dns._answers import Directory
-from gossamer.peers.fronts.dns._messages import MessageStream
+from gossamer.peers.fronts.dns._messages import MessageStream, read_query
+from gossamer.peers.fronts.dns._regions import DnsRegions
+from gossamer.peers.fronts.dns._reply_cache import DnsRecord, DnsReply, ReadyAnswers
 from gossamer.peers.fronts.dns._responder import Recursors, ResponseRateLimiter
+from gossamer.peers.model import Lookup, Traffic
 
 pytestmark = pytest.mark.long
 
@@ -183,7 +186,7 @@ async def test_tcp_keeps_the_connections_that_were_used_last(nursery, autojump_c
     last_used = {}
     not_reading = set()
     for _ in range(150):
-        action = rng.choice(["connect", "ask", "ask", "stop reading", "close"])
+        action = rng.choice(["connect", "connect", "ask", "ask", "stop reading", "close", "junk"])
         clients = [client for client in last_used if client not in not_reading]
         if action == "connect" or not clients:
             client, stream = trio.testing.lockstep_stream_pair()
@@ -204,6 +207,10 @@ async def test_tcp_keeps_the_connections_that_were_used_last(nursery, autojump_c
         last_used[client] = trio.current_time()
         if action == "stop reading":
             not_reading.add(client)
+        elif action == "junk":
+            await MessageStream(client).send(b"junk")
+            expected["queries_tcp"] += 1
+            del last_used[client]
         elif action == "close":
             await client.aclose()
             del last_used[client]
@@ -224,3 +231,17 @@ def test_a_socket_for_ipv6_leaves_its_port_to_ipv4():
         pytest.raises(OSError, match="in use"),
     ):
         _transports.open_datagrams("127.0.0.1", port, AF_INET)
+
+
+@pytest.mark.parametrize(("records", "is_kept"), [(30, True), (32, False)])
+def test_only_small_responses_are_kept_in_all_their_orders(records, is_kept):
+    ready = ReadyAnswers()
+    reply = DnsReply([DnsRecord(bytes(16))] * records, source=(lambda: None, None))
+    ready.keep(QUERY, read_query(QUERY), reply)
+    assert (ready.find(QUERY) is not None) == is_kept
+
+
+def test_other_traffic_rules_do_not_let_a_tag_fail_over():
+    regions = DnsRegions(Mock(traffic=lambda _: Traffic(retries=1)))
+    local = Lookup("orders")
+    assert regions.for_subset(local, list) is local

@@ -1,6 +1,7 @@
 """A balancer chooses an instance for each call, and learns from the results."""
 
 import asyncio
+import gc
 import os
 import random
 import subprocess
@@ -207,6 +208,7 @@ def test_bad_arguments_are_named() -> None:
 def test_forked_workers_do_not_share_their_random_choices():
     rng = random.Random(1)
     balancer = Balancer(Shown(instance(1)), "orders", rng=rng)._shared(rules=None)
+    gc.collect()  # the results from before the sharing have this generator too
     in_parent = rng.getstate()
     balancer._after_fork()
     assert rng.getstate() != in_parent

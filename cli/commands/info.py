@@ -180,7 +180,7 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
         case "uptime", float() | int():
             return [(name, brief(value) if terminal() else str(value))]
         case "reasons", list():
-            return [(f"reason {each['code']}", each["text"]) for each in value]
+            return [(f"reason {reason['code']}", reason["text"]) for reason in value]
         case "nearly_full", list():
             return [("nearly full", each) for each in value]
         case "refused", list():

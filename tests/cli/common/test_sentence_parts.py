@@ -1,4 +1,4 @@
-"""Users' names come through messages unchanged, also if they look like our own words."""
+"""Users' names come through messages unchanged, even if they look like our own words."""
 
 import marshal
 from random import Random

@@ -56,7 +56,7 @@ class Rank(NamedTuple):
     """The order of the records of one instance: the first field that differs decides."""
 
     is_live: bool
-    """Its owner is here, or it is permanent and needs none."""
+    """Its owner is here, and not only on this peer's disk; or it is permanent and needs none."""
     stamp: int
     is_checked: bool
     """It is permanent, and a verified owner runs its checks."""
@@ -152,7 +152,7 @@ def rank(owner: Owner, record: Record, editor: str = "") -> Rank:
     """Return the rank of an owner's record, or of an `editor`'s record that depends on it."""
     name = editor or owner.name
     if not record.permanent:
-        return Rank(owner.status is OwnerStatus.HERE, record.stamp, False, 0, name)
+        return Rank(owner.is_verified, record.stamp, False, 0, name)
     if owner.is_verified:  # the longest holder wins, so that checks stay where they run
         return Rank(True, record.stamp, True, -record.held_since, name)
     # Of the copies without a live owner, the newest has the latest check results.

@@ -73,3 +73,14 @@ def test_the_order_of_arrival_changes_nothing(limit):
                 entry.admit(name, record, "me", limit)
             results.add(resolve(entry, OWNERS, NOTHING, 110))
         assert len(results) == 1, records
+
+
+def test_an_owner_from_the_disk_wins_only_where_a_lost_one_would():
+    """It may have died long ago, so its copy of a lease must not hide a later one."""
+    others = {**OWNERS, "left": Owner("left", 1, OwnerStatus.GONE, 100)}
+    from_disk = {**others, "c": Owner("c", 1, is_remembered=True)}
+    lost = {**others, "c": Owner("c", 1, OwnerStatus.LOST, 100)}
+    for other, theirs, ours in product(others, [LEASED, LATER, PERMANENT], [LEASED, LATER]):
+        entry = Entry({other: theirs, "c": ours})
+        winners = [resolve(entry, owners, NOTHING, 110)[:2] for owners in (from_disk, lost)]
+        assert winners[0] == winners[1], entry.records

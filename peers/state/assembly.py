@@ -172,7 +172,7 @@ class PeerState:
             registry.noops,
             now,
             preserved=registry.preserved_owners,
-            lingering=registry.lingering_instances,
+            lingering=lambda: {**registry.lingering_instances(), **restored.replaced},
             awaited=lambda: restored.awaited,
             last_mark=self.broadcasts.last_mark,
         )

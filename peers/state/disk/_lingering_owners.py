@@ -1,5 +1,6 @@
 """Lingering owners: they have left or died, but a lease or a restart grace keeps instances listed.
 
+An owner from the disk is one too, once another member has taken its address.
 The disk names those instances, so that a restart lists them again, but none that had ended.
 The owners are not stored as members: this peer has to publish their keys, and does not look for
 its mesh at their addresses.

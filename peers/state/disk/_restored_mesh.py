@@ -39,6 +39,7 @@ from gossamer.peers.model import OWN_SOURCES, RegistryConfig, SourceState
 from gossamer.peers.state.records import (
     INSTANCES,
     SOURCE_STATES,
+    InstanceKey,
     MemberFromDisk,
     RecordRefused,
     RecordUnknown,
@@ -47,6 +48,7 @@ from gossamer.peers.state.records import (
     decode_record,
     decode_source_state,
     family_of,
+    names_in,
 )
 
 from ._content import KeptPart
@@ -84,6 +86,7 @@ class RestoredMesh:
             "from-disk",
             f"responses are from this peer's disk, as they were {age:.0f} s before it started",
         )
+        self._replaced: dict[str, list[InstanceKey]] = {}
         self._registry: Follower | None = None
         self._has_compared = False
         if now < self._ends_at:
@@ -116,6 +119,11 @@ class RestoredMesh:
     def awaited(self) -> Mapping[str, Address]:
         """The members of the disk that this peer has not met, while it shows their records."""
         return self._unmet if self._members else {}
+
+    @property
+    def replaced(self) -> Mapping[str, list[InstanceKey]]:
+        """The owners that lost instances to a new host at their address, with those that remain."""
+        return self._replaced
 
     def drop(self, now: float) -> None:
         """Drop all records from disk."""
@@ -178,6 +186,11 @@ class RestoredMesh:
             }
             changes = part.replace(part.epoch, part.version, records)
             if changes and self._registry is not None:
+                self._replaced[owner] = [
+                    names_in(key, value)
+                    for key, value in records.items()
+                    if family_of(key) == INSTANCES
+                ]
                 self._registry.handle_all([PartChanged(owner, changes)], now)
 
     def _forget_succeeded(self, events: Sequence[Event], now: float) -> None:
@@ -234,6 +247,7 @@ class RestoredMesh:
         for owner in owners:
             del self._members[owner]
             self._arriving.pop(owner, None)
+            self._replaced.pop(owner, None)
         if gone and self._registry is not None:
             known = self._gossip.members
             # There is no other event for members that left before this peer joined.

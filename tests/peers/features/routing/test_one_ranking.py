@@ -181,7 +181,15 @@ async def test_a_disk_offers_no_instance_whose_address_another_peer_has(autojump
         await trio.sleep(1)
         first = await town.start(1, data_dir=tmp_path / "1")
         await until(lambda: ids(first, "orders") == [CLIENTS[0], "own"], 15)
-        await town.start(3, ip=HOSTS[1])
+        third = await town.start(3, ip=HOSTS[1])
         await until(lambda: ids(first, "orders") == CLIENTS[:1], 15)
+        await trio.sleep(3)
+        for peer in (first, third):
+            peer.abort()
+            await peer.left()
+        await trio.sleep(1)
+        first = await town.start(1, data_dir=tmp_path / "1")
+        await until(lambda: first.knows("orders"), 15)
+        assert ids(first, "orders") == CLIENTS[:1], "the instance returned from the disk"
         await town.start(2, ip=HOSTS[2], data_dir=tmp_path / "2")
         await until(lambda: "own" in ids(first, "orders"), 15)

@@ -107,7 +107,6 @@ def test_a_file_follows_the_fail_over_and_the_other_region(tmp_path: Path) -> No
             command.communicate()
 
 
-@outside_ci
 @pytest.mark.processes
 def test_the_first_agent_check_by_id_gets_an_answer_in_a_named_region(tmp_path: Path) -> None:
     port = free_port()

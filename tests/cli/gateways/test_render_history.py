@@ -30,6 +30,8 @@ class Gateway:
         self.pools = Pools()
         self.changed = trio.Event()
         self.rejected = set()
+        self.needs = {}
+        """By port: another one, without which the check rejects it."""
         self.fault = None
         self.checks = 0
         self.reloads = []
@@ -66,7 +68,8 @@ class Gateway:
     async def run(self, command):
         ports = set(map(int, self._output.read_text().split()))
         self.checks += command == "check"
-        if command == self.fault or ports & self.rejected:
+        needed = {self.needs.get(port, port) for port in ports}
+        if command == self.fault or ports & self.rejected or needed - ports:
             raise CommandFailed(command)
         if command == "reload":
             self.reloads.append((trio.current_time(), ports))
@@ -154,6 +157,17 @@ async def test_the_program_gets_all_instances_that_template_and_check_accept(
         gateway.show(*rng.choice([sorted(ports), ()]), reasons=LOSS)
         await trio.sleep(1)
         assert gateway.checks == checks
+
+
+async def test_an_instance_is_left_out_if_a_removal_makes_the_check_reject_it(
+    gateway, nursery, autojump_clock
+):
+    gateway.needs = {2: 1}
+    nursery.start_soon(gateway.loop.serve, 0)
+    for ports in ([1, 2, 3], [2, 3]):
+        gateway.show(*ports)
+        await trio.sleep(1)
+    assert [ports for _, ports in gateway.reloads] == [{1, 2, 3}, {3}]
 
 
 async def test_the_search_for_rejected_instances_is_bounded(gateway, monkeypatch, autojump_clock):

@@ -2,13 +2,16 @@
 
 import random
 from collections import Counter
-from math import ceil, sqrt
+from itertools import product
+from math import ceil, nextafter, sqrt
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import assume, given, settings, strategies as st
 from samples.balanced import instance
 
 from gossamer.peers.balancing.policies import PICKERS, Maglev, Ring, Target
+from gossamer.peers.balancing.policies._picker import WeightedDraw
 
 WEIGHTS = st.lists(st.integers(1, 9), min_size=1, max_size=6)
 SEEDS = st.integers(0, 2**32)
@@ -178,3 +181,13 @@ def test_peak_ewma_prefers_a_busy_instance_only_once_it_is_known_to_be_fast():
 def test_half_the_weight_takes_every_second_turn_at_the_maglev_table():
     """Callers of different versions must build the same table."""
     assert Counter(Maglev(targets([1, 2]), random.Random(1), places=5).table) == {0: 2, 1: 3}
+
+
+def test_two_choices_differ_however_the_weights_are_rounded():
+    rng = random.Random(1)
+    for draws in list(product([0.0, 0.5, nextafter(1, 0)], repeat=2)) * 20:
+        weights = [rng.uniform(0.01, 9) for _ in range(rng.randrange(2, 5))]
+        first, second = WeightedDraw(
+            weights, SimpleNamespace(random=iter(draws).__next__)
+        ).draw_two()
+        assert first != second, (weights, draws)

@@ -112,12 +112,18 @@ class _Write:
     def is_unordered_until(self, time: float) -> bool:
         return any(start <= self.end and time <= end for start, end in self.unordered)
 
+    def is_clearly_before(self, other: "_Write") -> bool:
+        """Whether it is the earlier write, as long as no clock is set."""
+        return self.end + (SKEW if self._is_at_other_peer(other) else 0) < other.start
+
     def is_before(self, other: "_Write") -> bool:
-        if self.life == other.life or None in (self.life, other.life):
-            return self.end < other.start
-        if any(start <= other.start <= end for start, end in self.unordered):
+        is_unordered = any(start <= other.start <= end for start, end in self.unordered)
+        if is_unordered and self._is_at_other_peer(other):
             return max(self.end + SKEW, self.shown_at.get(other.life, inf)) < other.start
-        return self.end + SKEW < other.start
+        return self.is_clearly_before(other)
+
+    def _is_at_other_peer(self, other: "_Write") -> bool:
+        return self.life != other.life and None not in (self.life, other.life)
 
 
 def disagreement(answers: Sequence[Answer]) -> str:
@@ -515,8 +521,9 @@ class _Case:
             return None
         shown = answer.shown.get(self._subject.name, {})
         earlier = [write for write in self._registrations if write.start <= answer.end]
-        stated = max((x.end for x in earlier if x.value == shown.get("value")), default=inf)
-        later = [x for x in earlier if x.start > stated and x.address != shown.get("address")]
+        stated = [write for write in earlier if write.value == shown.get("value")]
+        elsewhere = [write for write in earlier if write.address != shown.get("address")]
+        later = [x for x in elsewhere if stated and all(y.is_clearly_before(x) for y in stated)]
         return min((x.end if x.is_safe else inf for x in later), default=None)
 
     def _may_be_uncovered(self, answer: Answer) -> bool:

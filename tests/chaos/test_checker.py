@@ -386,3 +386,17 @@ def test_even_in_a_partition_an_owner_shows_a_lease_that_it_has_just_renewed(
         story.ask(removed_at, "b", "deregister")
     story.shows(read_at, reader, None, ["isolated"])
     assert story.broken() == [checker.OWNER_SHOWS] * is_broken
+
+
+@pytest.mark.parametrize("but", [None, "same peer", "clearly later", "registered again"])
+def test_of_two_addresses_that_are_registered_at_once_at_two_peers_either_may_stay(but):
+    story = Story("leased", ttl=10)
+    for time in range(2, 49):
+        story.ask(time, "a", "heartbeat")
+    story.ask(20, "a", "register", "v2", address="old")
+    moved_at = 21.2 if but == "clearly later" else 20.2
+    story.ask(moved_at, "a" if but == "same peer" else "b", "register", "v3", address="new")
+    if but == "registered again":
+        story.ask(22, "b", "register", "v3", address="new")
+    story.shows(40, "b", "v2", address="old")
+    assert story.broken() == ([checker.NEW_ADDRESS] if but else [])

@@ -60,6 +60,11 @@ def test_an_earlier_edit_does_not_beat_a_repeated_registration_after_a_restart()
     assert main([*options_of(63360), "--no-shrink"]) == 0
 
 
+@pytest.mark.long
+def test_a_service_that_registers_two_addresses_at_once_ends_at_the_right_one():
+    assert main([*options_of(73055), "--no-shrink"]) == 0
+
+
 def test_these_seeds_bring_every_fault_and_every_client():
     plans = [make_plan(seed, read_options(options_of(seed))) for seed in SEEDS]
     assert {kind for plan in plans for _, kind in plan.rounds} == {*KINDS, *CLOCK_KINDS}

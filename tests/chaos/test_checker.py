@@ -208,6 +208,17 @@ def test_a_write_may_lose_to_a_repeat_of_the_last_round_if_its_peer_notices_a_st
     assert bool(story.broken_if_it_ends_with("v1")) == (but is not None)
 
 
+@pytest.mark.parametrize("but", [None, "one step", "before the step", "same peer"])
+def test_a_registration_may_lose_to_a_repeat_when_the_other_peers_step_back(but):
+    story = Story("permanent")
+    times = [-120] if but == "one step" else [-120, 35 if but == "before the step" else 29]
+    story.history.steps = [ClockStep(time, time, -600, is_partial=True) for time in times]
+    story.ask(12, "a", "register", "v2")
+    story.ask(14, "a", "register", "v2")
+    story.ask(30, "a" if but == "same peer" else "b", "register", "v3")
+    assert story.broken_if_it_ends_with("v2") == ([checker.LATER_REGISTRATION] if but else [])
+
+
 @pytest.mark.parametrize("but", [None, "no cut", "no step", "heard of it", "long ago"])
 def test_after_a_step_back_a_write_may_lose_to_one_that_its_peer_has_not_heard_of(but):
     story = Story("key")

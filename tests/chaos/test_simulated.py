@@ -11,7 +11,7 @@ from .simulated.__main__ import main, make_plan, read_options
 from .simulated.clients import SUBJECTS
 from .simulated.clock_faults import CLOCK_KINDS
 from .simulated.plan import Plan, Turn, shrink
-from .simulated.run import KINDS
+from .simulated.run import KINDS, run
 
 SEEDS = range(12)
 
@@ -63,6 +63,18 @@ def test_an_earlier_edit_does_not_beat_a_repeated_registration_after_a_restart()
 @pytest.mark.long
 def test_a_service_that_registers_two_addresses_at_once_ends_at_the_right_one():
     assert main([*options_of(73055), "--no-shrink"]) == 0
+
+
+@pytest.mark.long
+def test_peers_that_count_the_clocks_of_dead_members_step_with_the_second_half_of_the_hosts():
+    assert main([*options_of(73211), "--no-shrink", "--subjects", "leased-2"]) == 0
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("earlier", "steps"), [("replace", 2), ("wipe", 1)])
+def test_only_dead_members_make_two_steps_of_a_staggered_correction(earlier, steps):
+    plan = Plan(73211, ((1, earlier), (3, "stagger")), (), (None,) * 6)
+    assert [step.seconds for step in run(plan).history.steps] == [-600] * steps
 
 
 def test_these_seeds_bring_every_fault_and_every_client():

@@ -142,8 +142,17 @@ class ClockFaults(Faults):
         self._wait(5, 10)
         with self._resting():
             self._wait(100, 130)
-        (self._set_clocks if first_decides else self._step)(hosts[size:], seconds)
+        # Peers that also count the clocks of dead members may step only now. The manual excuses
+        # the order of changes for that long only after a step back.
+        second_decides = not first_decides or (seconds < 0 and self._has_dead_members())
+        (self._step if second_decides else self._set_clocks)(hosts[size:], seconds)
         self._wait(3, 5)
+
+    def _has_dead_members(self) -> bool:
+        members = (
+            member for host in self._hosts for member in host.process.gossip.members.values()
+        )
+        return any(member.status.name == "DEAD" for member in members)
 
     def _write(self, subject: Subject, host: SimulatedHost, *, deletes: bool = False) -> None:
         history, now = self._history, host.process.now

@@ -215,6 +215,33 @@ def test_clocks_that_are_corrected_by_rolling_restarts_are_not_taken_for_a_pause
     assert len(shown(site.hosts, BOTH)) == 6
 
 
+_DEAD_CLOCKS_COUNT = pytest.mark.xfail(
+    raises=AssertionError,
+    strict=True,
+    reason="The clocks of dead members count for the mesh's time until they are forgotten.",
+)
+
+
+@pytest.mark.parametrize(
+    "end", [signal.SIGTERM, pytest.param(signal.SIGKILL, marks=_DEAD_CLOCKS_COUNT)]
+)
+def test_a_peer_follows_a_step_of_all_clocks_after_the_other_hosts_were_replaced(end):
+    site = start(3)
+    oldest, *others = site.hosts
+    for host in others * 2:
+        host.send(end)
+        host.wait()
+        site.sleep(15)
+        host.lose_disk(rename=True)
+        host.start()
+        site.sleep(15)
+    move_clocks(site, 600)
+    site.sleep(90)
+    put(oldest, ["key"], ttl=60)
+    site.sleep(3)
+    assert len(shown(site.hosts, ["key"])) == 3
+
+
 @pytest.mark.parametrize(
     ("days", "delay", "is_set_back"), [(3, 300, True), (400, 3, True), (3, 3, False)]
 )

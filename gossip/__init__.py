@@ -97,6 +97,7 @@ from .util import (
     FairSlots as FairSlots,
     GossipConfig as GossipConfig,
     Histogram as Histogram,
+    HoldsParts as HoldsParts,
     HybridClock as HybridClock,
     Kind as Kind,
     Malformed as Malformed,
@@ -132,6 +133,7 @@ from .util import (
     split_tail as split_tail,
     the_command as the_command,
     the_setting as the_setting,
+    with_parts as with_parts,
 )
 
 if TYPE_CHECKING:

@@ -13,8 +13,9 @@ from gossamer.cli.common.completion import suggest_every_member, suggest_keys, s
 from gossamer.cli.common.failures import UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import moment, note, print_json
-from gossamer.cli.common.suggestions import retarget
+from gossamer.cli.common.suggestions import render
 from gossamer.peers.inputs import Json, read_duration, routes
+from gossamer.peers.inputs.sentence_parts import event_parts
 
 KINDS = ("instance", "member", "key", "peer", "region")
 _MAX_EVENTS = 10_000
@@ -136,10 +137,8 @@ def _takes_namespace(client: PeerClient) -> bool:
 
 
 def event_text(event: Json) -> str:
-    """Return an event's sentence; only warnings about peers and regions suggest commands."""
-    text = str(event.get("text"))
-    is_plain = event.get("level") == "info" or event.get("kind") in ("instance", "member", "key")
-    return text if is_plain else retarget(text)
+    """Return an event's sentence, with commands that reach its peer."""
+    return render(event_parts(event))
 
 
 def _show(event: Json) -> None:

@@ -14,8 +14,10 @@ from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.mesh_problems import find_problems
 from gossamer.cli.common.options import peer_options
 from gossamer.cli.common.output import brief, moment, number, print_json, show_pairs, terminal
-from gossamer.cli.common.suggestions import retarget, suggest
+from gossamer.cli.common.suggestions import render, render_reason, suggest
 from gossamer.peers.inputs import Json, routes
+from gossamer.peers.inputs.older_peers import guess_parts
+from gossamer.peers.inputs.sentence_parts import describe_other_mesh, read_parts
 
 from .lookup import clock, why
 from .regions import age, problems as region_problems, round_trip
@@ -41,6 +43,7 @@ _SHOWN_APART = (
     "deregistered_services",
     "drains",
     "no_live_seed",
+    "other_mesh_addresses",
 )
 
 
@@ -89,14 +92,10 @@ def show_info(
 
 
 def _diagnose(client: PeerClient, document: Json) -> _Findings:
-    from .run import FLAGS
-
+    document = {**document, "other_meshes": other_meshes(document)}
     # Older peers lack some of these fields.
     troubles = [
-        (label, retarget(text, flags=FLAGS if name == "reasons" else {}))
-        for name in _TROUBLES
-        if name in document
-        for label, text in _pairs(name, document[name])
+        pair for name in _TROUBLES if name in document for pair in _pairs(name, document[name])
     ]
     has_unnamed = bool(troubles)  # problems without a clause of their own
     clauses = []
@@ -119,6 +118,13 @@ def _diagnose(client: PeerClient, document: Json) -> _Findings:
     if has_unnamed:
         clauses.append("there are other problems" if clauses else "there are problems")
     return _Findings(clauses, troubles)
+
+
+def other_meshes(document: Json) -> list[str]:
+    """Return the advice about each other mesh that a peer has met."""
+    if addresses := document.get("other_mesh_addresses"):
+        return [describe_other_mesh(address, suggest("join", address)) for address in addresses]
+    return [render(guess_parts(text)) for text in document.get("other_meshes", ())]
 
 
 def _print_summary(document: Json, findings: _Findings) -> None:
@@ -180,7 +186,9 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
         case "uptime", float() | int():
             return [(name, brief(value) if terminal() else str(value))]
         case "reasons", list():
-            return [(f"reason {reason['code']}", reason["text"]) for reason in value]
+            from .run import FLAGS
+
+            return [(f"reason {each['code']}", render_reason(each, flags=FLAGS)) for each in value]
         case "nearly_full", list():
             return [("nearly full", each) for each in value]
         case "refused", list():
@@ -232,11 +240,12 @@ def _missing(part: Json) -> str:
 
 
 def _failing(component: Json) -> str:
+    reason = render(read_parts(component, "reason"))
     if component["name"] in ("reload", "restore", "installation"):
-        return str(component["reason"])
+        return reason
     now = "runs" if component["running"] else "does not run"
     times = number(component["failures"], "failure")
-    return f"{now}, {times} since {moment(component['since'])}: {component['reason']}"
+    return f"{now}, {times} since {moment(component['since'])}: {reason}"
 
 
 def _set_aside(found: Json) -> tuple[str, str]:

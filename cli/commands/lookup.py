@@ -41,7 +41,7 @@ from gossamer.cli.common.output import (
     terminal,
 )
 from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_option
-from gossamer.cli.common.suggestions import retarget, suggest
+from gossamer.cli.common.suggestions import render_reason, suggest
 from gossamer.peers.inputs import Json, describe_end, routes
 from gossamer.peers.inputs.ranking import JsonInstance, keep_serving, tier_of
 
@@ -320,7 +320,7 @@ def note_doubt(found: Row) -> None:
         from .run import FLAGS
 
         # Two codes may have the same text.
-        for text in dict.fromkeys(retarget(reason["text"], flags=FLAGS) for reason in reasons):
+        for text in dict.fromkeys(render_reason(reason, flags=FLAGS) for reason in reasons):
             long_note(f"This response is degraded: {text}.")
 
 

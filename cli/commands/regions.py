@@ -12,7 +12,7 @@ from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.options import peer_options
 from gossamer.cli.common.output import Column, Row, brief, note, print_json, show
 from gossamer.cli.common.regions import ask_regions
-from gossamer.cli.common.suggestions import retarget
+from gossamer.cli.common.suggestions import render_reason
 
 from .lookup import text
 
@@ -81,7 +81,7 @@ def problems(region: Row) -> Iterator[str]:
 
     name = region["name"]
     for each in region["reasons"]:
-        said = retarget(each["text"], flags=FLAGS)
+        said = render_reason(each, flags=FLAGS)
         is_clear = region["own"] or name in re.split(r"[^\w-]", said)
         yield said if is_clear else f"region {name}: {said}"
     if left_out := region.get("left_out"):

@@ -33,7 +33,7 @@ from gossamer.peers.inputs import (
     read_server,
 )
 from gossamer.peers.inputs.routes import RequestLine, lookup
-from gossamer.peers.inputs.sentence_parts import error_parts
+from gossamer.peers.inputs.sentence_parts import packed_parts
 
 from .failures import NegativeAnswer, NoPeer, UserError
 from .local_mesh import join_local_mesh
@@ -278,7 +278,7 @@ class PeerClient:
         said = document.pop("error", None)
         if not isinstance(said, str):
             self._stranger()
-        parts = error_parts(said, headers)
+        parts = packed_parts(said, headers.get("x-gossamer-parts"))
         said = render(parts)
         if status == 401 and self._access.token is None:
             said = f"{said} For this command, set GOSSAMER_TOKEN, or give --token-file FILE."

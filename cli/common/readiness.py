@@ -9,7 +9,7 @@ from gossamer.peers.inputs import Json, routes
 
 from .client import PeerClient
 from .failures import NegativeAnswer, NoPeer
-from .suggestions import render, retarget
+from .suggestions import render, render_reason
 
 
 class Readiness(NamedTuple):
@@ -66,4 +66,4 @@ def require_all_keys(client: PeerClient, remedy: str) -> None:
 
 
 def _describe(reasons: list[Json], flags: Mapping[str, str] = {}) -> str:
-    return "; ".join(retarget(reason["text"], flags=flags) for reason in reasons)
+    return "; ".join(render_reason(reason, flags=flags) for reason in reasons)

@@ -9,6 +9,7 @@ from typing import TypeVar
 import click
 
 from gossamer.peers.inputs import Json, nearest, routes
+from gossamer.peers.inputs.older_peers import says_given_up
 
 from .client import PeerClient
 from .completion import suggest_regions
@@ -72,9 +73,8 @@ def find_regions(client: PeerClient, region: str | None) -> list[Json]:
 def _is_given_up(client: PeerClient, regions: Json, region: str) -> bool:
     if "given_up" in regions:
         return region in regions["given_up"]
-    # Peers before 0.16.0 say it only in a sentence.
     with suppress(NegativeAnswer, UserError):  # it cannot be the name of a region
-        for reason in client.ask(routes.services(region=region)).get("reasons", ()):
-            if reason["code"] == "region-unknown":
-                return "given up" in reason["text"]
+        return any(
+            map(says_given_up, client.ask(routes.services(region=region)).get("reasons", ()))
+        )
     return False

@@ -11,14 +11,18 @@ import os
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
+from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
 
-from gossamer.peers.inputs.sentence_parts import Part, guess_parts, word_parts
+from gossamer.peers.inputs.sentence_parts import Part, read_parts, word_parts
 
 from .click_classes import CONNECTION, running_context
 from .failures import harmless
+
+if TYPE_CHECKING:
+    from gossamer.gossip import Reason
 
 
 def suggest(command: str, /, *arguments: object, **options: object) -> str:
@@ -39,9 +43,13 @@ def suggest(command: str, /, *arguments: object, **options: object) -> str:
     return " ".join(["gossamer", command, *map(_quote, words)])
 
 
-def retarget(text: str, *, flags: Mapping[str, str] = {}) -> str:
-    """As `render`, for a text without parts, such as a reason."""
-    return render(guess_parts(text), flags=flags)
+def render_reason(reason: Mapping[str, Any] | Reason, *, flags: Mapping[str, str] = {}) -> str:
+    """As `render`, for a reason or its document."""
+    if isinstance(reason, Mapping):
+        return render(read_parts(reason), flags=flags)
+    from gossamer.gossip import parts_of, with_parts
+
+    return render(parts_of(with_parts(reason.text, reason)), flags=flags)
 
 
 def render(parts: Iterable[Part], *, flags: Mapping[str, str] = {}, **options: object) -> str:

@@ -19,7 +19,7 @@ from gossamer.cli.commands.lookup import ask_for_caller, choose
 from gossamer.cli.common.client import PeerAt, PeerClient, says_starting
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.common.output import note
-from gossamer.cli.common.suggestions import retarget
+from gossamer.cli.common.suggestions import render_reason
 from gossamer.peers import KnownStatus
 from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import CheckState
@@ -99,8 +99,8 @@ class RunningPeer:
                 if found:
                     break
                 if trio.current_time() >= ends_at:
-                    why = "; ".join(each["text"] for each in answer.get("reasons", ()))
-                    raise NegativeAnswer(missing(service, patience, retarget(why)))
+                    why = "; ".join(map(render_reason, answer.get("reasons", ())))
+                    raise NegativeAnswer(missing(service, patience, why))
             await trio.sleep(_PAUSE)
         places = [InstanceAddress(each["address"], each["port"]) for each in found]
         return places[found.index(choose(found, None)[0])], places

@@ -18,7 +18,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Unpack
 
-from gossamer.cli.common.suggestions import retarget
+from gossamer.cli.common.suggestions import render_reason
 from gossamer.gossip import BoundedMap
 from gossamer.peers.inputs.ranking import keep_best_tier, serving_tiers
 from gossamer.peers.model import (
@@ -71,7 +71,7 @@ class PoolUncertain(Exception):
     def __init__(self, service: str, reasons: Sequence[Reason]) -> None:
         # `loss` outlasts other reasons, and its text names the command that ends it.
         reason = next((reason for reason in reasons if reason.code == "loss"), reasons[0])
-        super().__init__(f"{service!r} has no instance here, but {retarget(reason.text)}")
+        super().__init__(f"{service!r} has no instance here, but {render_reason(reason)}")
         self.service = service
         self._reasons = reasons
 
@@ -211,7 +211,7 @@ class Pools:
         """Return the services of all regions that have a kept pool, each with the reason."""
         held = [service for pools in self.regions.values() for service in pools._held]
         degraded = {
-            pool.service: retarget(pool.reasons[0].text)
+            pool.service: render_reason(pool.reasons[0])
             for pool in self.doubted.values()
             if not all(map(self.removals.has_ended, pool))
         }

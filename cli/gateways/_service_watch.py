@@ -23,7 +23,7 @@ import trio
 
 from gossamer.cli.common.client import PeerAt, PeerClient, says_starting
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
-from gossamer.cli.common.suggestions import retarget
+from gossamer.cli.common.suggestions import render_reason
 from gossamer.peers.api_client import Failover
 from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import (
@@ -261,7 +261,7 @@ class ServiceWatch:
         for each in found.reasons:
             if each.code == "region-unknown" and region not in self._unknown:
                 self._unknown.add(region)
-                self._report(f"The pools of {region} are empty: {retarget(each.text)}.")
+                self._report(f"The pools of {region} are empty: {render_reason(each)}.")
         topic = found.service, region
         is_early = trio.current_time() < self._early_until and topic not in self._returned
         if is_early and not is_newcomer(found) and any(each.status == "UP" for each in found):

@@ -14,13 +14,15 @@ from rich.table import Table
 from rich.text import Text
 
 from gossamer.cli.commands.events import event_text
+from gossamer.cli.commands.info import other_meshes
 from gossamer.cli.commands.lookup import PLACE, address, remark, sort_failing_first
 from gossamer.cli.common.drains import drain_extent, drain_label, is_out_of_service
 from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.mesh_problems import unavailable_services
 from gossamer.cli.common.output import age, moment, number
-from gossamer.cli.common.suggestions import retarget
+from gossamer.cli.common.suggestions import render, render_reason
 from gossamer.peers.inputs import Json
+from gossamer.peers.inputs.sentence_parts import read_parts
 
 from ._screen_data import MeshView
 
@@ -241,11 +243,14 @@ class Screen:
         ]
         if drains := _drains(info, mesh.members):
             lines.append(_line(harmless(f"drained: {', '.join(drains)}"), _PLANNED))
-        troubles = [f"{part['name']}: {part['reason']}" for part in info.get("failing", ())]
-        for trouble in (*troubles, *info.get("other_meshes", ()))[:2]:
-            lines += [_line(part, _ERROR) for part in folded(retarget(trouble), width, most=4)]
+        troubles = [
+            f"{part['name']}: {render(read_parts(part, 'reason'))}"
+            for part in info.get("failing", ())
+        ]
+        for trouble in (*troubles, *other_meshes(info))[:2]:
+            lines += [_line(part, _ERROR) for part in folded(trouble, width, most=4)]
         for reason in info["reasons"][:2]:
-            said = folded(f"degraded: {retarget(reason['text'])}", width, most=3)
+            said = folded(f"degraded: {render_reason(reason)}", width, most=3)
             lines += [_line(part, _WARNING) for part in said]
         return lines
 

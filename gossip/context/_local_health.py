@@ -15,6 +15,7 @@ dead.
 from collections import deque
 
 from gossamer.gossip.state import MemberTable, Reason
+from gossamer.gossip.util import compose, the_command
 
 # One or two deaths explain two failed targets, but hardly three.
 _LEAST_FAILED_TARGETS = 3
@@ -115,8 +116,11 @@ _ENDS = 0.25
 _LEAST_SHARE = 1 / 8
 _LOSS = Reason(
     "loss",
-    "many recently probed members do not respond; if they are gone for good, run 'gossamer"
-    " accept-loss' once they are listed as dead",
+    compose(
+        "many recently probed members do not respond; if they are gone for good, run '",
+        the_command("accept-loss"),
+        "' once they are listed as dead",
+    ),
 )
 
 

@@ -18,7 +18,7 @@ from gossamer.gossip.context import REFUSAL, Component, Context
 from gossamer.gossip.envelope import PLAIN, ForeignKey, key_remedy
 from gossamer.gossip.state import Address, ConditionChanged, NobodyMet, Reason
 from gossamer.gossip.sync import SILENCE, ContactPings, Exchanges, SyncExchange, explain
-from gossamer.gossip.util import Speaker, compose, describe_time, the_setting
+from gossamer.gossip.util import Speaker, compose, describe_time, join_clauses, the_setting
 
 from ._joining import Joining
 
@@ -184,7 +184,7 @@ class JoinDiagnosis(Component):
         if self._began_at is None and self._reported is None:
             return
         if reason is not None and exchange.brought and exchange.purpose != "inbound":
-            self._broken = (f"{exchange.peer} {explain(exchange, reason, self._speaker)}",)
+            self._broken = (compose(exchange.peer, " ", explain(exchange, reason, self._speaker)),)
         self._update_reason(now)
 
     def _member_appeared(self, _name: str, _epoch: int, now: float) -> None:
@@ -205,18 +205,18 @@ class JoinDiagnosis(Component):
         joining, seeds = self._joining, self._seeds
         if joining.exchanged and not joining.may_miss_mesh:
             return None
-        why = "; ".join((*self._sentences(_IN_REASON), *self._remedies()))
+        why = join_clauses((*self._sentences(_IN_REASON), *self._remedies()))
         if not joining.joined:
-            return Reason("not-joined", f"this peer has not joined the mesh yet: {why}")
+            return Reason("not-joined", compose("this peer has not joined the mesh yet: ", why))
         if joining.exchanged:
             return Reason(
-                "alone", f"this peer started a mesh, but its seeds may have another: {why}"
+                "alone", compose("this peer started a mesh, but its seeds may have another: ", why)
             )
         if seeds.lead_nowhere and not joining.may_miss_mesh:
             return None
         if seeds.are_discovered and seeds.are_certain:
             return None  # a peer that announces itself later, and cannot join, reports that itself
-        return Reason("alone", f"this peer is alone in its mesh: {why}")
+        return Reason("alone", compose("this peer is alone in its mesh: ", why))
 
     @property
     def seeds_respond(self) -> bool | None:

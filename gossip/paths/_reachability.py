@@ -40,7 +40,7 @@ from gossamer.gossip.state import (
     ip_of,
     read_tail,
 )
-from gossamer.gossip.util import BoundedMap, Timer
+from gossamer.gossip.util import BoundedMap, Timer, compose, the_setting
 
 
 class OutOfReach(Component):
@@ -203,8 +203,11 @@ class SelfReachability(Component):
         who = "members outside its network cannot" if outside else "no member can"
         return Reason(
             "unreachable",
-            f"{who} reach {self._speaker} at {where}: {found};"
-            " give an address that other members can reach with the setting advertise",
+            compose(
+                f"{who} reach {self._speaker} at {where}: {found};"
+                " give an address that other members can reach with ",
+                the_setting("advertise"),
+            ),
         )
 
     def _counts(self, name: str) -> bool:

@@ -6,9 +6,9 @@ The classes have slots and are not frozen: creating a frozen object takes 2.5 ti
 from collections.abc import Mapping
 from enum import IntFlag
 from math import inf
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, Self
 
-from gossamer.gossip.util import slotted
+from gossamer.gossip.util import has_parts, move_parts, slotted
 
 from ._address import Address
 from ._member import Member
@@ -36,13 +36,23 @@ class MissingPart(NamedTuple):
     why: str
 
 
-class Reason(NamedTuple):
+class _ReasonFields(NamedTuple):
+    code: str
+    text: str
+
+
+class Reason(_ReasonFields):
     """Why this peer's results may be out of date or incomplete."""
 
     code: str
     """A stable, machine-readable code: `not-joined`, `isolated`, `path`, …"""
     text: str
     """A human-readable description, without a full stop."""
+
+    def __new__(cls, code: str, text: str) -> Self:
+        reason = super().__new__(cls, code, str(text) if has_parts(text) else text)
+        move_parts(text, reason)
+        return reason
 
 
 LATE_OWNERS = Reason(

@@ -41,6 +41,7 @@ from ._record_quarantine import (
     SetAside as SetAside,
 )
 from ._sentence import (
+    HoldsParts as HoldsParts,
     Speaker as Speaker,
     compose as compose,
     from_parts as from_parts,
@@ -50,6 +51,7 @@ from ._sentence import (
     parts_of as parts_of,
     the_command as the_command,
     the_setting as the_setting,
+    with_parts as with_parts,
 )
 from ._statistics import (
     PROTOCOL as PROTOCOL,

@@ -4,8 +4,8 @@ The command line shows a setting as its flag, and adds its own options to a comm
 them in finished text, where a user's name may look the same, so such a sentence keeps its parts.
 An f-string or `str` drops the parts: to extend a sentence, use `compose`.
 
-Users must get plain `str`, since serializers such as `yaml.safe_dump` refuse a subclass. So errors
-and log records keep the parts beside their text (`move_parts`), and results have none.
+Users must get plain `str`, since serializers such as `yaml.safe_dump` refuse a subclass. So errors,
+log records and results keep the parts beside their text: see `move_parts` and `with_parts`.
 """
 
 from collections.abc import Iterable
@@ -16,6 +16,12 @@ _PARTS = "_sentence_parts"
 
 class Sentence(str):
     """A text whose parts each have a `text`, and may name a `setting` or a `command`."""
+
+    __slots__ = (_PARTS,)
+
+
+class HoldsParts:
+    """Gives a class with slots room for `move_parts`; the parts are not among its fields."""
 
     __slots__ = (_PARTS,)
 
@@ -32,7 +38,7 @@ def from_parts(parts: Iterable[dict[str, str]]) -> str:
 
 
 def has_parts(value: object) -> bool:
-    """Return whether a text, an error or a log record names a setting or a command."""
+    """Return whether a text, or the holder of its parts, names a setting or a command."""
     return hasattr(value, _PARTS)
 
 
@@ -42,11 +48,16 @@ def parts_of(value: object) -> list[dict[str, str]]:
 
 
 def move_parts(text: str, holder: object) -> str:
-    """Store the parts of a text in an error or a log record, and return the plain text."""
+    """Store the parts of a text in its holder, which may be frozen, and return the plain text."""
     if not isinstance(text, Sentence):
         return text
-    setattr(holder, _PARTS, parts_of(text))
+    object.__setattr__(holder, _PARTS, parts_of(text))
     return str(text)
+
+
+def with_parts(text: str, holder: object) -> str:
+    """Return the text of a holder as a sentence again."""
+    return compose(holder) if has_parts(holder) else text
 
 
 def compose(*pieces: object) -> str:

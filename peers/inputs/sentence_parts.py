@@ -1,40 +1,51 @@
-"""Reads and words the parts of a sentence; gossip/util/_sentence.py builds them."""
+"""Reads and words the parts of a sentence; gossip/util/_sentence.py builds them.
+
+A peer sends the parts beside the text: as the field `parts` in a document, or packed, in the header
+of an error and to other peers. It omits them only if `guess_parts` would find nothing either.
+"""
 
 import json
-import re
 from collections.abc import Callable, Iterable, Mapping
 from itertools import islice
+from typing import Any
+
+from .older_peers import guess_parts, may_have_advice
 
 Part = dict[str, str]
 
-# What a peer suggests for itself; it suggests `keys list` and `regions` for other peers too.
-_ADVICE = re.compile(
-    r"(the setting (?P<setting>\w+))|\b(?:run|see|use|when|with) '?(gossamer (?P<command>"
-    r"accept-loss|forget|info|join|keys add|keys remove|members|ready|snapshot restore))(?=[' ])"
-)
+
+def read_parts(document: Mapping[str, Any], field: str = "text") -> list[Part]:
+    """Return the parts of the sentence in a document, such as a reason."""
+    return document.get("parts") or guess_parts(document[field])
 
 
-def guess_parts(text: str) -> list[Part]:
-    """Split a sentence whose released format has only the text, such as a reason."""
-    parts = []
-    position = 0
-    for match in _ADVICE.finditer(text):
-        kind, group = ("setting", 1) if match["setting"] else ("command", 3)
-        parts.append({"text": text[position : match.start(group)]})
-        parts.append({"text": match[group], kind: match[kind]})
-        position = match.end()
-    return [*parts, {"text": text[position:]}]
+def event_parts(event: Mapping[str, Any]) -> list[Part]:
+    """Return the parts of an event's sentence."""
+    if "parts" in event or may_have_advice(event):
+        return read_parts(event)
+    return [{"text": event["text"]}]
 
 
-def error_parts(text: str, headers: Mapping[str, str]) -> list[Part]:
-    """Return the parts of a peer's error, whose header has the length of each text."""
+def packed_parts(text: str, packed: object) -> list[Part]:
+    """Return the parts of a text; `packed` is their JSON, with lengths in place of texts."""
     characters = iter(text)
     try:
-        listed = json.loads(headers["x-gossamer-parts"])
-        parts = [{**part, "text": "".join(islice(characters, part["text"]))} for part in listed]
-    except (KeyError, TypeError, ValueError):
+        parts = [
+            {kind: str(name) for kind, name in part.items()}
+            | {"text": "".join(islice(characters, part["text"]))}
+            for part in json.loads(str(packed))
+        ]
+    except (AttributeError, KeyError, RecursionError, TypeError, ValueError):
         return guess_parts(text)
     return [*parts, {"text": "".join(characters)}]
+
+
+def describe_other_mesh(address: str, join: str) -> str:
+    """Return the advice about a peer of another mesh; `join` is the command that merges them."""
+    return (
+        f"{address} belongs to another mesh: run '{join}' to merge the two, or remove"
+        " the seeds that lead from one to the other"
+    )
 
 
 def word_parts(

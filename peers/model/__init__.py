@@ -264,9 +264,10 @@ from ._registration import (
 )
 from ._restart_grace import may_lack as may_lack
 from ._sentences import (
-    as_sentence as as_sentence,
     join_reasons as join_reasons,
+    pack_parts as pack_parts,
     parts_headers as parts_headers,
+    unpack_parts as unpack_parts,
 )
 from ._sidecar_ports import (
     PROGRAM_PORTS as PROGRAM_PORTS,

@@ -14,6 +14,7 @@ from typing import Annotated, Any, Literal, NotRequired, TypedDict, TypeVar, cas
 from gossamer.gossip import Profile
 
 from ._registration import CheckStatus, InstanceStatus, KnownStatus, MemberStatus
+from ._sentences import PartsJson
 
 KeyName = int | Literal["plain"]
 """A key's id, or plain text."""
@@ -29,7 +30,7 @@ def to_document(shape: type[Document], record: object, /, **converted: object) -
 
     Give those whose JSON value differs from the attribute as `converted`.
     """
-    shown = {name: getattr(record, name) for name in shape.__annotations__}
+    shown = {name: getattr(record, name) for name in shape.__annotations__ if name != "parts"}
     shown.update(converted)
     return cast(Document, shown)
 
@@ -48,7 +49,7 @@ def from_document(kind: type[Record], shape: type, shown: Any, /, **converted: o
     return kind(**plain, **converted)
 
 
-class ReasonJson(TypedDict):
+class ReasonJson(PartsJson):
     """Why the peer's answers may be out of date or incomplete."""
 
     code: str
@@ -296,7 +297,7 @@ class SetAsideJson(TypedDict):
     reason: str
 
 
-class FailingJson(TypedDict):
+class FailingJson(PartsJson):
     """A front, a source or a task of the peer that failed recently."""
 
     name: str
@@ -396,6 +397,8 @@ class InfoJson(DoubtJson):
     """Only if its mesh has bridges."""
     other_meshes: NotRequired[list[str]]
     """Only if it has met peers of other meshes lately."""
+    other_mesh_addresses: NotRequired[list[str]]
+    """The addresses of those peers, in the same order."""
     order_uncertain_until: NotRequired[Moment]
     """Only after the mesh's time was set back: until then a change can lose to an earlier one."""
     refused: NotRequired[list[str]]

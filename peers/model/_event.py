@@ -5,7 +5,8 @@ from dataclasses import field
 from types import MappingProxyType
 from typing import Annotated, Literal, NamedTuple, NotRequired, Self, TypedDict, get_args
 
-from gossamer.gossip import frozen, late_dataclass
+from gossamer.gossip import HoldsParts, from_parts, frozen, late_dataclass, move_parts
+from gossamer.peers.inputs.sentence_parts import event_parts
 
 from ._arguments import check_arguments
 from ._documents import Moment
@@ -14,6 +15,7 @@ from ._instance import read_moment, show_moment
 from ._limits import KV_KEY_BYTES, NAMESPACE_LENGTH, SERVICE_LENGTH
 from ._namespaces import split_name
 from ._registration import Copyable
+from ._sentences import PartsJson, show_parts
 from ._traffic_rules import ruled_service
 from ._validation import check_text, one_name
 
@@ -49,7 +51,7 @@ class EventLine(NamedTuple):
     text: str
 
 
-class EventJson(TypedDict):
+class EventJson(PartsJson):
     """An event, as the peer observed it."""
 
     id: Annotated[str, "The position in the history: give it as `since` to continue from there."]
@@ -74,7 +76,7 @@ class EventJson(TypedDict):
 
 
 @late_dataclass(frozen=True, slots=True, kw_only=True)
-class HistoryEvent(Copyable):
+class HistoryEvent(Copyable, HoldsParts):
     """An event in the history of one peer, as that peer observed it."""
 
     id: str
@@ -107,6 +109,10 @@ class HistoryEvent(Copyable):
     region: str | None = None
     """For the kind `region`: its name."""
 
+    def __post_init__(self) -> None:
+        if type(self.text) is not str:
+            object.__setattr__(self, "text", move_parts(self.text, self))
+
     @property
     def namespace(self) -> str | None:
         """The namespace of its service or its traffic rules; None if it is about neither."""
@@ -129,7 +135,7 @@ class HistoryEvent(Copyable):
             at=read_moment(shown["at"]),
             kind=shown["kind"],
             change=shown["change"],
-            text=shown["text"],
+            text=from_parts(event_parts(shown)),
             why=shown["why"],
             region=shown.get("region"),
             by=shown["by"],
@@ -164,6 +170,8 @@ class HistoryEvent(Copyable):
             "count": self.count,
             "changed": dict(self.changed),
         }
+        if parts := show_parts(self.text, self):
+            shown["parts"] = parts["parts"]
         if self.region is not None:
             shown["region"] = self.region
         return shown

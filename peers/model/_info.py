@@ -4,7 +4,17 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import TYPE_CHECKING, Annotated, Any, Self, TypedDict
 
-from gossamer.gossip import MissingPart, Profile, Reason, SetAside, late_dataclass
+from gossamer.gossip import (
+    HoldsParts,
+    MissingPart,
+    Profile,
+    Reason,
+    SetAside,
+    from_parts,
+    late_dataclass,
+    move_parts,
+)
+from gossamer.peers.inputs.sentence_parts import read_parts
 
 from ._documents import (
     FailingJson,
@@ -23,6 +33,7 @@ from ._drains import Drain
 from ._instance import Preserved, read_moment, read_reasons, show_moment, show_reasons
 from ._member import Maintenance, read_maintenance, release_of, show_offset
 from ._registration import MemberStatus
+from ._sentences import show_parts
 
 if TYPE_CHECKING:
     from .regions import RegionInfo
@@ -31,7 +42,7 @@ else:
 
 
 @late_dataclass(frozen=True, slots=True)
-class FailingComponent:
+class FailingComponent(HoldsParts):
     """A component of a peer that failed within the last minute, is stopped, or reports problems.
 
     Fronts, sources, tasks and followers are components. After an error each one continues, or the
@@ -49,6 +60,9 @@ class FailingComponent:
     """When it began to fail, in Unix seconds."""
     reason: str
     """The last error, or the first problems of a source."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "reason", move_parts(self.reason, self))
 
 
 @late_dataclass(frozen=True, slots=True)
@@ -162,6 +176,8 @@ class PeerInfo(dict[str, Any]):
     """Unix time until which a change can lose to an earlier one, since the clocks were set back."""
     no_live_seed: bool = False
     """Whether none of its seeds is a live member, so that a new peer with them cannot join."""
+    other_mesh_addresses: tuple[str, ...] = ()
+    """The addresses of the peers that `other_meshes` describes."""
 
     def __post_init__(self) -> None:
         self.update(self.to_json())
@@ -220,10 +236,17 @@ class PeerInfo(dict[str, Any]):
             order_uncertain_until=None if uncertain is None else read_moment(uncertain),
             no_live_seed=shown.get("no_live_seed", False),
             drains=tuple(map(Drain.from_json, shown.get("drains", ()))),
+            other_mesh_addresses=tuple(shown.get("other_mesh_addresses", ())),
             refused=tuple(shown.get("refused", ())),
             nearly_full=tuple(shown.get("nearly_full", ())),
             failing=tuple(
-                from_document(FailingComponent, FailingJson, each, since=read_moment(each["since"]))
+                from_document(
+                    FailingComponent,
+                    FailingJson,
+                    each,
+                    since=read_moment(each["since"]),
+                    reason=from_parts(read_parts(each, "reason")),
+                )
                 for each in shown.get("failing", ())
             ),
         )
@@ -275,7 +298,12 @@ class PeerInfo(dict[str, Any]):
             "uptime": round(self.uptime, 3),
             "counters": dict(self.counters),
             "failing": [
-                to_document(FailingJson, each, since=show_moment(each.since))
+                to_document(
+                    FailingJson,
+                    each,
+                    since=show_moment(each.since),
+                    **show_parts(each.reason, each),
+                )
                 for each in self.failing
             ],
             "nearly_full": list(self.nearly_full),
@@ -295,10 +323,9 @@ class PeerInfo(dict[str, Any]):
             shown["order_uncertain_until"] = show_moment(self.order_uncertain_until)
         if self.no_live_seed:
             shown["no_live_seed"] = True
-        if self.refused:
-            shown["refused"] = list(self.refused)
-        if self.other_meshes:
-            shown["other_meshes"] = list(self.other_meshes)
+        for optional in ("refused", "other_meshes", "other_mesh_addresses"):
+            if texts := getattr(self, optional):
+                shown[optional] = list(texts)
         if self.regions:
             shown["regions"] = [each.to_json() for each in self.regions]
         return shown

@@ -7,8 +7,9 @@ from functools import lru_cache
 from types import MappingProxyType
 from typing import Any, NamedTuple, Self, Unpack, cast
 
-from gossamer.gossip import Reason, format_address, late_dataclass
+from gossamer.gossip import Reason, format_address, from_parts, late_dataclass
 from gossamer.peers.inputs import REGISTERED_FIELDS
+from gossamer.peers.inputs.sentence_parts import read_parts
 
 from ._address import numeric
 from ._documents import (
@@ -19,6 +20,7 @@ from ._documents import (
     InstanceJson,
     OverrideJson,
     ReasonJson,
+    RegionJson,
     SummaryJson,
 )
 from ._errors import BadInput, shorten
@@ -31,6 +33,7 @@ from ._registration import (
     KnownStatus,
     Registration,
 )
+from ._sentences import show_parts
 from ._validation import check_port, check_scheme, escape_path
 
 NO_PORTS: Mapping[str, int] = MappingProxyType({})
@@ -386,13 +389,15 @@ def _read_check(shown: CheckJson) -> CheckState:
 
 def show_reasons(reasons: Sequence[Reason]) -> DoubtJson:
     """Return the JSON fields `degraded` and `reasons` of an answer."""
-    shown = [ReasonJson(code=each.code, text=each.text) for each in reasons]
+    shown: list[ReasonJson] = [
+        {"code": each.code, "text": each.text, **show_parts(each.text, each)} for each in reasons
+    ]
     return {"degraded": bool(reasons), "reasons": shown}
 
 
-def read_reasons(shown: DoubtJson) -> tuple[Reason, ...]:
+def read_reasons(shown: DoubtJson | RegionJson) -> tuple[Reason, ...]:
     """Return the reasons in the fields of `show_reasons`."""
-    return tuple(Reason(each["code"], each["text"]) for each in shown["reasons"])
+    return tuple(Reason(each["code"], from_parts(read_parts(each))) for each in shown["reasons"])
 
 
 def show_moment(seconds: float) -> str:

@@ -5,6 +5,7 @@ from typing import Self
 from gossamer.gossip import Reason, late_dataclass, set_module
 
 from ._documents import RegionJson, RegionStatus
+from ._instance import read_reasons, show_reasons
 
 
 @late_dataclass(frozen=True, slots=True)
@@ -41,7 +42,7 @@ class RegionInfo:
             shown["instances"],
             tuple(shown["bridges"]),
             shown["own"],
-            tuple(Reason(each["code"], each["text"]) for each in shown["reasons"]),
+            read_reasons(shown),
             tuple(shown.get("left_out", ())),
             shown.get("left_out_count", 0),
         )
@@ -57,7 +58,7 @@ class RegionInfo:
             "instances": self.instances,
             "bridges": list(self.bridges),
             "own": self.own,
-            "reasons": [{"code": each.code, "text": each.text} for each in self.reasons],
+            "reasons": show_reasons(self.reasons)["reasons"],
         }
         if self.left_out or self.left_out_count:
             shown["left_out"], shown["left_out_count"] = list(self.left_out), self.left_out_count

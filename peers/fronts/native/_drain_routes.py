@@ -16,10 +16,10 @@ from gossamer.peers.model import (
     Effect,
     GossamerError,
     Selector,
-    as_sentence,
     check_reason,
     check_seconds,
     is_older,
+    join_reasons,
     read_duration,
     selectors_of,
     with_effect,
@@ -142,7 +142,7 @@ class DrainRoutes:
         if reasons := with_effect(self._catalog.condition().reasons, Effect.NOT_JOINED):
             raise HttpError(
                 409,
-                compose("The impact is unknown: ", as_sentence(reasons[0].text), f". {remedy}"),
+                compose("The impact is unknown: ", join_reasons(reasons[:1]), f". {remedy}"),
                 "force",
             )
         if impact.emptied:

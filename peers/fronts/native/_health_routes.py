@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Annotated, Literal, NotRequired, TypedDict
 
-from gossamer.peers.model import LATE_OWNERS, ReasonJson, as_sentence, show_reasons
+from gossamer.peers.model import LATE_OWNERS, ReasonJson, join_reasons, show_reasons
 from gossamer.peers.model.api import Catalog, Condition
 from gossamer.peers.system.http import (
     Contract,
@@ -80,7 +80,7 @@ class HealthRoutes:
         if condition.leaving:
             raise HttpError(503, "The peer is leaving; use another one.")
         if not (condition.joined if needs_join else condition.answers):
-            why = as_sentence("; ".join(reason.text for reason in condition.reasons))
+            why = join_reasons(condition.reasons)
             doubt = show_reasons(condition.reasons)
             raise HttpError(503, why or "this peer has not joined the mesh yet", document=doubt)
         if waits_for_sources and condition.awaited_sources:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack, cast
 
 import trio
 
+from gossamer.gossip import with_parts
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     DRAIN_KEYS,
@@ -562,7 +563,9 @@ class GuardedOperator(Guarded):
                 set_aside.append(each)
             elif may_see(each.key):
                 set_aside.append(replace(each, reason=shown(each.reason)))
-        failing = (replace(each, reason=shown(each.reason)) for each in found.failing)
+        failing = (
+            replace(each, reason=shown(with_parts(each.reason, each))) for each in found.failing
+        )
         return replace(found, set_aside=tuple(set_aside), failing=tuple(failing))
 
     @property

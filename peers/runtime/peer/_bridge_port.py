@@ -37,7 +37,7 @@ from gossamer.gossip import (
 )
 from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
 from gossamer.peers.inputs.sentence_parts import word_parts
-from gossamer.peers.model import ConfigError, as_sentence, parse_address, with_subject
+from gossamer.peers.model import ConfigError, join_reasons, parse_address, with_subject
 from gossamer.peers.runtime.encryption import read_key_file
 from gossamer.peers.runtime.network import (
     Endpoint,
@@ -304,10 +304,10 @@ class BridgePort:
             present = self._bridge.problems
             for each in present:
                 if each in before and each not in logged:
-                    logger.error("%s", as_sentence(each.text), extra=extra)
+                    logger.error("%s", join_reasons([each]), extra=extra)
             for each in logged:
                 if each not in present:
-                    logger.info("resolved: %s", as_sentence(each.text), extra=extra)
+                    logger.info("resolved: %s", join_reasons([each]), extra=extra)
             before, logged = present, [each for each in present if each in before]
 
     def _handle(self, events: Sequence[Event], _: float) -> None:

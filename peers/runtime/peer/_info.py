@@ -21,6 +21,7 @@ from gossamer.gossip import (
     family,
     gauge,
 )
+from gossamer.peers.inputs.sentence_parts import describe_other_mesh
 from gossamer.peers.model import (
     FailingComponent,
     KeysInUse,
@@ -226,6 +227,7 @@ def report(
     by_status = Counter(member.status for member in gossip.members.values())
     by_status[Status.ALIVE] += 1
     uncertain_ms = gossip.clock.order_uncertain_until(now)
+    foreign = tuple(map(format_address, gossip.other_meshes(now)[:_OTHER_MESHES_SHOWN]))
     return PeerInfo(
         name=gossip.name,
         version=__version__,
@@ -261,7 +263,8 @@ def report(
         conflict=_conflict(gossip),
         preserved=tuple(registry.preserved(now)),
         set_aside=tuple(set_aside),
-        other_meshes=tuple(map(_other_mesh, gossip.other_meshes(now)[:_OTHER_MESHES_SHOWN])),
+        other_meshes=tuple(describe_other_mesh(peer, f"gossamer join {peer}") for peer in foreign),
+        other_mesh_addresses=foreign,
         lost_services=registry.lost_services.current(now),
         deregistered_services=registry.lost_services.deregistered_unseen(now),
         unreachable_services=registry.unreachable_services(),
@@ -271,14 +274,6 @@ def report(
         failing=failing,
         uptime=uptime,
         counters=dict(counters),
-    )
-
-
-def _other_mesh(address: Address) -> str:
-    peer = format_address(address)
-    return (
-        f"{peer} belongs to another mesh: run 'gossamer join {peer}' to merge the two, or remove"
-        " the seeds that lead from one to the other"
     )
 
 

@@ -27,7 +27,7 @@ from gossamer.gossip import (
     Quarantine,
     SetAside,
 )
-from gossamer.peers.model import BadInput, as_sentence, format_address
+from gossamer.peers.model import BadInput, format_address
 from gossamer.peers.state.records import INSTANCES, LARGE, VALUES, family_of, names_in
 from gossamer.peers.state.registry import (
     Contested,
@@ -94,7 +94,7 @@ def report_region(
     historian.note_region(region, change, level, text, service)
     extra = {"peer": peer, "event": "Failover" if service else "Region", "about": service or region}
     log = logger.info if level == "info" else logger.warning
-    log("%s", as_sentence(text), extra=extra)
+    log("%s", text, extra=extra)
 
 
 def _log_withdrawn(peer: str, records: Mapping[str, bytes]) -> None:

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import trio
 
+from gossamer.gossip import compose, the_command
 from gossamer.peers.model import FailingComponent
 
 from ._opening import OLD_SNAPSHOT, UNMERGED
@@ -65,12 +66,16 @@ class UnmergedData:
 
 
 def _describe(place: Path) -> str:
-    command = f"gossamer snapshot restore {shlex.quote(str(place))} --merge"
+    command = compose(the_command("snapshot restore"), f" {shlex.quote(str(place))} --merge")
     if place.name == OLD_SNAPSHOT:
-        advice = (
+        advice = compose(
             "this peer was restored from an old snapshot, and leaves out what the mesh may have"
-            f" deleted since: run '{command}' to list that, and add --force to restore it"
+            " deleted since: run '",
+            command,
+            "' to list that, and add --force to restore it",
         )
     else:
-        advice = f"this peer joined a mesh of another id, and set its data aside: run '{command}'"
-    return f"{advice}, or delete that directory to discard it"
+        advice = compose(
+            "this peer joined a mesh of another id, and set its data aside: run '", command, "'"
+        )
+    return compose(advice, ", or delete that directory to discard it")

@@ -23,6 +23,7 @@ from gossamer.peers.api_client import (
     may_fail_over,
 )
 from gossamer.peers.inputs import Server, read_server, split_addresses
+from gossamer.peers.inputs.older_peers import lacks_parameter
 from gossamer.peers.model import (
     AccessDenied as AccessDenied,  # noqa: PLC0414 - exported with the other errors of clients
     BadInput,
@@ -68,7 +69,7 @@ def refusal(status: int, said: Mapping[str, Any]) -> GossamerError:
     kind = error_kind(status, said)
     if kind is ErrorKind.CONFLICT and "owner" in said:
         return IdTaken(sentence, owner=said["owner"], address=said["address"])
-    if field == "region" and sentence.startswith("There is no parameter"):
+    if lacks_parameter(said, "region"):
         return without_regions()
     if kind is ErrorKind.BAD_INPUT:
         return BadInput(field or "", sentence)

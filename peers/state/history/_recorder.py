@@ -43,6 +43,7 @@ from gossamer.gossip import (
     Refuted,
     StrangeMeshMet,
     VersionRefused,
+    compose,
     format_address,
 )
 from gossamer.peers.model import (
@@ -53,6 +54,7 @@ from gossamer.peers.model import (
     Override,
     holds_rules,
     is_important_change,
+    join_reasons,
     shorten,
 )
 from gossamer.peers.state.records import Replication
@@ -496,7 +498,7 @@ class HistoryRecorder:
             return
         for code, reason in reasons.items():
             if code not in before:
-                text = f"responses may be out of date: {reason.text}"
+                text = compose("responses may be out of date: ", join_reasons([reason]))
                 yield _describe_reason("degraded", code, text, level="warning")
         for code in before:
             if code not in reasons:

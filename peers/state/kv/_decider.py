@@ -37,7 +37,15 @@ from gossamer.gossip import (
     encode,
     the_command,
 )
-from gossamer.peers.model import KV_VALUE_BYTES, Effect, GossamerError, has_effect, one_name
+from gossamer.peers.model import (
+    KV_VALUE_BYTES,
+    Effect,
+    GossamerError,
+    has_effect,
+    one_name,
+    pack_parts,
+    unpack_parts,
+)
 from gossamer.peers.state.records import RecordRefused
 
 from ._record_format import REQUEST_BYTES, Draft, record_key, split_record_key
@@ -128,8 +136,8 @@ def read_answer(data: bytes) -> Answer | None:
     """Return the answer in bytes; None if they are none that this version knows."""
     try:
         match decode(data):
-            case [int(result), str(text), *_] if result == Result.REFUSED:
-                return Answer(result, text[:400])
+            case [int(result), str(text), *following] if result == Result.REFUSED:
+                return Answer(result, unpack_parts(text[:400], following))
             case [int(result), str(text), *_] if 0 < result <= max(Result):
                 if text or result >= Result.WRITTEN:
                     split_record_key(record_key("key", text))
@@ -206,7 +214,7 @@ class Decider:
     def answer_bytes(self, data: bytes, now: float) -> bytes:
         """Return the answer to a member's question; raises `Malformed`."""
         result, text = self.answer(read_question(data), now)
-        return encode([int(result), text])
+        return encode([int(result), text, *pack_parts(text)])
 
     def answer(self, question: Question, now: float) -> Answer:
         """Return the answer to a question, and make its change if that is right."""

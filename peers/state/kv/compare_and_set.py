@@ -27,7 +27,6 @@ from gossamer.peers.model import (
     GossamerError,
     KeyValue,
     Unavailable,
-    as_sentence,
     one_name,
 )
 from gossamer.peers.model.api import Expected
@@ -341,7 +340,7 @@ class CompareAndSet:
         if answer is None:
             raise _Again(f"peer {name} does not respond")
         if answer.result == Result.REFUSED:
-            raise _Again(compose(f"peer {name} ", as_sentence(answer.text)))
+            raise _Again(compose(f"peer {name} ", answer.text))
         if answer.result >= Result.WRITTEN:
             request.written = max(request.written, answer.text)
             request.holders.add(name)

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from math import inf
 from typing import NamedTuple
 
-from gossamer.gossip import Reason, Status, format_address
+from gossamer.gossip import Reason, Status, compose, format_address, the_command
 
 from ._format import BridgeState
 from ._imports import Exporter
@@ -17,9 +17,10 @@ from ._imports import Exporter
 CONFLICT = "region-conflict"
 _FREE_AFTER = 20.0
 # A forgotten --join makes two meshes of one region; a new name would hide that mistake.
-_TWO_MESHES = (
-    "if both are one region, connect them with 'gossamer join' and correct --join;"
-    " else give each mesh its own --region"
+_TWO_MESHES = compose(
+    "if both are one region, connect them with '",
+    the_command("join"),
+    "' and correct --join; else give each mesh its own --region",
 )
 
 
@@ -102,10 +103,10 @@ def mesh_contest(
         elif member.heard == -inf:
             has_unheard_rival |= member.status.living
         else:  # it ran at the same time as this process, so it counts even if it is cut off now
-            text = (
+            text = compose(
                 f"bridge {me} is refused: another mesh, with the bridge {header.peer} at"
-                f" {format_address(member.address)}, was first with the name {region};"
-                f" {_TWO_MESHES}"
+                f" {format_address(member.address)}, was first with the name {region}; ",
+                _TWO_MESHES,
             )
             rival = Rival(header.since, header.mesh_ids < mesh_ids, Reason(CONFLICT, text))
     latest = latest_first[0].header.since if exporters else 0

@@ -14,6 +14,7 @@
 
 These items are frozen, as are those of a row and of its body; add new ones behind them.
 Older bridges omit the last three of `gr`, and the last two of `gh`.
+A reason is `[code, text]`, followed by the result of `pack_parts`.
 
 A *row* is `[id, version, state, body]`: one instance, or one key in the service `KEYS`.
 A *pack* has some rows of one service, and usually fits into a datagram. Its number means nothing:
@@ -39,7 +40,7 @@ from math import inf
 from types import MappingProxyType
 from typing import Any, NamedTuple, TypeVar, get_args
 
-from gossamer.gossip import Malformed, Reason, decode, encode
+from gossamer.gossip import Malformed, Reason, decode, encode, with_parts
 from gossamer.peers.model import (
     MOMENT_MOST,
     BadInput,
@@ -50,6 +51,8 @@ from gossamer.peers.model import (
     KeyValue,
     Override,
     check_region,
+    pack_parts,
+    unpack_parts,
 )
 from gossamer.peers.model.failing import Mark
 from gossamer.peers.state.records import FORM, RecordRefused, read_items, read_list, read_whole
@@ -429,12 +432,17 @@ def _pair(value: object) -> tuple[str, str]:
     return _typed(one, str), _typed(two, str)
 
 
-def _pairs(reasons: Iterable[Reason]) -> list[tuple[str, str]]:
-    return [(each.code, each.text) for each in reasons]
+def _pairs(reasons: Iterable[Reason]) -> list[tuple[str, ...]]:
+    return [(each.code, each.text, *pack_parts(with_parts(each.text, each))) for each in reasons]
+
+
+def _reason(value: object) -> Reason:
+    code, text = _pair(value)
+    return Reason(code, unpack_parts(text, read_list(value)[2:]))
 
 
 def _reasons(value: object) -> tuple[Reason, ...]:
-    return tuple(Reason(*_pair(each)) for each in read_list(value))
+    return tuple(map(_reason, read_list(value)))
 
 
 def _region(value: object) -> str:

@@ -25,7 +25,10 @@ from gossamer.gossip import (
     Quarantine,
     Reason,
     RecordTooLarge,
+    compose,
     slotted,
+    the_command,
+    the_setting,
 )
 from gossamer.peers.model import (
     ALL_NAMESPACES,
@@ -472,9 +475,11 @@ class Directory:
             self._report(self.name, "named", "info", f"this peer is in the region {self.name}")
         problems = [problem for state in living.values() for problem in state.problems]
         if self._setting not in (None, self.name):
-            text = (
-                f"this peer has the setting region {self._setting}, but the bridges of its mesh"
-                f" say {self.name}, and that name counts: correct the setting, or omit it"
+            text = compose(
+                "this peer has ",
+                the_setting("region"),
+                f" {self._setting}, but the bridges of its mesh say {self.name}, and that name"
+                " counts: correct the setting, or omit it",
             )
             problems.append(differs := Reason("region-differs", text))
             if differs not in self._problems:
@@ -543,9 +548,11 @@ class Directory:
             text = f"some services or keys of the region {name} did not fit"
             reasons += (Reason("region-partial", text),)
         if known.lost:
-            text = (
+            text = compose(
                 f"the region {name} is lost since {show_moment(known.lost // 1000)}: its instances"
-                f" may be gone; if it is gone for good, run gossamer accept-loss --region {name}"
+                " may be gone; if it is gone for good, run ",
+                the_command("accept-loss"),
+                f" --region {name}",
             )
             reasons += (Reason("region-lost", text),)
             self._report_change(name, known, "lost", text)

@@ -53,7 +53,7 @@ from gossamer.gossip import (
     the_setting,
 )
 from gossamer.peers.inputs.sentence_parts import word_parts
-from gossamer.peers.model import EventLevel, EventLine, as_sentence, format_address
+from gossamer.peers.model import EventLevel, EventLine, format_address, join_reasons
 
 from ._rate_limits import outdate_lines
 from ._record_parts import format_sentence
@@ -151,7 +151,7 @@ def log_event(peer: str, event: Event, log: Log = logger) -> None:
 def describe_event(peer: str, event: Event) -> EventLine | None:
     """Return the log's level, member and sentence for an event; None if it is not logged."""
     found = _sentence(peer, event, Speaker.PEER)
-    return None if found is None else EventLine(_LEVELS[found[0]], found[1], str(found[2]))
+    return None if found is None else EventLine(_LEVELS[found[0]], found[1], found[2])
 
 
 def _marks(event: Event, member: str | None) -> dict[str, object]:
@@ -276,7 +276,7 @@ def _own_sentence(peer: str, event: Event, me: Speaker) -> tuple[int, str | None
             return logging.INFO, None, f"probes succeed again: {me} is no longer isolated"
         case ReachChanged(reason):
             if reason is not None:
-                return logging.WARNING, None, compose("degraded: ", as_sentence(reason.text))
+                return logging.WARNING, None, compose("degraded: ", join_reasons([reason]))
             return logging.INFO, None, f"other peers reach {me} at its address"
         case SeedIsSelf(address):
             # Harmless where all peers share one list of seeds.

@@ -4,6 +4,7 @@ import ast
 import re
 import shlex
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 from unittest.mock import AsyncMock
 
@@ -23,8 +24,8 @@ from gossamer.cli.gateways._pools import PoolUncertain
 from gossamer.cli.importing._consul_unsupported import _FEATURES
 from gossamer.cli.importing._key_copies import ForeignValue, KeyCopies
 from gossamer.gossip import Reason, compose, the_command
-from gossamer.peers.inputs.sentence_parts import guess_parts
-from gossamer.peers.runtime.peer._info import _other_mesh
+from gossamer.peers.inputs.older_peers import guess_parts
+from gossamer.peers.model import FailingComponent, PeerInfo
 from gossamer.peers.runtime.storage._unmerged import _describe as describe_unmerged
 
 
@@ -109,7 +110,7 @@ def test_no_message_spells_out_a_command():
 
 
 @pytest.mark.long
-def test_errors_and_log_lines_give_settings_and_commands_as_parts():
+def test_sentences_give_settings_and_commands_as_parts():
     root = Path(__file__).parents[3]
     # The command line shows no text of the other fronts, or of the SDK.
     packages = ("gossip", "peers/state", "peers/system", "peers/runtime")
@@ -121,12 +122,11 @@ def test_errors_and_log_lines_give_settings_and_commands_as_parts():
         for text in message_texts(file)
         if len(guess_parts(text)) > 1
     }
-    in_results = {"_claims", "_info", "_local_health", "_mass_loss", "_reachability", "directory"}
-    assert spelled_out - in_results == {"_writer"}  # it names a table, which has no flag
+    assert spelled_out == {"_writer"}  # it names a table, which has no flag
 
 
 def test_a_gateway_suggests_commands_for_its_own_peer():
-    loss = Reason("loss", "run 'gossamer accept-loss'")
+    loss = Reason("loss", compose("run '", the_command("accept-loss"), "'"))
     with running("services --http b:1"):
         error = PoolUncertain("web", [loss])
     assert str(error).endswith("run 'gossamer accept-loss --http b:1'")
@@ -231,13 +231,13 @@ def test_pasted_commands_that_a_peer_suggests_reach_that_peer(peers, tmp_path, m
     other = peers.start("b", "--data-dir", str(tmp_path / "b"))
     assert gossamer("kv", "put", "mode", "blue", "--durable", http=other.http).code == 0
     gossamer("snapshot", "save", str(tmp_path / "snap"), "--data-dir", str(tmp_path / "b"))
-    host, _, port = other.gossip.partition(":")
     reason = describe_unmerged(tmp_path / "snap")
-    problems = {
-        "failing": [{"name": "restore", "reason": reason}],
-        "other_meshes": [_other_mesh((host, int(port)))],
-    }
-    canned_peer(monkeypatch, {"/v1/info": peer.info() | problems, "/v1/services": {}})
+    info = replace(
+        PeerInfo.from_json(peer.info()),
+        failing=(FailingComponent("restore", True, 1, 0.0, reason),),
+        other_mesh_addresses=(other.gossip,),
+    )
+    canned_peer(monkeypatch, {"/v1/info": info.to_json(), "/v1/services": {}})
 
     restore, join = re.findall(r"run '(gossamer .*)'", gossamer("info", http=peer.http).out)
 

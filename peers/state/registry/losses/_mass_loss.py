@@ -14,8 +14,10 @@ from gossamer.gossip import (
     MemberForgotten,
     MemberReturned,
     Reason,
+    compose,
     encode,
     is_mass_loss,
+    the_command,
 )
 from gossamer.peers.model import SMALL_SERVICE_LENGTH, BadInput, Preserved, check_name
 from gossamer.peers.state.records import (
@@ -63,8 +65,12 @@ _AT_ONCE = 10.0
 
 _REASON = Reason(
     "loss",
-    "this peer may be cut off: it lost many members at the same time, and none is back; if they are"
-    " gone for good, run 'gossamer accept-loss'",
+    compose(
+        "this peer may be cut off: it lost many members at the same time, and none is back; if they"
+        " are gone for good, run '",
+        the_command("accept-loss"),
+        "'",
+    ),
 )
 
 

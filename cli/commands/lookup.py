@@ -128,7 +128,7 @@ def lookup(
             raise
         raise _explain_unknown(client, service, line, answer, as_json=as_json) from None
     except UserError as error:
-        if nearest and "'nearest'" in error.message:
+        if nearest and error.document.get("field") == "nearest":
             raise without_coordinates(client) from None
         raise
     listed = found.get("instances", [])

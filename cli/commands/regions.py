@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 
 import click
@@ -62,7 +61,7 @@ def regions(peer: PeerAt, as_json: bool) -> None:
         show(REGION, known)
     for region in known:
         for problem in problems(region):
-            note(f"{problem[:1].upper()}{problem[1:]}.")
+            note(f"Region {region['name']}: {problem}.")
     if not any(each["bridges"] or each["reasons"] or not each["own"] for each in known):
         note(
             "This mesh has no bridges. To connect it with other regions, start two of its peers"
@@ -79,12 +78,9 @@ def problems(region: Row) -> Iterator[str]:
     """Yield a clause for each thing that is wrong with a region."""
     from .run import FLAGS
 
-    name = region["name"]
-    for each in region["reasons"]:
-        said = render_reason(each, flags=FLAGS)
-        is_clear = region["own"] or name in re.split(r"[^\w-]", said)
-        yield said if is_clear else f"region {name}: {said}"
+    for reason in region["reasons"]:
+        yield render_reason(reason, flags=FLAGS)
     if left_out := region.get("left_out"):
         more = region["left_out_count"] - len(left_out)
         rest = f" and {more} more" if more > 0 else ""
-        yield f"left out of region {name}: {', '.join(left_out)}{rest}; export less there"
+        yield f"left out of region {region['name']}: {', '.join(left_out)}{rest}; export less there"

@@ -286,7 +286,7 @@ class PeerClient:
             raise NegativeAnswer(said, document, parts)
         if status >= 500:
             raise NoPeer(said)
-        raise UserError(said)
+        raise UserError(said, document)
 
     def _unreachable(self, why: str, *, hint: str = "") -> NoReturn:
         raise NoPeer(

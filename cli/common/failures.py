@@ -34,6 +34,10 @@ class UserError(click.ClickException):
 
     exit_code = 2
 
+    def __init__(self, message: str, document: Mapping[str, Any] | None = None) -> None:
+        super().__init__(message)
+        self.document = document or {}
+
 
 class NoPeer(click.ClickException):
     """No peer answered, or the server at this address is not a peer."""
@@ -61,9 +65,13 @@ def sentence(failure: click.ClickException, typed: Sequence[str] = ()) -> str:
     # click's messages may have several lines. Other spaces may be part of a name.
     said = tidy(re.sub(r"\s*\n\s*", " ", failure.format_message().strip()), typed)
     if isinstance(failure, click.UsageError) and failure.ctx is not None:
-        usage = f"see '{failure.ctx.command_path} --help'."
+        usage = f"'{failure.ctx.command_path} --help'."
         # A message with a suggestion ends with a question mark.
-        return f"{said} S{usage[1:]}" if said.endswith("?") else f"{said.rstrip('.')}; {usage}"
+        return (
+            f"{said} See {usage}"
+            if said.endswith("?")
+            else f"{said.removesuffix('.')}; see {usage}"
+        )
     return said
 
 

@@ -89,7 +89,7 @@ class RenderLoop:
                     self._following.supply(error)
                 except UserError as refusal:
                     # Instances may have made the template look up too much: do not exit for that.
-                    raise RenderFailed(refusal.message.rstrip(".")) from None
+                    raise RenderFailed(refusal.message) from None
             deadline = trio.current_time() + patience
             with trio.fail_at(deadline):
                 await self._changed.wait()

@@ -121,7 +121,7 @@ class ServiceWatch:
         if (service, region) in self._streams:
             return
         if self._counts((service, region)) and sum(map(self._counts, self._streams)) >= STREAMS:
-            raise UserError(f"You can follow at most {STREAMS} services by name; follow fewer.")
+            raise UserError(f"You can follow at most {STREAMS} services by name; follow fewer")
         assert self._nursery is not None
         self._streams.add((service, region))
         self._nursery.start_soon(self._follow, self._follow_service, service, region)
@@ -138,7 +138,7 @@ class ServiceWatch:
         if (key, region) in self._keys:
             return
         if len(self._keys) >= STREAMS:
-            raise UserError(f"You can follow at most {STREAMS} keys; follow fewer.")
+            raise UserError(f"You can follow at most {STREAMS} keys; follow fewer")
         assert self._nursery is not None
         self._keys.add((key, region))
         self._nursery.start_soon(self._follow, self._follow_key, key, region)

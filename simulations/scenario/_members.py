@@ -82,7 +82,7 @@ def _read_name(table: Table, meanings: dict[str, str]) -> str:
     try:
         check_name("it", name, NAME_LIMIT)
     except SettingError as error:
-        raise table.error("name", str(error).removeprefix("it ")) from None
+        raise table.error("name", str(error)) from None
     if not can_name_member(name):
         raise table.error("name", f"{name!r} has a special meaning in groups: choose another name")
     if name in meanings:

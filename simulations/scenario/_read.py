@@ -429,10 +429,7 @@ def _settings(table: Table, profile: Profile) -> dict[str, int | float]:
     except SettingError as error:
         keys = [key for key in error.fields if key in settings]
         paths = [table.at(key) for key in keys] or [table.path]
-        # The message begins with the key already.
-        sentence = str(error).removeprefix(f"{keys[0]} must " if keys else "")
-        sentence = str(error) if sentence == str(error) else f"must {sentence}"
-        raise table.source.error(sentence, *paths, ("profile",)) from None
+        raise table.source.error(str(error), *paths, ("profile",)) from None
     return settings
 
 

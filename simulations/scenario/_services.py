@@ -197,7 +197,7 @@ def _canary(table: Table) -> Canary:
     try:
         return Canary.read(table.values["canary"])
     except BadInput as error:
-        raise table.error("canary", str(error).removeprefix("canary ")) from None
+        raise table.error("canary", str(error)) from None
 
 
 def _name(table: Table) -> str:
@@ -205,7 +205,7 @@ def _name(table: Table) -> str:
     try:
         _check_name(name)
     except BadInput as error:
-        raise table.error("name", str(error).removeprefix("it ")) from None
+        raise table.error("name", str(error)) from None
     if _is_taken(name):
         raise table.error("name", "services of [workload] have such names: choose another name")
     return name

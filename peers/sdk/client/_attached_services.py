@@ -214,7 +214,7 @@ class AttachedServices:
             return self._chooser.choose(found, policy, region)
         except NoInstanceError as error:
             doubt = next((reason for reason in found.reasons if reason.code == "detached"), None)
-            if doubt is None or doubt.text in str(error):
+            if doubt is None:
                 from gossamer.peers.balancing.policies import with_statuses
 
                 look_up = partial(self.lookup, region=region)

@@ -516,7 +516,7 @@ def _refused(status: int, reply: Reply) -> GossamerError:
 
 def _describe(errors: list[tuple[Server, Exception]]) -> str:
     return ", ".join(
-        f"{server.written} ({str(e).rstrip('.') if isinstance(e, GossamerError) else why(e)})"
+        f"{server.written} ({e if isinstance(e, GossamerError) else why(e)})"
         for server, e in errors
     )
 

@@ -13,6 +13,7 @@ from gossamer.cli import main
 from gossamer.cli.commands.run import for_log
 from gossamer.cli.common.suggestions import render_reason
 from gossamer.gossip import Reason, StrangeMeshMet, compose, encode, the_command
+from gossamer.peers.fronts.native._event_groups import _say_one
 from gossamer.peers.model import (
     FailingComponent,
     HistoryEvent,
@@ -20,6 +21,7 @@ from gossamer.peers.model import (
     read_reasons,
     show_reasons,
 )
+from gossamer.peers.runtime.settings import name_variables
 from gossamer.peers.state.kv._decider import read_answer
 from gossamer.peers.state.regions._format import BridgeState, read_bridge
 from gossamer.peers.system.log import describe_event, log_event, sentence_of
@@ -53,6 +55,27 @@ def test_errors_of_variables(monkeypatch):
 def test_an_error_names_its_variable_once(monkeypatch):
     monkeypatch.setenv("GOSSAMER_PROFILE", "x")
     assert gossamer("run").err.count("GOSSAMER_PROFILE") == 1
+
+
+def test_a_value_that_looks_like_its_variable_does_not_replace_that_name():
+    error = ConfigError("join", "the seed 'GOSSAMER_JOIN' is wrong")
+    assert str(name_variables(error, {"join": ()})) == f"GOSSAMER_JOIN: {error}"
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_the_lines_of_the_dashboard(name):
+    texts = {
+        f"{name} of web was registered at a": {
+            "kind": "instance",
+            "service": "web",
+            "instance": name,
+        },
+        f"the key {name} was written by a": {"kind": "key", "key": name},
+        f"{name} left": {"kind": "member", "member": name},
+    }
+    for text, fields in texts.items():
+        event = HistoryEvent(id="1-1", at=0.0, change="changed", text=text, **fields)
+        assert "".join(part["text"] for part in _say_one(event)) == text
 
 
 def test_programs_get_plain_text(caplog):

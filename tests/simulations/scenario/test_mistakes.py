@@ -75,7 +75,10 @@ FILES: Final = [
     # Settings, workload and parameters.
     ("[settings]\nprobe_intervall = 1", "2: settings.probe_intervall: there is no such key; did"),
     ("[settings]\nprobe_timeout = 2", "2: settings.probe_timeout: probe_timeout (2.0) must be"),
-    ("[settings]\npacket_limit = 9000", "2: settings.packet_limit: must be from 1200 to 1400"),
+    (
+        "[settings]\npacket_limit = 9000",
+        "2: settings.packet_limit: packet_limit must be from 1200 to 1400",
+    ),
     ("[settings]\ngossip_nodes = 1.5", "2: settings.gossip_nodes: must be an integer"),
     ("[settings]\nprobe_interval = nan", "2: settings.probe_interval: must be from 0 to"),
     ("[settings]\nname = 'x'", "2: settings.name: there is no such key; none has a similar"),
@@ -127,8 +130,8 @@ FILES: Final = [
     # Services and their callers.
     ("[service]\nname = 'a'", "1: service: must be written as [[service]], not as a table"),
     ("[[service]]\ninstances = 1", "1: service.name: is missing: give the name"),
-    ("[[service]]\nname = ''", "2: service.name: must not be empty"),
-    ("[[service]]\nname = 'a/b'", "2: service.name: must not contain '/'"),
+    ("[[service]]\nname = ''", "2: service.name: it must not be empty"),
+    ("[[service]]\nname = 'a/b'", "2: service.name: it must not contain '/'"),
     ("[[service]]\nname = 7", "2: service.name: must be a string in quotes, not 7"),
     (f"[[service]]\nname = '{'x' * 61}'", "2: service.name: must be at most 60 characters"),
     ("[[service]]\nname = 'service-3'", "2: service.name: services of [workload] have such"),
@@ -266,7 +269,11 @@ CHANGES: Final = [
     ("partition", {"latency": "1", "network.latency.low_ms": "1"}, "parameter latency: sets the"),
     ("partition", {"profile": "LAN"}, 'parameter profile: must be "lan"'),
     ("partition", {"probe_timeout": "2"}, "parameter probe_timeout: probe_timeout (2.0) must"),
-    ("partition", {"settings.packet_limit": "1"}, "parameter settings.packet_limit: must be from"),
+    (
+        "partition",
+        {"settings.packet_limit": "1"},
+        "parameter settings.packet_limit: packet_limit must be from",
+    ),
     ("propagate", {"workload.changes": "1"}, "parameter workload.changes: sets the same value as"),
     ("flapping-link", {"cut_for": "9"}, "parameter cut_for: 9 s is longer than every (8 s)"),
     ("flapping-link", {"cuts": "8"}, "parameter cuts: the last of 8 times is at 61 s"),

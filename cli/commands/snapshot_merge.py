@@ -105,7 +105,10 @@ def merge_snapshot(
             raise UserError(f"{' '.join(objections)} Nothing was restored.")
         note(" ".join(objections))
     if result.entries("full"):
-        raise NegativeAnswer("This peer is full: repeat the command at another peer.")
+        raise NegativeAnswer(
+            "This peer is full: repeat the command at another peer. If all are full, raise the"
+            " setting registry.kv_bytes, add a peer, or delete keys."
+        )
     if result.entries("unreadable"):
         raise NegativeAnswer("The peer cannot read some entries: upgrade it, and try again.")
 

@@ -248,3 +248,33 @@ def test_an_import_fills_a_peer_to_its_last_record_and_completes_at_another(tmp_
         result = gossamer(*words, http=second.http)
         assert result.code == 0, result.err
         assert len(stored(second, "app/")) == 21_000
+
+
+def test_an_import_counts_the_keys_that_it_leaves_out(peer, tmp_path):
+    items = [
+        {"key": "left/", "value": "", "flags": 0},
+        {"key": "left/expired", "value": "x", "expires_at": "2020-01-01T00:00:00Z"},
+        {"key": "left/tied", "value": "x", "instance": "web/1"},
+        {"key": "left/kept", "value": "x"},
+    ]
+
+    result = gossamer("kv", "import", save(tmp_path, items), http=peer.http)
+
+    assert (result.code, result.out) == (0, "Wrote 1 key.\n")
+    assert result.err.splitlines() == [
+        "Skipped 1 folder of Consul; keys need no folders here.",
+        "Skipped 1 key that had expired.",
+        "Skipped 1 key tied to an instance.",
+    ]
+
+
+def test_a_full_store_is_reported_once_and_still_takes_small_keys(tmp_path):
+    config = tmp_path / "peer.toml"
+    config.write_text("[registry]\nkv_bytes = 100000\n")
+    large = [{"key": f"large/{index}", "value": "x" * 60_000} for index in range(4)]
+    file = save(tmp_path, [*large, *texts("small/", 1)])
+    with peers_in(tmp_path) as peers:
+        result = gossamer("kv", "import", file, http=peers.start("a", "--config", str(config)).http)
+
+    assert (result.code, result.err.count("Skipped")) == (2, 1)
+    assert "Wrote 2 keys, and skipped 3.\nThe store is full." in result.err

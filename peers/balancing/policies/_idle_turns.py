@@ -6,6 +6,8 @@ alone that long before one call in twenty, at 100 instances and 60 calls a secon
 1. While a caller is busy, an instance that has been idle for 4 s is the next first draw.
 2. It skips a later draw for that, and is never more than three ahead, so the shares stay the same.
 3. An instance that is slow, or still warms up, gets no early turn.
+4. A slow call to a busy instance needs a further connection, which expires before it is needed
+   again. So an idle instance of the same weight, whose connection is still open, competes for it.
 
 Calling instances in turn would not do: with few calls or a small pool, every call would reconnect.
 """
@@ -21,6 +23,8 @@ _EXPIRED = 5.0
 _MAX_EARLY_TURNS = 3
 # In seconds. A slower instance would gain calls: it skips draws that it would have lost as busy.
 _MAX_LATENCY = 0.5
+# In seconds. Faster calls follow each other so soon that further connections stay open too.
+_SLOW_CALL = 0.25
 # Beyond this, a client's pool may have dropped the connection that was idle for longest.
 _MAX_TARGETS = 100
 # Idle instances are searched after at least this many draws, and seconds.
@@ -63,12 +67,27 @@ class IdleTurns:
             first, second = self._lot.draw_two()
         return targets[first], targets[second]
 
+    def find_substitute(self, busy: Target, now: float) -> Target | None:
+        """Return the target whose connection expires first, of those that rule 4 allows."""
+        if busy.latency < _SLOW_CALL or len(self._targets) > _MAX_TARGETS:
+            return None
+        idle = [
+            target
+            for target in self._targets
+            if not target.outstanding and target.weight == busy.weight and _is_open(target, now)
+        ]
+        return min(idle, key=attrgetter("measured_at"), default=None)
+
     def _find_due(self, now: float) -> list[Target]:
         is_busy = self._draws >= _BUSY_RATE * (now - self._since)
         if not is_busy or len(self._targets) > _MAX_TARGETS:
             return []
         idle = [target for target in self._targets if _DUE <= now - target.measured_at < _EXPIRED]
         return sorted(filter(_may_go_early, idle), key=attrgetter("measured_at"), reverse=True)
+
+
+def _is_open(target: Target, now: float) -> bool:
+    return target.latency > 0 and now - target.measured_at < _EXPIRED
 
 
 def _may_go_early(target: Target) -> bool:

@@ -189,7 +189,10 @@ class TwoChoices(Picker):
         if len(targets) == 1:
             return targets[0]
         one, other = self._turns.draw_two(now)
-        return other if self._cost(other, now) < self._cost(one, now) else one
+        best = other if self._cost(other, now) < self._cost(one, now) else one
+        if best.outstanding and (idle := self._turns.find_substitute(best, now)):
+            return idle if self._cost(idle, now) < self._cost(best, now) else best
+        return best
 
     def _cost(self, target: Target, now: float) -> float:
         return target.outstanding / target.weight

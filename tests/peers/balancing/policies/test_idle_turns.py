@@ -1,8 +1,10 @@
 """A busy caller returns to each instance before an idle connection expires, and stays fair."""
 
 from collections import Counter
+from heapq import heappop, heappush
 from math import sqrt
 from random import Random
+from statistics import mean
 
 import pytest
 from samples.balanced import instance
@@ -60,3 +62,53 @@ def test_an_instance_that_warms_up_or_is_slow_gets_no_early_turn(warmth, latency
         return sum(picker.pick(idle_seconds + n / 30, None) is targets[0] for n in range(30))
 
     assert count_calls(idle_seconds=4) == count_calls(idle_seconds=0)
+
+
+def keep_in_flight(targets, count, seconds):
+    """Return the share of calls that found no open connection."""
+    picker = PICKERS["p2c"](targets, Random(1))
+    durations = Random(2)
+    idle_since = {target: [] for target in targets}
+    ends = [(caller * seconds / count, caller, None, 0) for caller in range(count)]
+    reconnects = []
+    for _ in range(CALLS // 2):
+        now, caller, target, duration = heappop(ends)
+        if target is not None:
+            target.outstanding -= 1
+            target.measure(duration, now)
+            idle_since[target].append(now)
+        target = picker.pick(now, None)
+        target.outstanding += 1
+        reconnects.append(not idle_since[target] or now - idle_since[target].pop() >= 5)
+        duration = seconds * durations.uniform(0.5, 1.5)
+        heappush(ends, (now + duration, caller, target, duration))
+    return mean(reconnects[CALLS // 10 :])
+
+
+@pytest.mark.parametrize(
+    ("instances", "in_flight", "seconds"),
+    [(100, 60, 1), (100, 60, 2), (100, 60, 0.2), (100, 30, 0.5), (100, 100, 1), (50, 30, 1)],
+)
+def test_concurrent_calls_reconnect_as_rarely(instances, in_flight, seconds):
+    targets = [Target(instance(n + 1), 0.0) for n in range(instances)]
+    assert keep_in_flight(targets, in_flight, seconds) <= 0.05
+
+
+@pytest.mark.parametrize(
+    ("policy", "state"),
+    [
+        ("p2c", {"weight": 0.5}),
+        ("p2c", {"measured_at": -5.0}),  # as if it failed fast
+        ("p2c", {"latency": 0.0}),
+        ("peak-ewma", {"latency": 10.0}),
+    ],
+)
+def test_a_light_failing_or_slower_instance_gains_no_calls_by_being_idle(policy, state):
+    targets = [Target(instance(n + 1), 0.0) for n in range(20)]
+    for target in targets:
+        target.measure(1.0, 0.0)
+        target.outstanding = int(target is not targets[0])
+    for name, value in state.items():
+        setattr(targets[0], name, value)
+    picker = PICKERS[policy](targets, Random(1))
+    assert sum(picker.pick(0.0, None) is targets[0] for _ in range(200)) < 40

@@ -77,6 +77,26 @@ def test_commands_ignore_it(peer, tmp_path, monkeypatch, command):
         eventually(lambda: {member.name for member in peer.members()} - earlier, 60)
 
 
+_SWITCH_AFTER_A_CALL = """
+import os, httpx
+from gossamer import PeerConfig, run_in_thread
+from gossamer.contrib.httpx import transport
+
+echo = httpx.MockTransport(lambda request: httpx.Response(200, text=str(request.url)))
+with run_in_thread(PeerConfig(bind="127.0.0.1:0")) as peer:
+    peer.register("stock", address="127.0.0.1", port=1)
+    client = httpx.Client(transport=transport(peer, inner=echo))
+    print(client.get("http://stock/").text)
+    os.environ["GOSSAMER_OFFLINE"] = "1"
+    print(client.get("http://stock/").text)
+"""
+
+
+def test_it_stops_a_client_that_has_made_calls():
+    urls = subprocess.check_output([sys.executable, "-c", _SWITCH_AFTER_A_CALL], timeout=120)
+    assert urls.split() == [b"http://127.0.0.1:1/", b"http://stock/"]
+
+
 def test_a_value_that_is_no_boolean_is_refused(monkeypatch):
     monkeypatch.setenv("GOSSAMER_OFFLINE", "ture")
     with pytest.raises(ConfigError, match="GOSSAMER_OFFLINE must be true or false"):

@@ -33,6 +33,11 @@ CONNECT_ERRORS = (
     aiohttp.ClientConnectorError,
 )
 IN_TURN = {"zone": None, "policy": "round-robin"}
+POOL_CLOCKS = (
+    "gossamer.peers.sdk.contrib.httpx_pool.monotonic",
+    "gossamer.peers.sdk.contrib.requests.monotonic",
+    "aiohttp.connector.monotonic",
+)
 
 
 def grow(site, count):
@@ -44,8 +49,11 @@ def count_open(servers):
 
 
 @pytest.mark.parametrize("library", sampled(LIBRARIES, in_ci=["httpx", "requests", "aiohttp"]))
-def test_each_of_100_instances_gets_one_connection(library, peer, certificate):
-    with open_site(library, peer, certificate, **IN_TURN) as site:
+def test_each_of_100_instances_gets_one_connection(library, peer, certificate, monkeypatch):
+    # However slowly this runs, no connection expires, and no connect moves.
+    for clock in POOL_CLOCKS:
+        monkeypatch.setattr(clock, lambda: 0.0)
+    with open_site(library, peer, certificate, silence_limits=(600, 600), **IN_TURN) as site:
         servers = grow(site, 100)
         site.client.repeat("http://orders/", 200)
         assert {len(server.connections) for server in servers} == {1}

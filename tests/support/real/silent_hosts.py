@@ -16,6 +16,8 @@ from itertools import count
 
 from real.http_clients import open_client
 
+from gossamer.peers.balancing.policies import MIN_SILENCE
+
 PHASES = "connect", "idle", "waiting", "stream"
 _ATTACH_FILTER = 26
 _DETACH_FILTER = 27
@@ -63,6 +65,15 @@ class Server:
     def wait_until_held(self, requests=1):
         for _ in range(requests):
             assert self._held.acquire(timeout=30)
+
+    def takes(self, call):
+        """Wait until one more request is held; return False if the call ends instead."""
+        deadline = time.monotonic() + 30
+        while not self._held.acquire(timeout=0.05):
+            if call.done():
+                return False
+            assert time.monotonic() < deadline
+        return True
 
     def vanish(self):
         _drop_packets(self._listener)
@@ -156,9 +167,15 @@ class Site:
     def start_held(self, phase, method, **arguments):
         """Return the future of a call that the first server holds in this phase."""
         self.first.holds = phase
-        call = self.start(method, **arguments)
-        self.first.wait_until_held()
-        return call
+        for _ in range(10):
+            began = time.monotonic()
+            call = self.start(method, **arguments)
+            if self.first.takes(call):
+                return call
+            # If this process stalls for the short limit, a connect rightly moves.
+            assert call.result() == b"second"
+            assert time.monotonic() - began >= MIN_SILENCE
+        raise AssertionError("each connect has moved")
 
     def vanish_in(self, phase, method, **arguments):
         """Return the future of a call whose host has just vanished, in one of `PHASES`."""

@@ -14,9 +14,8 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from http.client import parse_headers
 from itertools import count
 
-from real.http_clients import open_client
-
 from gossamer.peers.balancing.policies import MIN_SILENCE
+from real.http_clients import open_client
 
 PHASES = "connect", "idle", "waiting", "stream"
 _ATTACH_FILTER = 26

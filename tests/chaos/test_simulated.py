@@ -61,6 +61,11 @@ def test_an_earlier_edit_does_not_beat_a_repeated_registration_after_a_restart()
 
 
 @pytest.mark.long
+def test_a_lease_that_expired_on_disk_does_not_end_a_new_one_after_a_step_back():
+    assert main([*options_of(74171), "--no-shrink"]) == 0
+
+
+@pytest.mark.long
 def test_a_service_that_registers_two_addresses_at_once_ends_at_the_right_one():
     assert main([*options_of(73055), "--no-shrink"]) == 0
 

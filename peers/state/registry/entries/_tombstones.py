@@ -156,16 +156,16 @@ class InstanceTombstones:
         After the mesh's time was set back, remembered stamps are in the future. A peer that has
         started since does not know them, and gives a new registration a lower one.
         """
-        endings = self._ended.get(subject)
-        if endings is None:
+        remembered = self._ended.get(subject) or self._last.get(subject)
+        if remembered is None:
             return  # the usual case
         clock = self._mesh.clock
-        ended_ms = clock.time(endings.kept_until - self._kept_for)
+        ended_ms = clock.time(remembered.kept_until - self._kept_for)
         future_ms = clock.time(now) + REACH_MS
         ends_in_future = written_at(self.highest(subject)) > future_ms
         is_written_since = ended_ms < written_at(record.stamp) <= future_ms
         if ends_in_future and is_written_since:
-            del self._ended[subject]
+            self._ended.pop(subject, None)
             self._last.pop(subject, None)
 
     def missed_by(self, subject: InstanceKey, record: Record) -> LastRecord | None:
@@ -311,8 +311,10 @@ class InstanceTombstones:
 
     def highest(self, subject: InstanceKey) -> int:
         """Return the highest stamp under which an instance has ended, or 0."""
-        endings = self._ended.get(subject)
-        return 0 if endings is None else max((end.stamp for end in endings.known), default=0)
+        endings, last = self._ended.get(subject), self._last.get(subject)
+        # A lease that expired on this peer's disk has only a last record.
+        expired = 0 if last is None else last.stamp
+        return expired if endings is None else max([expired, *(end.stamp for end in endings.known)])
 
     def void_until(self, subject: InstanceKey) -> int:
         """Return the stamp up to which overrides were replaced, or ended with a removal; or 0."""

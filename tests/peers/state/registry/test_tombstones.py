@@ -157,11 +157,13 @@ def test_the_values_of_expired_leases_are_bounded(tombstones):
     ("ended_at", "written_at", "is_kept"),
     [(500, 105, False), (500, 114, False), (500, 95, True), (500, 400, True), (114, 105, True)],
 )
+@pytest.mark.parametrize("note", [InstanceTombstones.note_end, InstanceTombstones.note_last])
 def test_an_end_in_the_future_yields_to_a_record_written_since(
-    tombstones, ended_at, written_at, is_kept
+    tombstones, note, ended_at, written_at, is_kept
 ):
     """The mesh's time was set back. Clocks may differ by five seconds."""
-    tombstones.note_end(ONE, lease(ended_at), START)
+    note(tombstones, ONE, lease(ended_at), START)
+    assert tombstones.highest(ONE) == stamp(ended_at)
     tombstones.note_record(ONE, lease(written_at), START + 10)
     assert tombstones.has(ONE) == is_kept
 

@@ -283,10 +283,17 @@ class _Case:
         """Whether a deregistration may be the latest decision that a peer knows."""
         agreed_at, _, agreed = self._agreed[-1]
         own = [write for write in self._registrations if _must_know(write, answer, False, False)]
+        may_lose = any(
+            self._may_lose(request, self._round)
+            for request in self._requests
+            if (request.action, request.life) == ("register", answer.life)
+            if self._round.start <= request.end <= answer.start
+        )
+        since = agreed_at if agreed and not may_lose else -inf
         return any(
             not any(removal.is_before(registration) for registration in own)
             for removal in self._removals
-            if removal.start <= answer.end and (removal.end >= agreed_at or not agreed)
+            if removal.start <= answer.end and removal.end >= since
         )
 
     # The writes

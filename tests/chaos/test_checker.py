@@ -399,6 +399,20 @@ def test_even_in_a_partition_an_owner_shows_a_lease_that_it_has_just_renewed(
     assert story.broken() == [checker.OWNER_SHOWS] * is_broken
 
 
+@pytest.mark.parametrize("but", [None, "no step", "no outage", "no removal"])
+def test_after_a_step_back_and_an_outage_a_new_lease_may_lose_to_an_old_removal(but):
+    story = Story("leased", ttl=10)
+    story.history.steps = [] if but == "no step" else [ClockStep(0, 0, -600)]
+    if but != "no removal":
+        story.ask(2, "b", "deregister")
+    story.ask(4, "a", "register", "v1")
+    story.round.outage = but != "no outage"
+    story.restart(15, "a", lose_disk=False)
+    story.ask(20, "a2", "register", "v2")
+    story.shows(21, "a2", None, ["not-joined"])
+    assert (checker.OWNER_SHOWS in story.broken()) == (but is not None)
+
+
 @pytest.mark.parametrize("but", [None, "same peer", "clearly later", "registered again"])
 def test_of_two_addresses_that_are_registered_at_once_at_two_peers_either_may_stay(but):
     story = Story("leased", ttl=10)

@@ -66,6 +66,11 @@ def test_a_lease_that_expired_on_disk_does_not_end_a_new_one_after_a_step_back()
 
 
 @pytest.mark.long
+def test_a_deregistration_that_only_one_peer_knows_ends_an_override_behind_a_cut():
+    assert main([*options_of(74178), "--no-shrink", "--subjects", "plain-2"]) == 0
+
+
+@pytest.mark.long
 def test_a_service_that_registers_two_addresses_at_once_ends_at_the_right_one():
     assert main([*options_of(73055), "--no-shrink"]) == 0
 

@@ -255,6 +255,8 @@ class InstanceTombstones:
                 decision = endings.decision
         if decision.override is None:
             return decision
+        if (removed := self._removed(subject)) > decision.stamp:
+            return Decision(removed, None)
         noop = self.noops.after(NoopKind.CLEAR, subject, decision.stamp, now)
         return decision if noop is None else Decision(noop.stamp, None)
 
@@ -321,8 +323,13 @@ class InstanceTombstones:
         endings = self._ended.get(subject)
         if endings is None:
             return 0
-        removals = [each.stamp for each in endings.known if each.is_decision and not each.place]
-        return max(0, last_superseded(endings.decision.stamp), *removals)
+        return max(last_superseded(endings.decision.stamp), self._removed(subject))
+
+    def _removed(self, subject: InstanceKey) -> int:
+        """Return the stamp of the latest deregistration of all services with the id, or 0."""
+        endings = self._ended.get(subject)
+        known = () if endings is None else endings.known
+        return max((end.stamp for end in known if end.is_decision and not end.place), default=0)
 
     def decided(self, subject: InstanceKey) -> RememberedOverride | None:
         """Return the remembered override of the owner's earlier life, if there is one."""

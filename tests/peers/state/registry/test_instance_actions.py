@@ -71,6 +71,30 @@ def test_an_override_that_ended_with_a_deregistration_does_not_return():
     assert bench.shown().status == "UP"
 
 
+@pytest.mark.parametrize("is_remote_op", [False, True])
+@pytest.mark.parametrize(("overridden_at", "has_ended"), [(-1, True), (1, False)])
+@pytest.mark.parametrize("remover", ["me", "b"])
+def test_a_deregistration_ends_an_earlier_override_that_arrives_with_a_later_registration(
+    remover, overridden_at, has_ended, is_remote_op
+):
+    """Behind a partition, the service has registered again and kept its override."""
+    bench = RegistryBench()
+    if remover == "me":
+        bench.register()
+        bench.deregister()
+    else:
+        bench.put("b", removal(0, "b"))
+        bench.withdraw("b", removal(0, "b"))
+    bench.run(5)
+    if is_remote_op:
+        bench.put("c", decision(overridden_at, "a"))
+    bench.put("a", record(2, **({} if is_remote_op else overridden(overridden_at))))
+    assert bench.shown().override == (None if has_ended else OUT)
+    bench.run(2)
+    op = bench.remote_op()
+    assert (op and (op.owner, op.override)) == (("a", None) if has_ended else None)
+
+
 def test_a_kept_override_loses_to_a_later_decision():
     bench = RegistryBench()
     bench.resume(record(**overridden(-50)))

@@ -71,6 +71,11 @@ def test_a_deregistration_that_only_one_peer_knows_ends_an_override_behind_a_cut
 
 
 @pytest.mark.long
+def test_a_step_back_does_not_revive_the_override_of_an_expired_lease():
+    assert main([*options_of(74072), "--no-shrink"]) == 0
+
+
+@pytest.mark.long
 def test_a_service_that_registers_two_addresses_at_once_ends_at_the_right_one():
     assert main([*options_of(73055), "--no-shrink"]) == 0
 

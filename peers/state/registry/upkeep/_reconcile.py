@@ -17,6 +17,7 @@ from math import ceil, inf
 from gossamer.gossip import Quarantine, RecordTooLarge
 from gossamer.peers.state.records import (
     ANY_PEER,
+    REACH_MS,
     Deadlines,
     InstanceKey,
     Record,
@@ -209,6 +210,8 @@ class OwnRecordReconciler:
         elif entry is not None:
             self._own.anticipate_step(subject, entry, now)
             self._settle_record(subject, entry, mine, now)
+        if entry is not None:
+            self._forget_decisions_before_step(subject, entry, now)
         if entry is not None and entry.remote_ops and not entry.records:
             self._keep_override(subject, entry)
         elif entry is not None and (inherited := self._own.provenance[subject].inherited):
@@ -432,6 +435,24 @@ class OwnRecordReconciler:
                 if decision.stamp:
                     self._own.provenance.set(subject, inherited=decision)
                 return
+
+    def _forget_decisions_before_step(self, subject: InstanceKey, entry: Entry, now: float) -> None:
+        """Forget an earlier instance's override if a new one begins after a step back.
+
+        By its time of registration, the new instance would seem to be the earlier one.
+        """
+        provenance, clock = self._own.provenance[subject], self._mesh.clock
+        kept = [decision for decision in (provenance.inherited, provenance.lapsed) if decision]
+        if not kept:
+            return  # the usual case
+        time_ms = clock.time(now)
+        has_stepped = any(written_at(decision.stamp) > time_ms + REACH_MS for decision in kept)
+        if any(
+            clock.is_after_pending_step(record.registered_ms, now)
+            or (has_stepped and abs(time_ms - record.registered_ms) <= REACH_MS)
+            for record in entry.records.values()
+        ):
+            self._own.provenance.set(subject, inherited=None, lapsed=None)
 
     def _send_last_decision(
         self, subject: InstanceKey, entry: Entry, last: Decision, now: float

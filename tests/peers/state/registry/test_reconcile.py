@@ -505,6 +505,45 @@ def test_the_override_of_a_lapsed_lease_is_sent_only_once():
     assert bench.seconds_until(lambda: bench.remote_op() is None) == 30
 
 
+def _set_back(bench, seconds, *, has_followed):
+    """Set the other peers' clocks back; this peer may still run on the earlier time."""
+    clock = bench.core.clock
+    if has_followed:
+        clock.stepped = -seconds * 1000
+    else:
+        clock.is_after_pending_step = lambda time_ms, now: time_ms == ms(now - seconds)
+
+
+@pytest.mark.parametrize("has_followed", [True, False])
+@pytest.mark.parametrize(("registered_at", "is_new"), [(-600, True), (-100, False), (-900, False)])
+def test_a_step_back_does_not_give_a_new_instance_the_override_of_a_lapsed_lease(
+    registered_at, is_new, has_followed
+):
+    bench = RegistryBench()
+    bench.resume(record(ttl=10, **overridden(-50)), age=30)
+    bench.restart("a")
+    _set_back(bench, 600, has_followed=has_followed)
+    theirs = record(-99, ttl=3600, registered_ms=ms(registered_at))
+    bench.put("a", theirs)
+    assert bench.shown().override == (None if is_new else OUT)
+    bench.run(700)  # the mesh's time passes the override again
+    bench.put("a", replace(theirs, weight=2))
+    assert bench.shown().override == (None if is_new else OUT)
+
+
+@pytest.mark.parametrize("has_followed", [True, False])
+@pytest.mark.parametrize(("registered_at", "is_new"), [(-600, True), (-100, False), (-900, False)])
+def test_a_registration_elsewhere_ends_a_kept_override_after_a_step_back(
+    registered_at, is_new, has_followed
+):
+    bench = RegistryBench()
+    bench.resume(record(**overridden(-50)))
+    _set_back(bench, 600, has_followed=has_followed)
+    bench.put("a", record(registered_at))
+    bench.withdraw("a", record(registered_at))
+    assert bench.register().override == (None if is_new else OUT)
+
+
 # Peers that cannot show large instances
 
 

@@ -317,6 +317,8 @@ class OwnRecordReconciler:
         superseded_by = [report.stamp] if report.stamp > mine.report_stamp else []
         if active is not None and not active.record.has_same_values(mine):
             superseded_by.append(active.record.stamp)
+        if ending := self._tombstones.ending(subject, self._me, mine):
+            superseded_by.append(ending.stamp)  # it hides the record before any removal arrives
         # A record with other values may be the standby of a later one that has not arrived yet.
         twins = [
             name
@@ -336,7 +338,7 @@ class OwnRecordReconciler:
             is_standby=active is not None,
             has_live_twin=any(map(self._view.is_here, twins)),
             has_withdrawn_twin=self._tombstones.was_withdrawn(subject, mine),
-            is_tombstoned=self._tombstones.ending(subject, self._me, mine) is not None,
+            is_tombstoned=ending is not None,
         )
 
     def _survive(self, subject: InstanceKey, facts: Facts, removal: RemoteOp, now: float) -> None:
@@ -425,6 +427,8 @@ class OwnRecordReconciler:
         if 0 < read_tail(tail).report_stamp < stamp:  # a registration counts as a report
             tail = write_tail(tail, report_stamp=0)
         record = replace(mine, stamp=max(stamp, mine.stamp), tail=tail)
+        if (void := self._tombstones.void_until(subject)) > mine.override_stamp:
+            record = with_override(record, Decision(void, None))  # as for any registration
         self._amend(subject, with_accepted_stamp(record, stamp), now)
 
     # An override that was set while this peer was away applies when the instance registers again.

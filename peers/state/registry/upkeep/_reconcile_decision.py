@@ -24,7 +24,7 @@ class Facts(NamedTuple):
     process_ended: bool = False
     """The record is an edit of an instance that its original owner no longer has."""
     superseded_by: tuple[int, ...] = ()
-    """The stamps of a later report, and of a later registration with other values."""
+    """The stamps of a later report, a later registration with other values, and a tombstone."""
     is_standby: bool = False
     """A live owner has a record that wins over this one."""
     has_live_twin: bool = False

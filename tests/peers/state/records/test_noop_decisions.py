@@ -1,5 +1,7 @@
 """A decision that changed nothing where it was made wins over an earlier change elsewhere."""
 
+from dataclasses import replace
+
 import pytest
 from virtual.instant_mesh import InstantMesh, InstantPeer
 
@@ -255,3 +257,24 @@ def test_a_deregistration_at_the_owner_hides_a_registration_from_behind_the_part
     mesh.cuts.clear()
     mesh.run(20.0)
     assert (seen, mesh["c"].ids()) == ([], [])
+
+
+@pytest.mark.parametrize("ttl", [None, 600])
+def test_an_owner_keeps_showing_what_was_repeated_after_such_a_deregistration(ttl) -> None:
+    """Only the override, which is older than the deregistration, ends."""
+    mesh = InstantMesh(*"abcd")
+    wanted = Registration(service="orders", id="one", address="10.1.0.1", port=80)
+    mesh.cut("ab", "cd")
+    mesh["c"].registry.register(replace(wanted, ttl=ttl), mesh.now)
+    Clear().change(mesh["c"])
+    mesh.run(20.0)
+    mesh["a"].registry.register(wanted, mesh.now)
+    mesh["a"].registry.deregister("orders", "one", mesh.now)
+    mesh.run(1.0)
+    mesh["c"].registry.register(replace(wanted, ttl=ttl), mesh.now)
+    seen = []
+    mesh["c"].registry.subscribe("orders", lambda _: seen.append(mesh["c"].status()))
+    mesh.cuts.clear()
+    mesh.run(10.0)
+    assert set(seen) - {"OUT_OF_SERVICE"} == {"UP"}
+    assert [peer.status() for peer in mesh.peers.values()] == ["UP"] * 4

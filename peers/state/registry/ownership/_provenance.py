@@ -12,7 +12,7 @@ from gossamer.peers.state.registry.entries import Decision
 
 
 class Provenance(NamedTuple):
-    """The local facts about one instance; the last two exist only while it is not registered."""
+    """The local facts about one instance; the last three exist only while it is unregistered."""
 
     repeated: int = 0
     """The stamp of the last registration that changed nothing, and so was not published."""
@@ -32,6 +32,8 @@ class Provenance(NamedTuple):
     """The override that applies if the service registers here again."""
     lapsed: Decision | None = None
     """The last decision on its override, if its lease expired while this peer was down."""
+    deregistered: Record | None = None
+    """The withdrawn record, while its later override or report may be due to another owner."""
 
     def may_be_outdated(self, stamp: int) -> bool:
         """Whether the record with this stamp has values that no live peer has confirmed."""
@@ -55,7 +57,7 @@ class Provenances(dict[InstanceKey, Provenance]):
     def set(self, subject: InstanceKey, **fields: Any) -> None:
         """Change some fields."""
         self[subject] = provenance = self[subject]._replace(**fields)
-        has_decision = provenance.inherited or provenance.lapsed
+        has_decision = provenance.inherited or provenance.lapsed or provenance.deregistered
         if provenance == _NOTHING:
             self.forget(subject)
         elif has_decision and (evicted := self._unregistered.keep(subject, None)):

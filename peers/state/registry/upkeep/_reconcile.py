@@ -219,12 +219,20 @@ class OwnRecordReconciler:
             decided_ms = written_at(inherited.stamp)
             if any(record.registered_ms > decided_ms for record in entry.records.values()):
                 self._own.provenance.set(subject, inherited=None)
-        if entry is not None and (lapsed := self._own.provenance[subject].lapsed):
-            self._send_last_decision(subject, entry, lapsed, now)
+        if entry is not None:
+            self._send_remembered(subject, entry, now)
         self._place(subject, entry, now)
         self._remote_ops.instance_changed(subject, now)
         self._reports.instance_changed(subject, now)
         self._reminders.instance_changed(subject, now)
+
+    def _send_remembered(self, subject: InstanceKey, entry: Entry, now: float) -> None:
+        """Send the present owner what ended with an earlier record of this peer."""
+        provenance = self._own.provenance[subject]
+        if provenance.lapsed:
+            self._send_last_decision(subject, entry, provenance.lapsed, now)
+        if provenance.deregistered:
+            self._pass_on(subject, entry, provenance.deregistered, now)
 
     def _settle_record(self, subject: InstanceKey, entry: Entry, mine: Record, now: float) -> None:
         writer, removal = entry.removal_of(mine) or ("", None)
@@ -239,8 +247,10 @@ class OwnRecordReconciler:
             case Action.OBEY_REMOVAL if subject in self._view.draining:
                 pass  # lookups show the record until the drain is over
             case Action.OBEY_REMOVAL:
-                self._pass_on(subject, entry, mine, now)
+                has_later_status = _has_status_after_removal(entry, mine)
                 self._own.withdraw(subject, now)
+                if has_later_status:
+                    self._own.provenance.set(subject, deregistered=mine)
                 if writer != self._me or removal is None or removal.is_expiry:
                     self._notify(Withdrawn(*subject, by=writer), now)
             case Action.END_WITH_PROCESS:
@@ -273,16 +283,20 @@ class OwnRecordReconciler:
             self._own.withdraw(subject, now)
 
     def _pass_on(self, subject: InstanceKey, entry: Entry, mine: Record, now: float) -> None:
-        """Send on a decision or report made here after the service registered anew elsewhere."""
-        if not entry.is_deregistered(mine):
-            return
+        """Send on a decision or report made here after the service registered anew elsewhere.
+
+        That registration may arrive long after the removal that has ended `mine`.
+        """
         successors = [
             (record.stamp, name)
             for name, record in entry.records.items()
-            if record.place == mine.place and not entry.has_ended(record)
+            if record.place == mine.place
+            and record.stamp < max(mine.override_stamp, mine.report_stamp)
+            and not (entry.has_ended(record) or self._tombstones.ending(subject, name, record))
         ]
         if not successors:
             return
+        self._own.provenance.set(subject, deregistered=None)
         registered, owner = min(successors)
         if mine.override_stamp > max(registered, entry.decision().stamp):
             self._send_decision(subject, Decision(mine.override_stamp, mine.override), owner, now)
@@ -481,3 +495,11 @@ class OwnRecordReconciler:
             self._own.unpublished += 1
             return False
         return True
+
+
+def _has_status_after_removal(entry: Entry, record: Record) -> bool:
+    """Whether a deregistered record has an override or a report from after its deregistration."""
+    removals = [
+        op.stamp for op in entry.remote_ops.values() if op.ends(record) and not op.is_expiry
+    ]
+    return bool(removals) and max(record.override_stamp, record.report_stamp) > max(removals)

@@ -210,3 +210,42 @@ def test_an_accepted_loss_does_not_outlive_its_writer(mesh: InstantMesh) -> None
     mesh.cut("ab", "cdefh")
     mesh.run(40.0)
     assert {tuple(mesh[name].ids()) for name in "defh"} == {("a", "b")}
+
+
+@pytest.mark.parametrize("call", ["set_status", "report"])
+@pytest.mark.parametrize(
+    ("lifetime", "order", "expected"),
+    [
+        ({}, "rs", "DOWN"),
+        ({"ttl": 300}, "rs", "DOWN"),
+        ({"permanent": True}, "rs", "DOWN"),
+        ({}, "sr", "UP"),
+        ({"permanent": True}, "sr", "UP"),
+    ],
+    ids=str,
+)
+def test_a_status_outlives_an_earlier_removal_that_arrives_before_the_next_registration(
+    lifetime: dict, call: str, order: str, expected: str
+) -> None:
+    """The status (s) is passed on only if it was set after that registration (r).
+
+    An earlier override of a lease is left out: it may stay, since c continues the same lease.
+    """
+    mesh = InstantMesh(*"abc")
+    put(mesh, "a", **lifetime)
+    mesh.cut("a", "bc")
+    mesh.cut("c", "ab")
+    mesh.run(0.5)
+    end(mesh, "b")
+    for step in order:
+        mesh.run(0.5)
+        if step == "r":
+            put(mesh, "c", tags=["new"], **lifetime)
+        else:
+            getattr(mesh["a"].registry, call)("orders", "one", "DOWN", now=mesh.now)
+    del mesh.cuts[0]
+    mesh.run(5.0)
+    assert ports(mesh, "ab") == {None}
+    mesh.cuts.clear()
+    mesh.run(10.0)
+    assert [peer.status() for peer in mesh.peers.values()] == [expected] * 3

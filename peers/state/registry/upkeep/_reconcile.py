@@ -274,9 +274,13 @@ class OwnRecordReconciler:
         """
         part = self._mesh.parts.get(edit.lives_with)
         age = (self._mesh.clock.time(now) - written_at(edit.stamp)) / 1000
+        # The part of a later life may arrive in several messages, and the last is not marked.
+        may_arrive = (
+            part is None or isinstance(part, StateFromDisk) or part.epoch > written_at(edit.stamp)
+        )
         if not self._mesh.joined or edit.lives_with in self._view.backlog:
             self._unconfirmed[subject] = None
-        elif (part is None or isinstance(part, StateFromDisk)) and age < _AWAIT_OWNER:
+        elif may_arrive and age < _AWAIT_OWNER:
             self._unconfirmed[subject] = None
             self._edit_expiries.set(subject, now + ceil(_AWAIT_OWNER - age))
         else:

@@ -418,6 +418,26 @@ def test_an_edit_from_the_disk_waits_an_hour_for_the_part_of_its_owner(has_disk_
     assert bench.seconds_until(lambda: bench.mine() is None) == 100
 
 
+@pytest.mark.parametrize("returns", [False, True])
+@pytest.mark.parametrize("is_from_disk", [False, True])
+def test_an_edit_waits_for_the_records_of_its_owners_next_life(is_from_disk, returns):
+    """They may arrive in several messages."""
+    bench = RegistryBench()
+    bench.put("a", record(-50))
+    if is_from_disk:
+        bench.resume(record(-10, port=81, lives_with="a"))
+    else:
+        bench.edit(port=81)
+    bench.run(5)
+    bench.restart("a")
+    assert bench.shown() is None
+    if returns:
+        bench.put("a", record(-50))
+        assert bench.shown().port == 81
+    else:
+        assert bench.seconds_until(lambda: bench.mine() is None, limit=4000) < 3700
+
+
 def test_an_edit_from_the_disk_ends_when_its_owner_turns_out_to_lack_the_instance():
     bench = RegistryBench()
     bench.resume(record(lives_with="a"))

@@ -249,8 +249,7 @@ class MeshClock:
         self.jumps.note_reading(name, wall_ms)
         if was_set is not None and self.time(when) >= self.jumps.accused_ms:
             self.jumps.accused_ms = inf
-        if was_set is not None or not self._awaits_explanation(when):
-            self._correct(when)
+        self._correct(when)
 
     def forget(self, name: str) -> None:
         """Drop the clock of a member that will not return."""
@@ -339,6 +338,8 @@ class MeshClock:
                 self._was_set, self._ahead = False, 0.0
             right = self._ahead + (self._own if self._guide is None else self._clocks[self._guide])
         error = right - self._mesh
+        if error > _STEP and self._awaits_explanation(now):
+            return  # only an ack from a clock that jumped tells a pause from a correction
         if abs(error) <= _STEP:
             self._mesh += error * _SLEWED
         elif self.jumps.were_missed(error):

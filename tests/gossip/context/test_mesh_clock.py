@@ -301,3 +301,37 @@ def test_a_pause_is_recognized_and_dated_whatever_the_clocks_did_before(members)
         missed_ms, resumed_ms = clock.last_catch_up
         noticed_after = (resumed_ms + missed_ms - paused_at - pause_ms) / 1000
         assert 1 <= noticed_after <= 1 + len(observed.wrong), seed  # by the first right clock
+
+
+_NO_EXPLANATIONS = {
+    "first ack": lambda clock: clock.record("new", EPOCH + HOUR, NOW),
+    "join": lambda clock: clock.adopt("new", EPOCH + HOUR, EPOCH + HOUR, NOW),
+    "own clock": lambda clock: clock.read((EPOCH + HOUR) / 1000, NOW),
+    "ack without a jump": lambda clock: clock.record("paused too", EPOCH, NOW),
+}
+
+
+@pytest.mark.parametrize("event", _NO_EXPLANATIONS)
+@pytest.mark.parametrize(
+    ("was_set", "delay", "cause"), [(False, 0, "pause"), (True, 0, "clocks"), (None, 30, "clocks")]
+)
+def test_a_step_waits_for_the_ack_of_a_clock_that_jumped(event, was_set, delay, cause):
+    """A pause that passed for a correction would revive the keys that expired in it."""
+    clock = MeshClock(EPOCH, NOW)
+    for name in ("paused too", *"abcd"):
+        clock.record(name, EPOCH, NOW)
+    for name in "abcd":
+        clock.compare(name, EPOCH + HOUR, EPOCH + HOUR, NOW)
+    _NO_EXPLANATIONS[event](clock)
+    clock.record("a", EPOCH + HOUR + delay * 1000, NOW + delay, was_set=was_set)
+    assert [(step.seconds, step.cause) for step in clock.unreported] == [(3600, cause)]
+
+
+def test_an_unexplained_jump_delays_no_step_back():
+    clock = MeshClock(EPOCH, NOW)
+    for name in "abcd":
+        clock.record(name, EPOCH, NOW)
+    clock.compare("d", EPOCH + HOUR, EPOCH, NOW)
+    for name in "abc":
+        clock.record(name, EPOCH - HOUR, NOW, was_set=True)
+    assert clock.stepped == -HOUR

@@ -627,6 +627,9 @@ class _Case:
         written = [x.end for x in self._writes_of("write") if x.value == value]
         if not written or self._is_unsynchronized(answer.life, answer.start):
             return False
+        forward = [x for x in self._history.steps if x.is_partial and x.seconds > 0]
+        if any(self._is_in_step(step, answer.end) for step in forward):
+            return False  # the peer may not have followed the writer's step yet
         steps = [x for x in self._history.steps if x.start <= answer.end and self._may_prolong(x)]
         added = sum(-x.seconds for x in steps if max(written) < x.end + _STEP_SPREAD)
         age = self._history.elapsed(max(written), answer.start)

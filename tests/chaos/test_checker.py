@@ -255,6 +255,15 @@ def test_an_outage_just_after_a_step_back_may_prolong_a_ttl(stepped_at, broken):
     assert story.broken_if_it_ends_with("v1") == broken
 
 
+@pytest.mark.parametrize("but", [None, "all clocks", "over a minute ago", "later"])
+def test_a_peer_that_has_yet_to_follow_a_step_forward_may_show_an_expired_key(but):
+    story = Story("key", ttl=15)
+    stepped_at = {"over a minute ago": -40, "later": 35}.get(but, 12)
+    story.history.steps = [ClockStep(stepped_at, stepped_at, 600, is_partial=but != "all clocks")]
+    story.shows(30, "b", "v1")
+    assert story.broken() == ([checker.KEY_EXPIRES] if but else [])
+
+
 @pytest.mark.parametrize(("paused", "broken"), [(10, [checker.KEY_EXPIRES]), (20, [])])
 def test_a_pause_of_most_machines_prolongs_a_ttl_by_its_length(paused, broken):
     story = Story("key", ttl=30)

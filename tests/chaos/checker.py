@@ -319,7 +319,11 @@ class _Case:
         repeats = [x for x in writes if x.end < start and x.value == shown.get(field)]
         writes = [each for each in writes if each.end >= start]
         # Agreement does not show that other peers have heard of a write that changed nothing.
-        writes += [_optional(replace(x, end=end)) for x in repeats if x.is_unordered_until(end)]
+        writes += [
+            _optional(replace(x, end=end))
+            for x in repeats
+            if x.is_unordered_until(end) or self._may_be_corrected_late(x, field)
+        ]
         if field != "value" and self._may_have_vanished(start):
             writes = [*map(_optional, [*writes, _Write(None, start, inf)])]
         elif field != "override" and self._subject.kind == "leased" and self._round.cut:
@@ -330,6 +334,14 @@ class _Case:
                 for x in writes
             ]
         return [_Write(shown.get(field), start, end), *writes]
+
+    def _may_be_corrected_late(self, write: _Write, field: str) -> bool:
+        """Whether a write changed nothing, and its peer may follow a step back after the others."""
+        before = [shown for _, end, shown in self._agreed if end <= write.start][-1]
+        return before.get(field) == write.value and any(
+            step.is_partial and step.seconds < 0 and self._round.start <= step.start
+            for step in self._history.steps
+        )
 
     def _has_exited(self, write: _Write) -> bool:
         return self._lives[write.life or ""].ended <= self._round.end

@@ -208,6 +208,20 @@ def test_a_write_may_lose_to_a_repeat_of_the_last_round_if_its_peer_notices_a_st
     assert bool(story.broken_if_it_ends_with("v1")) == (but is not None)
 
 
+@pytest.mark.parametrize("but", [None, "all clocks", "before the step", "same peer", "no repeat"])
+def test_a_write_may_lose_to_an_earlier_repeat_at_a_peer_that_has_yet_to_step_back(but):
+    story = Story("permanent")
+    stepped_at = 35 if but == "before the step" else 25
+    story.history.steps = [ClockStep(stepped_at, stepped_at, -600, is_partial=but != "all clocks")]
+    life = "a" if but == "same peer" else "b"
+    if but == "no repeat":
+        story.ask(30, life, "register", "v2")
+    else:
+        story.ask(2, "a", "override", None)
+        story.ask(30, life, "override", "o1")
+    assert bool(story.broken_if_it_ends_with("v1")) == (but is not None)
+
+
 @pytest.mark.parametrize("but", [None, "one step", "before the step", "same peer"])
 def test_a_registration_may_lose_to_a_repeat_when_the_other_peers_step_back(but):
     story = Story("permanent")

@@ -14,7 +14,8 @@ renewing the earlier record, and the service registers again, which states its a
 - The newer record becomes `OUTDATED` too if a standby's heartbeats may be all that renews it: when
   the standby ends without a deregistration, or appears although the registration knew no rival.
 - A registration that leaves no trace of a newer process begins as `OUTDATED`. If that process still
-  runs, the next heartbeat is its own, and it takes the id back.
+  runs, the next heartbeat is its own, and it takes the id back. A standby at the registered address
+  becomes `OUTDATED` too: it yields to nothing any more, and must be shown if that owner goes.
 
 Only the older process can become a standby, so two processes cannot take the id in turn forever.
 A process is as old as the first of its registrations whose leases followed without a gap; a
@@ -210,8 +211,10 @@ class AddressContests:
             for op in entry.remote_ops.values()
         ):
             return standing or Standing.OUTDATED
-        is_restated = latest != self._me and not same[latest].standing_at(latest)
-        return Standing.CURRENT if is_restated else standing
+        if latest == self._me:
+            return standing
+        # Its address was registered again, so it stands no worse than that registration.
+        return min(standing, same[latest].standing_at(latest))
 
     def _set_standing(
         self, subject: InstanceKey, mine: Record, standing: Standing, now: float

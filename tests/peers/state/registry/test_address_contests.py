@@ -303,3 +303,20 @@ def test_a_rival_with_the_highest_stamp_does_not_make_a_registration_invalid(mes
         Service(mesh, OLD, "a", "a")
     Service(mesh, NEW, "b", "b")
     assert shown(mesh) == {NEW}
+
+
+def test_a_standby_is_shown_once_its_address_was_registered_again(mesh):
+    older = Service(mesh, OLD, "a", "a")
+    mesh.run(1)
+    Service(mesh, NEW, "b", "b")
+    mesh.run(1)
+    older.beat()
+    assert shown(mesh) == {NEW}
+    older.register(mesh["b"])
+    stop(mesh, "b")
+    assert shown(mesh) == {OLD}
+    # The newer process may still run, so a heartbeat must not renew the record.
+    with pytest.raises(NotFound):
+        mesh["a"].registry.heartbeat("orders", "x", mesh.now)
+    mesh.run(TTL + 1)
+    assert shown(mesh) == {None}

@@ -460,9 +460,12 @@ class InstanceActions:
             return
         stamp = self._stamp(subject, now)
         mine = self._own.get(subject)
-        if mine is None or owner != self._me:
+        record = None if entry is None else entry.records.get(owner)
+        # An edit may end before its instance does, so the decision is for the original owner.
+        process = owner if record is None else record.lives_with or owner
+        if mine is None or owner != self._me or process != self._me:
             kind = RemoteOpKind.for_override(override)
-            self._remote_ops.write(subject, kind, stamp, override, owner, now)
+            self._remote_ops.write(subject, kind, stamp, override, process, now)
         else:
             self._own.amend(subject, with_override(mine, Decision(stamp, override)), now)
 

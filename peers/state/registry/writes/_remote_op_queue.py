@@ -375,7 +375,7 @@ class RemoteOpQueue:
             return True
         if member is None or member.epoch < epoch:
             return False
-        if member.epoch > epoch:
+        if epoch and member.epoch > epoch:  # 0 if the writer did not know the owner's life
             return True
         # A part that is not here may contain the old record, and may return from the owner's disk.
         owner = self._view.owner(name)

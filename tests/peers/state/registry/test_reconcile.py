@@ -454,6 +454,27 @@ def test_an_edit_from_the_disk_stays_until_the_peer_has_joined():
     assert bench.mine() is None
 
 
+@pytest.mark.parametrize("owner_returns_after", [0, 60])
+@pytest.mark.parametrize("editor", ["me", "b"])
+def test_an_override_of_an_edit_outlasts_it_until_the_owner_returns(editor, owner_returns_after):
+    bench, edit = RegistryBench(joined=False), record(-4000, lives_with="a")
+    bench.fail("a")
+    if editor == "me":
+        bench.resume(edit)
+    else:
+        bench.put("b", edit)
+    override = bench.set_status().override
+    bench.core.joined = True
+    bench.withdraw("b", edit)
+    bench.handle(PartChanged("b", ()))
+    assert bench.mine() is None
+    bench.run(owner_returns_after)
+    bench.restart("a", record(-5000))
+    assert bench.shown().override == override
+    bench.put("a", record(-5000, override=override, override_stamp=bench.remote_op().stamp))
+    assert bench.seconds_until(lambda: bench.remote_op() is None) == 10
+
+
 # Overrides without an own record
 
 

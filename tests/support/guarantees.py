@@ -1,6 +1,6 @@
 """The tests that guard each promise to users, and a pytest plugin that keeps them in CI.
 
-- In CI, a guard that is skipped fails, unless the machine cannot run it.
+- In CI, a guard that is skipped or marked `xfail` fails, unless the machine cannot run it.
 - A guard of lost writes is never retried: a loss that shows only sometimes is a bug too.
 
 An entry is a file, a test, or one case of a test, relative to `tests/`.
@@ -113,7 +113,9 @@ def pytest_runtest_makereport(
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
     if report.skipped and os.environ.get("CI") and _is_guard(item.nodeid):
-        reason = report.longrepr[2].removeprefix("Skipped: ")
+        reason = getattr(report, "wasxfail", None)
+        if reason is None:
+            reason = report.longrepr[2].removeprefix("Skipped: ")
         if not reason.startswith(NO_HISTORY) and reason != unavailable():
             report.outcome = "failed"
             report.longrepr = f"This test guards a promise, so CI must not skip it: {reason}"

@@ -3,6 +3,7 @@
 import signal
 
 import pytest
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.gossip import TimeStepped
 from gossamer.peers.model import Drain, Registration, Selector
@@ -355,3 +356,30 @@ def test_a_jump_ages_no_deregistration_that_waits_for_its_owner():
     cut_off(site, owner, False)
     site.sleep(20)
     assert not [host.name for host in site.hosts if host.registry.find("s", "1")]
+
+
+_DEAD_PARTS_ARE_MISSED = pytest.mark.xfail(
+    raises=AssertionError,
+    strict=True,
+    reason="A step back does not correct an expired value that only a dead peer's part still has.",
+)
+
+
+@pytest.mark.parametrize("step", [0, pytest.param(-600, marks=_DEAD_PARTS_ARE_MISSED)])
+def test_an_expired_value_of_a_dead_peer_does_not_beat_a_later_write(step):
+    mesh = InstantMesh(*"abcde")
+    mesh["a"].kv.put("key", "v1", ttl=15, now=mesh.now)
+    mesh.run(10)
+    mesh["b"].kv.put("key", "v2", ttl=15, now=mesh.now)
+    mesh.run(1)
+    mesh.kill("a")
+    mesh.run(30)
+    for peer in mesh.peers.values():
+        peer.skew = step
+    mesh.run(200)
+    mesh["c"].kv.put("key", "v3", now=mesh.now)
+    mesh.run(1)
+    mesh.start("f", skew=step)
+    mesh.run(40)
+    entries = [mesh[name].kv.get("key") for name in "bcdef"]
+    assert [entry and entry.text for entry in entries] == ["v3"] * 5

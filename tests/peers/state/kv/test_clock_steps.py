@@ -311,30 +311,3 @@ def test_two_steps_change_no_lifetime(first, pause, second):
         mesh.run(0.5)
     mesh.run(2)
     assert not any(peer.kv.get(key) for peer in mesh.peers.values() for key in "abcde")
-
-
-_DEAD_PARTS_ARE_MISSED = pytest.mark.xfail(
-    raises=AssertionError,
-    strict=True,
-    reason="A step back does not correct an expired value that only a dead peer's part still has.",
-)
-
-
-@pytest.mark.parametrize("step", [0, pytest.param(-600, marks=_DEAD_PARTS_ARE_MISSED)])
-def test_an_expired_value_of_a_dead_peer_does_not_beat_a_later_write(step):
-    mesh = InstantMesh(*"abcde")
-    mesh["a"].kv.put("key", "v1", ttl=15, now=mesh.now)
-    mesh.run(10)
-    mesh["b"].kv.put("key", "v2", ttl=15, now=mesh.now)
-    mesh.run(1)
-    mesh.kill("a")
-    mesh.run(30)
-    for peer in mesh.peers.values():
-        peer.skew = step
-    mesh.run(200)
-    mesh["c"].kv.put("key", "v3", now=mesh.now)
-    mesh.run(1)
-    mesh.start("f", skew=step)
-    mesh.run(40)
-    entries = [mesh[name].kv.get("key") for name in "bcdef"]
-    assert [entry and entry.text for entry in entries] == ["v3"] * 5

@@ -188,7 +188,9 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
         case "reasons", list():
             from .run import FLAGS
 
-            return [(f"reason {each['code']}", render_reason(each, flags=FLAGS)) for each in value]
+            return [
+                (f"reason {reason['code']}", render_reason(reason, flags=FLAGS)) for reason in value
+            ]
         case "nearly_full", list():
             return [("nearly full", each) for each in value]
         case "refused", list():

@@ -55,7 +55,7 @@ class Command(click.Command):
             return self.parse_args(ctx, given)
         except click.BadParameter as first:
             said, *others = dict.fromkeys(
-                each.format_message().removesuffix(".") for each in self._mistakes(ctx, given)
+                error.format_message().removesuffix(".") for error in self._mistakes(ctx, given)
             )
             if not others:
                 raise

@@ -390,14 +390,17 @@ def _read_check(shown: CheckJson) -> CheckState:
 def show_reasons(reasons: Sequence[Reason]) -> DoubtJson:
     """Return the JSON fields `degraded` and `reasons` of an answer."""
     shown: list[ReasonJson] = [
-        {"code": each.code, "text": each.text, **show_parts(each.text, each)} for each in reasons
+        {"code": reason.code, "text": reason.text, **show_parts(reason.text, reason)}
+        for reason in reasons
     ]
     return {"degraded": bool(reasons), "reasons": shown}
 
 
 def read_reasons(shown: DoubtJson | RegionJson) -> tuple[Reason, ...]:
     """Return the reasons in the fields of `show_reasons`."""
-    return tuple(Reason(each["code"], from_parts(read_parts(each))) for each in shown["reasons"])
+    return tuple(
+        Reason(reason["code"], from_parts(read_parts(reason))) for reason in shown["reasons"]
+    )
 
 
 def show_moment(seconds: float) -> str:

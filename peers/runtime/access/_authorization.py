@@ -564,7 +564,8 @@ class GuardedOperator(Guarded):
             elif may_see(each.key):
                 set_aside.append(replace(each, reason=shown(each.reason)))
         failing = (
-            replace(each, reason=shown(with_parts(each.reason, each))) for each in found.failing
+            replace(component, reason=shown(with_parts(component.reason, component)))
+            for component in found.failing
         )
         return replace(found, set_aside=tuple(set_aside), failing=tuple(failing))
 

@@ -433,7 +433,10 @@ def _pair(value: object) -> tuple[str, str]:
 
 
 def _pairs(reasons: Iterable[Reason]) -> list[tuple[str, ...]]:
-    return [(each.code, each.text, *pack_parts(with_parts(each.text, each))) for each in reasons]
+    return [
+        (reason.code, reason.text, *pack_parts(with_parts(reason.text, reason)))
+        for reason in reasons
+    ]
 
 
 def _reason(value: object) -> Reason:

@@ -10,6 +10,7 @@ from gossamer.peers.model import Drain, Registration, Selector
 from gossamer.peers.state.kv._eviction import Eviction
 
 from .history import Round
+from .simulated.__main__ import main
 from .simulated.site import SimulatedSite
 
 pytestmark = pytest.mark.long
@@ -383,3 +384,12 @@ def test_an_expired_value_of_a_dead_peer_does_not_beat_a_later_write(step):
     mesh.run(40)
     entries = [mesh[name].kv.get("key") for name in "bcdef"]
     assert [entry and entry.text for entry in entries] == ["v3"] * 5
+
+
+@pytest.mark.xfail(
+    raises=AssertionError,
+    strict=True,
+    reason="A peer that has heard of no clock's step back takes its own repeat for the later call.",
+)
+def test_a_registration_wins_over_a_repeat_at_a_peer_that_knows_of_no_step():
+    assert main(["--seeds", "90170", "90171", "--no-shrink"]) == 0

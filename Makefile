@@ -278,12 +278,14 @@ $(VENV)/.installed-%: pyproject.toml | $(BIN)/python
 	@touch $(VENV)/.installed $@
 
 # An environment of its own, made anew, so that no later version stays from an earlier one.
+# Only with its extra does pip choose an anyio that supports the lowest trio.
 $(VENV)-lowest/.installed: pyproject.toml tests/floors.py | $(BIN)/python
 	@echo "Installing gossamer with the lowest versions that it allows into $(VENV)-lowest ..."
 	@$(BIN)/python -m venv --clear $(VENV)-lowest
 	@$(BIN)/python tests/floors.py > $(VENV)-lowest/floors.txt
 	@$(VENV)-lowest/bin/pip install --quiet --disable-pip-version-check \
-		--constraint $(VENV)-lowest/floors.txt --editable '.[test,aiohttp,examples,httpx2,requests]'
+		--constraint $(VENV)-lowest/floors.txt --editable '.[test,aiohttp,examples,httpx2,requests]' \
+		'anyio[trio]' opentelemetry-instrumentation-httpx
 	@touch $@
 
 # A half-made environment is removed, so that the next attempt starts clean.

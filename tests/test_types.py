@@ -76,7 +76,9 @@ def test_only_the_wrong_calls_are_rejected(checker, tmp_path):
         pytest.skip("downloads pyright; make pyright")
     for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]:
         name = re.sub(r"\W", "_", str(page.relative_to(ROOT)))
-        blocks = re.findall(r"^```python\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE)
+        # One page's package `shop` would hide another page's shop.py.
+        text = re.sub(r"(# shop)/|(from shop)\.", r"\1\2_", page.read_text())
+        blocks = re.findall(r"^```python\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
         for number, block in enumerate(blocks):
             (tmp_path / f"{name}_{number}.py").write_text(as_program(block))
             # Other blocks may import it. Later blocks with this name are variants.

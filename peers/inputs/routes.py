@@ -275,9 +275,15 @@ REMOVE_ENCRYPTION_KEY = RequestLine("POST", "/v1/keys/remove")
 
 def _path(*segments: str) -> str:
     """`/v1/…` with each segment quoted, so that a name with a slash stays one segment."""
+    return "/v1/" + "/".join(map(_quote_segment, segments))
+
+
+def _quote_segment(segment: str) -> str:
+    if segment in {".", ".."}:  # httpx would resolve them, and reach another key or route
+        return segment.replace(".", "%2E")
     # surrogateescape sends an argument that is not UTF-8 unchanged, so that the peer can refuse it
     # with its own message.
-    return "/v1/" + "/".join(quote(s, safe="", errors="surrogateescape") for s in segments)
+    return quote(segment, safe="", errors="surrogateescape")
 
 
 def _instance(service: str, id: str, *rest: str) -> str:

@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator
 from unittest.mock import Mock
 
+import httpx
 import pytest
 from virtual.http_wire import serve_lab
 from virtual.whole_peers import open_town
@@ -17,7 +18,7 @@ from gossamer.peers.inputs.routes import RequestLine
 from gossamer.peers.system.http import HttpFront
 
 
-def _all_lines() -> Iterator[RequestLine]:
+def _all_lines(text: str = "x") -> Iterator[RequestLine]:
     """Yield each route, with all its arguments given."""
     special = {"securing": routes.securing(True, 1), "metadata": {}}
     for each in vars(routes).values():
@@ -29,7 +30,7 @@ def _all_lines() -> Iterator[RequestLine]:
             names = inspect.signature(each).parameters
             if each is routes.events:
                 names = routes._EventQuery.__annotations__
-            yield each(**{name: special.get(name, "x") for name in names})
+            yield each(**{name: special.get(name, text) for name in names})
     yield from (routes.register("x", None), routes.accept_loss(None))
     yield from (routes.forget("x"), routes.forget(dead=True, never_heard=True))
 
@@ -73,3 +74,9 @@ async def test_a_peer_describes_each_route_and_its_parameters(autojump_clock: ob
 )
 def test_names_are_quoted_and_only_a_key_keeps_its_slashes(line: RequestLine, target: str) -> None:
     assert line.target == target
+
+
+@pytest.mark.parametrize("name", [".", "..", "...", "a/../b", "./a", "a/.", "a//b", "%2E", "a?b#c"])
+def test_httpx_sends_each_path_as_it_is(name):
+    for line in _all_lines(name):
+        assert httpx.URL(f"http://peer{line.path}").raw_path.decode() == line.path

@@ -341,3 +341,14 @@ def test_arguments_that_cannot_be_used_are_named(given: dict[str, str], field: s
     with pytest.raises(BadInput) as caught:
         Client(**given)  # type: ignore[arg-type]
     assert caught.value.field == field
+
+
+@pytest.mark.parametrize("key", ["./dots", "a/../dots", "dots/a/..", "../kv/dots", "dots/."])
+def test_dots_in_a_key_lead_to_no_other_key(peer, client, key):
+    peer.kv.put("dots", "kept")
+    assert client.kv.get(key) is None
+    for call in (client.kv.delete, lambda key: client.kv.put(key, "lost")):
+        with pytest.raises(BadInput):
+            call(key)
+    assert peer.kv.get("dots").text == "kept"
+    peer.kv.delete("dots")

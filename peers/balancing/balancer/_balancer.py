@@ -225,7 +225,11 @@ class Balancer:
         return found if isinstance(found, Traffic) else _NO_RULES
 
     def statistics(self) -> dict[str, int]:
-        """Return counts of instances, of calls and of their results."""
+        """Return counts of instances, of calls and of their results.
+
+        `instances`, `ejected` and `outstanding` are current values; `calls`, `failures`,
+        `ejections` and `retries_refused` are totals.
+        """
         with self._lock:
             return self._pool.statistics(self._clock())
 

@@ -172,7 +172,10 @@ class Following(Generic[Found]):
         self._mailbox.threads.discard(wake)
 
     def take(self) -> Found | None:
-        """Return the next state if there is an unread change; any thread may call this."""
+        """Return the next state if there is an unread change; any thread may call this.
+
+        Only the watches of a trio `Peer` have it.
+        """
         if not self._mailbox.names:
             return None
         try:

@@ -270,7 +270,9 @@ def run(
         from ._hints import convergence_hint, duration_hint
 
         load = partial(_reload, scenario, changes, mesh)
-        hint = duration_hint(load({}), changes) or convergence_hint(report, load)
+        # A fault that the user has lengthened is meant to be long; in a file, either may be wrong.
+        longer_run = duration_hint(load({}), changes) if changes else ""
+        hint = longer_run or convergence_hint(report, load)
         raise NegativeAnswer(f"The mesh had not converged when the scenario ended; {hint}.")
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from click.shell_completion import ShellComplete
 from real.command_line import LIMIT, gossamer, in_terminal, spawn
-from real.needed import outside_ci, sampled
+from real.needed import outside_ci
 from samples.reports import partition_report
 
 from gossamer.cli import main
@@ -515,7 +515,7 @@ def test_python_gives_the_figures_of_the_command() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("lasts", sampled(["", ", for = 99", ', for = "$length"'], in_ci=[""]))
+@pytest.mark.parametrize("lasts", ["", ", for = 99", ', for = "$length"'])
 def test_the_advice_for_an_unhealed_partition_ends_it(tmp_path: Path, lasts: str) -> None:
     path = tmp_path / "cut.toml"
     mesh = "peers = 3\nduration = 22\nworkload = { lookups = 0 }\n"

@@ -25,6 +25,7 @@ from gossamer.gossip.sync import AntiEntropy, ContactPings, Exchanges, SyncExcha
 
 from ._joining import Joining
 from ._lost_members import LostMembers
+from ._moved_seeds import MovedSeeds
 
 # In seconds. When a partition heals, each peer receives answers from many returned members at once.
 # It waits for a short random time, which grows with the number of dead members, and then exchanges
@@ -70,6 +71,7 @@ class PartitionHealing(Component):
         context.signals.accused.listen(self._accused)
         context.signals.contact_answered.listen(self.returned)
         exchanges.ended.listen(self._exchange_ended)
+        self._moved_seeds = MovedSeeds(context, exchanges)
         self._arm(now)
 
     def _arm(self, now: float) -> None:

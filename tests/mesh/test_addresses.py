@@ -70,6 +70,29 @@ def test_addresses_that_change_all_at_once_are_learned() -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("resolved_after", [1, 10, 30, 120])
+@pytest.mark.parametrize("seeds", [1, 3])
+@pytest.mark.parametrize("count", [2, 3, 6, 12])
+def test_peers_that_have_all_moved_meet_at_their_seeds(count, seeds, resolved_after):
+    """The rumors of the moves went to the old addresses, and may have used up their repeats."""
+    mesh = Mesh(count + resolved_after)
+    peers = mesh.settle(count)
+    mesh.run_for(15.0)
+    for number, peer in enumerate(peers):
+        peer.move((f"10.1.0.{number + 1}", 7940))
+    mesh.run_for(resolved_after)
+    for peer in peers:
+        peer.gossip.join([seed.address for seed in peers[:seeds]], mesh.now)
+        peer.drain()
+
+    def all_addresses_are_known():
+        rows = (row for peer in peers for row in peer.gossip.members.values())
+        return mesh.complete() and all(row.address[0].startswith("10.1.") for row in rows)
+
+    assert mesh.run_until(all_addresses_are_known, 60.0, 0.1) < 60.0
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(
     "count", [2, 3, pytest.param(5, marks=outside_ci), pytest.param(32, marks=outside_ci)]
 )

@@ -120,9 +120,16 @@ release-check:
 behavior: $(VENV)/.installed-test-all
 	$(BIN)/python -m tests.promises.behavior $(WAITING)
 
-.PHONY: outside-ci
-outside-ci: $(VENV)/.installed-test-all
-	env -u CI $(BIN)/pytest $(WAITING) -m outside_ci --ignore tests/interop
+.PHONY: outside-ci outside-ci-files outside-ci-lab
+outside-ci:
+	@$(MAKE) --no-print-directory --keep-going outside-ci-files outside-ci-lab
+
+outside-ci-files: $(VENV)/.installed-test-all
+	env -u CI $(BIN)/pytest $(WAITING) -m outside_ci --ignore tests/interop --ignore tests/lab
+
+# These mostly wait, and one file has most of them.
+outside-ci-lab: $(VENV)/.installed-test-all
+	env -u CI $(BIN)/pytest -n 8 --dist load --maxschedchunk 1 -m outside_ci tests/lab
 
 long: $(VENV)/.installed-test-all
 	$(BIN)/pytest -n auto $(BY_FILE) $(TIMED) -m "not quick and not (processes or sockets)"

@@ -68,6 +68,7 @@ class SeedAddresses:
         self._cluster = cluster
         self._lan_seeds: dict[Seed, LanSeed] = {}
         self._lan_changed = trio.Event()
+        self._has_warned = False
 
     @property
     def resolved(self) -> dict[str, Resolved]:
@@ -96,6 +97,14 @@ class SeedAddresses:
             for seed, resolved in self._found.items()
             if not (resolved.addresses or resolved.is_optional)
         ]
+
+    def warn_of_unresolved(self, **extra: str) -> None:
+        """Log the seeds without an address, with these fields; later calls do nothing."""
+        if not self._has_warned:
+            self._has_warned = True
+            for text in self.unresolved:
+                why, speaker = self.resolved[text].why, speaker_of(self._log)
+                self._log.warning("seed %s %s; %s keeps trying", text, why, speaker, extra=extra)
 
     def check_capacity(self, seeds: Sequence[Seed]) -> None:
         """Raise `BadInput` if these would be too many."""
@@ -162,6 +171,9 @@ class SeedAddresses:
             for text in unresolved:
                 if text not in self.unresolved:
                     self._log.info("seed %s now resolves", text)
+            if not (alone() or self.addresses):
+                # Another peer may have joined this one before `not-joined` was first logged.
+                self.warn_of_unresolved()
             if self.resolved != before:
                 if prepare is not None:
                     await prepare()

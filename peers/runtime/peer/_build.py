@@ -459,11 +459,4 @@ async def _find_seeds(config: PeerConfig, seeds: SeedAddresses) -> None:
     seeds.keep(await seeds.look_up(config.seeds))
     if seeds.addresses:
         # Without any address, the reason `not-joined` names all seeds until the peer has joined.
-        for text, found in seeds.resolved.items():
-            if text in seeds.unresolved:
-                logger.warning(
-                    "seed %s %s; this peer keeps trying",
-                    text,
-                    found.why,
-                    extra={"peer": config.name},
-                )
+        seeds.warn_of_unresolved(peer=config.name)

@@ -136,3 +136,14 @@ async def test_only_so_many_seed_files_are_remembered(
 
     assert (await look_up(found, f"file:{files[1]}")).addresses == (("10.0.0.7", 1),)
     assert (await look_up(found, f"file:{files[0]}")).addresses == ()
+
+
+@pytest.mark.parametrize(("is_alone", "warnings"), [(True, 0), (False, 1)])
+async def test_a_peer_that_others_have_joined_logs_its_unusable_seed_once(
+    autojump_clock, caplog, is_alone, warnings
+):
+    seeds = SeedAddresses(None, "0.0.0.0")
+    seeds.keep(await seeds.look_up([parse_seed("[2001:db8::1]:7940")]))
+    with trio.move_on_after(100):
+        await seeds.serve(lambda: is_alone, lambda: None)
+    assert caplog.text.count("has only IPv6 addresses") == warnings

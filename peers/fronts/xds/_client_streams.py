@@ -455,7 +455,7 @@ class XdsClient:
             await self._keep_clusters(list(endpoints.former))
             return
         listing = await self._resources.listing(self._place.namespace)
-        self._grace.note_own(await self._grace.mark(listing, self._pace))
+        await self._grace.note_listing(listing, self._pace)
         if (former := self._grace.former(self._identity(), self._earlier)) is not None:
             await self._keep_clusters(former)
 
@@ -479,7 +479,7 @@ class XdsClient:
         if not wanted:
             return
         found = await self._resources.listing(self._place.namespace)
-        if self._needs_mark():
+        if self._needs_mark() and not self._earlier:
             self._grace.note_own(await self._grace.mark(found, self._pace))
         if self._only:  # its stream for endpoints may have returned after this one
             self._former.update(self._grace.former(self._identity(), [self._mark]) or ())

@@ -183,7 +183,7 @@ class XdsMount:
         mark, listing = "", None
         if has_all or (type_url == ROUTE and ALL_SERVICES in names):
             listing = await resources.listing(place.namespace)
-            grace.note_own(await grace.mark(listing, resources.pace))
+            await grace.note_listing(listing, resources.pace)
             if (former := grace.former(client, [known])) is None:
                 return None
             listing = await resources.widen(listing, former)

@@ -134,6 +134,18 @@ class RestartGrace:
             self._marks[listing] = _show(mark)
         return self._marks[listing]
 
+    async def note_listing(self, listing: "Listing", pace: Pacer) -> None:
+        """Note a listing as this peer's own, unless a client may have more of its services.
+
+        The removal of an instance that was never `UP` here would else end the client's whole pool.
+        """
+        mark = await self.mark(listing, pace)
+        for name in () if self.is_own(mark) or self.is_sure() else listing.clusters:
+            await pace.step()
+            if self.covers(service_of(name)):
+                return
+        self.note_own(mark)
+
     def note_asked(
         self, client: Hashable, namespace: str, name: str, *, is_own: bool = False
     ) -> None:

@@ -195,3 +195,16 @@ async def test_a_truncated_version_carries_no_pool(autojump_clock, peer, wire):
     version = (await ask(wire)).json["version_info"]
     assert pools_in(version).keys() == {"orders"}
     assert not any(pools_in(version[:length]) for length in range(len(version)))
+
+
+async def test_a_removal_leaves_the_cluster_also_before_envoy_has_asked_for_endpoints(
+    autojump_clock, peer, wire
+):
+    table = (await poll(wire, "clusters")).json["version_info"]
+    peer.deregister("orders", "a")
+    peer.register("orders", id="b", port=2, status="DOWN")
+    async with serve_lab(HttpFront([XdsMount(peer.kv)]).server(peer)) as restarted:
+        wire = restarted.connect()
+        assert (await poll(wire, "clusters", table)).status == 304
+        peer.deregister("orders", "b")
+        assert (await poll(wire, "clusters", table)).status == 304

@@ -479,8 +479,8 @@ class XdsClient:
         if not wanted:
             return
         found = await self._resources.listing(self._place.namespace)
-        if self._needs_mark() and not self._earlier:
-            self._grace.note_own(await self._grace.mark(found, self._pace))
+        if self._needs_mark():
+            await self._grace.note_listing(found, self._pace)
         if self._only:  # its stream for endpoints may have returned after this one
             self._former.update(self._grace.former(self._identity(), [self._mark]) or ())
         found = await self._resources.widen(found, self._former)

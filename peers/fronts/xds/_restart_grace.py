@@ -135,16 +135,19 @@ class RestartGrace:
         return self._marks[listing]
 
     async def note_listing(self, listing: "Listing", pace: Pacer) -> None:
-        """Note a listing as this peer's own, unless a client may have more of its services.
+        """Note which clusters of a listing stay, since a client may have more of their endpoints.
 
         The removal of an instance that was never `UP` here would else end the client's whole pool.
         """
         mark = await self.mark(listing, pace)
-        for name in () if self.is_own(mark) or self.is_sure() else listing.clusters:
+        if self.is_own(mark) or mark in self._tables:
+            return
+        lacking: set[str] = set()
+        for name in () if self.is_sure() else listing.clusters:
             await pace.step()
             if self.covers(service_of(name)):
-                return
-        self.note_own(mark)
+                lacking.add(name)
+        self.note_kept(mark, lacking)
 
     def note_asked(
         self, client: Hashable, namespace: str, name: str, *, is_own: bool = False
@@ -167,20 +170,19 @@ class RestartGrace:
         for version in () if self.is_sure() else versions:
             mark = version[-len(_show(0)) :]
             known = self._returned.get(client)
-            if mark in self._tables:
-                found |= self._tables[mark]
-            elif known is not None and _show(known.mark) == mark:
+            if known is not None and _show(known.mark) == mark:
                 # Also for a table that this peer has had: its instances need not have been `UP`.
                 self.note_kept(mark, frozenset(known.lacking))
-                found |= known.lacking
+            if mark in self._tables:
+                found |= self._tables[mark]
             elif mark != _show(0) and not self.is_own(mark):
                 return None
         return found
 
     def note_kept(self, mark: str, former: AbstractSet[str]) -> None:
-        """Note which clusters are in a table only because a client had them."""
-        if former:
-            self._tables.keep(mark, former)
+        """Add to the clusters that the clients with a table keep."""
+        if kept := former | self._tables.get(mark, _NOTHING):
+            self._tables.keep(mark, kept)
         else:
             self.note_own(mark)
 

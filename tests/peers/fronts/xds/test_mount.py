@@ -8,7 +8,7 @@ pytest.importorskip("envoy")
 
 import trio
 from trio.testing import MockClock
-from vendors.xds_streams import ENDPOINTS, ROUTE, discovering
+from vendors.xds_streams import CLUSTER, ENDPOINTS, ROUTE, discovering
 from virtual.http_wire import Reply, Wire, serve_lab
 from virtual.whole_peers import open_town
 
@@ -16,6 +16,7 @@ from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount
 from gossamer.peers.fronts.xds import XdsMount
 from gossamer.peers.fronts.xds._kept_pools import pools_in
+from gossamer.peers.model import RESTART_GRACE
 from gossamer.peers.system.http import HttpFront
 
 pytestmark = pytest.mark.extras
@@ -208,3 +209,44 @@ async def test_a_removal_leaves_the_cluster_also_before_envoy_has_asked_for_endp
         assert (await poll(wire, "clusters", table)).status == 304
         peer.deregister("orders", "b")
         assert (await poll(wire, "clusters", table)).status == 304
+
+
+async def test_a_removal_leaves_the_cluster_also_if_a_new_client_polled_first(
+    autojump_clock, peer, wire
+):
+    table = (await poll(wire, "clusters")).json["version_info"]
+    peer.deregister("orders", "a")
+    peer.register("orders", id="b", port=2, status="DOWN")
+    async with serve_lab(HttpFront([XdsMount(peer.kv)]).server(peer)) as restarted:
+        wire = restarted.connect()
+        await wire.ask("POST", "/v3/discovery:clusters", {"node": {"id": "new"}})
+        assert (await poll(wire, "clusters", table)).status == 304
+        peer.deregister("orders", "b")
+        assert (await poll(wire, "clusters", table)).status == 304
+
+
+@pytest.mark.parametrize("new_client_type", [CLUSTER, ""], ids=["clusters", "aggregated"])
+async def test_a_removal_leaves_the_cluster_also_if_a_new_stream_asked_first(
+    autojump_clock, peer, new_client_type
+):
+    async with discovering(peer) as connect:
+        envoy = connect(only=CLUSTER)
+        await envoy.say(CLUSTER)
+        table = (await envoy.hear()).version_info
+    peer.deregister("orders", "a")
+    peer.register("orders", id="b", port=2, status="DOWN")
+    async with discovering(peer) as connect:
+        await connect(only=new_client_type).ask(CLUSTER, node={"id": "new"})
+        envoy = connect(only=CLUSTER)
+        assert len(await envoy.ask(CLUSTER, version_info=table)) == 1
+        peer.deregister("orders", "b")
+        assert await envoy.is_quiet()
+        assert not (await envoy.hear(within=RESTART_GRACE + 5)).resources
+
+
+async def test_a_returning_client_adds_to_the_clusters_that_stay(autojump_clock, peer, wire):
+    peer.register("bills", port=2, status="DOWN")
+    table = (await poll(wire, "clusters")).json["version_info"]
+    peer.deregister("orders", "a")
+    await poll(wire, "endpoints", "earlier", "bills", "orders")
+    assert (await poll(wire, "clusters", table)).status == 304

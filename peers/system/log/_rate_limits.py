@@ -2,7 +2,7 @@
 
 Time is divided into windows of ten minutes. A line is written immediately, unless in this window
 
-- it repeats the last line about its subject, such as a member,
+- it repeats the last line about its subject, such as a member, at the same level,
 - the log has four lines about the subject,
 - or the log has 30 lines of the same kind, such as deaths, about new subjects. Names and addresses
   can be forged, so the subjects that the log has named before have a limit of their own, 100 lines:
@@ -243,7 +243,7 @@ def _describe(
         kind=(peer, extra.get("kind", event), level),
         about=(peer, extra.get("about", sentence)),
         topic=extra.get("topic", event),
-        text=_NUMBERS.sub("0", sentence),
+        text=f"{level} {_NUMBERS.sub('0', sentence)}",
     )
 
 

@@ -167,9 +167,13 @@ class JoinDiagnosis(Component):
         others = [address for address in seeds.others if not seeds.is_vacant(address)]
         if not others:
             return bool(seeds)
+        if waited >= _STARTING_TIME:
+            return False
+        causes = [self._causes.get(address) for address in others]
+        if seeds.are_discovered:  # a peer announces itself shortly before it responds
+            return not any(causes)
         is_seed = len(seeds.others) < len(seeds.addresses)
-        are_closed = all(self._causes.get(address) == REFUSAL for address in others)
-        return is_seed and are_closed and waited < _STARTING_TIME
+        return is_seed and all(cause == REFUSAL for cause in causes)
 
     def _exchange_ended(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         self._was_deferred |= exchange.retry_after is not None

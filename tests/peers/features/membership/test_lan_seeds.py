@@ -125,6 +125,34 @@ async def test_the_first_peer_is_ready_soon_and_has_no_alarm(lan, caplog, autoju
     assert not lan.announcers
 
 
+@pytest.mark.parametrize("announced_after", [0, 1, 1.9])
+async def test_a_neighbor_that_is_announced_before_it_serves_causes_no_warning(
+    announced_after, lan, caplog, autojump_clock
+):
+    async with open_town() as town, trio.open_nursery() as nursery:
+        lan.cut(town, 2)  # its port is open, but silent
+        nursery.start_soon(start_all, town, 1)
+        await trio.sleep(announced_after)
+        lan.stale = {("10.0.0.2", PORT)}
+        lan.deliver()
+        await trio.sleep(3)
+        lan.heal(town)
+        await start_all(town, 2)
+        await until_one_mesh(town.peers)
+    assert not [record for record in caplog.records if record.levelno >= logging.WARNING]
+
+
+async def test_a_neighbor_that_stays_silent_causes_a_warning(lan, caplog, autojump_clock):
+    caplog.set_level("INFO", "gossamer")
+    async with open_town() as town:
+        lan.stale = {("10.0.0.2", PORT)}
+        lan.cut(town, 2)
+        await town.start(1, join=SHOP)
+        await trio.sleep(15)
+        (warning,) = [record for record in caplog.records if record.levelno >= logging.WARNING]
+        assert f"open port {PORT}" in warning.getMessage()
+
+
 async def test_a_configured_bootstrap_wait_holds(lan, autojump_clock):
     async with open_town() as town:
         peer = await town.start(1, join=SHOP, bootstrap_wait=20)

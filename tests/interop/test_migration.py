@@ -101,8 +101,8 @@ def test_services_move_from_eureka_servers_to_peers(peers: Peers, programs: Prog
     own = re.compile(r"isCoordinatingDiscoveryServer\W+true")
     eventually(lambda: all(own.search(each.ask("/eureka/apps") or "") for each in servers), LIMIT)
 
-    payments = programs.client("python", "payments", old)
-    # Not the Python client, which can hang when it loses a server during a poll.
+    # Not the Python client, which can deadlock after a failed request.
+    payments = programs.client("javascript", "payments", old)
     audit = programs.client("javascript", "audit", both)
     settings = documented([*ports], mesh)
     programs.service("orders", [], settings)

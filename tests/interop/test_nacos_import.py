@@ -74,3 +74,18 @@ def test_a_spring_service_that_has_moved_calls_one_that_has_not(
         assert orders.ask("/greeting") == "hello"
         publish("goodbye")
         eventually(lambda: orders.ask("/greeting") == "goodbye", LIMIT, pause=0.1)
+
+
+@only_all
+def test_node_clients_of_one_host_keep_their_own_servers(tmp_path, peers):
+    """It needs a port for each of them, as the guide says."""
+    with ExitStack() as stack:
+        for name in ("old", "new"):
+            server = f"127.0.0.1:{nacos_port()}"
+            peers.start(name, "--nacos", server)
+            client = Client(tmp_path, "javascript", "orders", "orders.yaml", [server])
+            stack.callback(client.kill)
+            client.change(name)
+            eventually(lambda client=client, name=name: client.known()["setting"] == name, LIMIT)
+            path = "/nacos/v1/cs/configs?dataId=orders.yaml&group=DEFAULT_GROUP"
+            assert ask(server, "GET", path).status == 200

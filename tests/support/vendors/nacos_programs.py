@@ -95,7 +95,9 @@ def _command(kind: Kind, directory: Path) -> list[str]:
         classes = f"{built / 'classes'}:{built / 'libraries'}/*"
         return [*JAVA, f"-Duser.home={directory}", "-cp", classes, "interop.Client"]
     if kind == "javascript":
-        return ["node", str(CLIENTS / "nacos_client.js")]
+        # Processes with the same port share the first one's server for configurations.
+        own_port = f"NODE_CLUSTER_CLIENT_PORT={free_port()}"
+        return ["env", own_port, "node", str(CLIENTS / "nacos_client.js")]
     if kind in COMPILED:
         if not (built := BUILD / f"nacos-{kind}").exists():
             pytest.skip(f"needs a compiler of {kind} for `make interop-all`")

@@ -55,7 +55,10 @@ def importable_version(commit: str) -> str:
     own_import = re.compile(
         r'(from |import |import_module\(f?")gossamer\b(?!\.simulations\.network)'
     )
+    # Both share the loggers, so a second rate limit would drop lines of later tests.
+    log_filter = re.compile(r"logging\.getLogger\(_name\)\.addFilter\(\w+\)")
     for path in package.rglob("*.py"):
-        path.write_text(own_import.sub(rf"\1{name}", path.read_text("utf-8")), "utf-8")
+        source = log_filter.sub("pass", path.read_text("utf-8"))
+        path.write_text(own_import.sub(rf"\1{name}", source), "utf-8")
     sys.path.append(str(package.parent))
     return name

@@ -11,8 +11,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import ip_address
 
-from ifaddr import get_adapters
-
 # In seconds. This host responds at once, unless a firewall drops the connection.
 _CONNECT_TIMEOUT = 0.25
 # In seconds. A server may open its sockets one after the other.
@@ -52,15 +50,16 @@ def in_other_version(address: str) -> list[str]:
     same_interface = [other for other in others if interfaces[other] == interfaces[address]]
     if same_interface or not others:
         return same_interface[:_MAX_ADDRESSES]
-    routed = _default_source(ipv6=own.version == 4)
+    routed = _source_for("2001:db8::1" if own.version == 4 else "192.0.2.1")  # the default route
     return [routed] if routed in others else []
 
 
 def misplaced_warning(service: str, address: str, port: int) -> str | None:
     """Return a command's warning if a port accepts connections only elsewhere on this host."""
-    interfaces = _interfaces()
-    if address not in interfaces or accepts(address, port):
+    is_own = _source_for(address) == address or is_local(address)
+    if not is_own or accepts(address, port):
         return None
+    interfaces = _interfaces()
     loopback = [other for other in interfaces if ip_address(other).is_loopback]
     external = [
         other for other in (*in_other_version(address), *interfaces) if other not in loopback
@@ -115,6 +114,8 @@ def _find_instead(address: str, others: list[str], probe: Callable[[str], bool])
 
 def _interfaces() -> dict[str, str]:
     """Return the interface of each address of this host, except link-local ones."""
+    from ifaddr import get_adapters  # its import adds a fifth to a command's CPU time
+
     interfaces = {}
     for adapter in get_adapters():
         for entry in adapter.ips:
@@ -124,10 +125,11 @@ def _interfaces() -> dict[str, str]:
     return interfaces
 
 
-def _default_source(*, ipv6: bool) -> str:
-    """Return this host's address on the default route, or an empty string; it sends nothing."""
-    family, anywhere = (socket.AF_INET6, "2001:db8::1") if ipv6 else (socket.AF_INET, "192.0.2.1")
-    with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
-        probe.connect((anywhere, 9))
-        return str(probe.getsockname()[0])
-    return ""
+def _source_for(address: str) -> str | None:
+    """Return this host's address on the route to an IP address, if any; it sends nothing."""
+    with suppress(OSError, ValueError):
+        family = socket.AF_INET6 if ip_address(address).version == 6 else socket.AF_INET
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.connect((address, 9))
+            return str(probe.getsockname()[0])
+    return None

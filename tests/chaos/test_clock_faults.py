@@ -391,5 +391,15 @@ def test_an_expired_value_of_a_dead_peer_does_not_beat_a_later_write(step):
     strict=True,
     reason="A peer that has heard of no clock's step back takes its own repeat for the later call.",
 )
-def test_a_registration_wins_over_a_repeat_at_a_peer_that_knows_of_no_step():
-    assert main(["--seeds", "90170", "90171", "--no-shrink"]) == 0
+@pytest.mark.parametrize("number", [90170, 91163])
+def test_a_registration_wins_over_a_repeat_at_a_peer_that_knows_of_no_step(number):
+    assert main(["--seeds", str(number), str(number + 1), "--no-shrink"]) == 0
+
+
+@pytest.mark.xfail(
+    raises=AssertionError,
+    strict=True,
+    reason="Peers that have stepped forward take the owner's last heartbeat for an old one.",
+)
+def test_a_lease_outlasts_an_owner_that_stops_before_it_has_followed_a_step():
+    assert main(["--seeds", "91043", "91044", "--no-shrink"]) == 0

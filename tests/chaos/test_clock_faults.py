@@ -403,3 +403,12 @@ def test_a_registration_wins_over_a_repeat_at_a_peer_that_knows_of_no_step(numbe
 )
 def test_a_lease_outlasts_an_owner_that_stops_before_it_has_followed_a_step():
     assert main(["--seeds", "91043", "91044", "--no-shrink"]) == 0
+
+
+@pytest.mark.xfail(
+    raises=AssertionError,
+    strict=True,
+    reason="After a step back, two edits of the same record get equal stamps.",
+)
+def test_the_later_edit_wins_at_a_peer_that_restarts_after_a_step_back():
+    assert main(["--seeds", "91072", "91073", "--no-shrink"]) == 0

@@ -30,7 +30,6 @@ class Target:
     """An instance with the state of the calls to it."""
 
     __slots__ = (
-        "early_turns",
         "instance",
         "latency",
         "measured_at",
@@ -47,7 +46,6 @@ class Target:
         self.name = name_of(instance, home)
         self.since = since
         self.outstanding = 0
-        self.early_turns = 0
         self.latency = 0.0
         self.measured_at = since
         self.records: dict[Judge, Record] = {}

@@ -15,7 +15,6 @@ from typing import Literal
 
 from gossamer.peers.model import BadInput, Instance, shorten
 
-from ._idle_turns import IdleTurns
 from ._picker import Picker, Target, WeightedDraw
 
 # Policies as functions of a lookup's instances, for `peer.choose` and for calls of your own.
@@ -181,18 +180,16 @@ class TwoChoices(Picker):
 
     def __init__(self, targets: Sequence[Target], rng: Random) -> None:
         super().__init__(targets, rng)
-        self._turns = IdleTurns(targets, WeightedDraw(self.weights, rng))
+        self._lot = WeightedDraw(self.weights, rng)
 
     def pick(self, now: float, key: str | None) -> Target:
         """Return the less busy one of two."""
         targets = self.targets
         if len(targets) == 1:
             return targets[0]
-        one, other = self._turns.draw_two(now)
-        best = other if self._cost(other, now) < self._cost(one, now) else one
-        if best.outstanding and (idle := self._turns.find_substitute(best, now)):
-            return idle if self._cost(idle, now) < self._cost(best, now) else best
-        return best
+        first, second = self._lot.draw_two()
+        one, other = targets[first], targets[second]
+        return other if self._cost(other, now) < self._cost(one, now) else one
 
     def _cost(self, target: Target, now: float) -> float:
         return target.outstanding / target.weight

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+from urllib.request import urlopen
 
 import pytest
 from manual import manual_page
@@ -200,6 +201,28 @@ def test_celerys_processes_leave_with_the_worker(tmp_path: Path, seed: ThreadedP
         expect(seed, alive=2)
         worker.send_signal(signal.SIGTERM)
         expect(seed, left=2)
+
+
+@pytest.mark.long
+def test_celerys_main_process_has_the_settings_that_a_helper_ignores(tmp_path, seed):
+    write(tmp_path, "Probes and handlers in a task worker", seed)
+    port = free_port()
+    program = tmp_path / "tasks.py"
+    helper = """
+import flask, gossamer.contrib.flask
+gossamer.contrib.flask.register(flask.Flask("shop"), config, "shop", port=1)
+"""
+    program.write_text(program.read_text().replace(":8300", f":{port}") + helper)
+    (tmp_path / "services").mkdir()
+    (tmp_path / "services/jobs.json").write_text('{"service": {"name": "jobs", "port": 9}}')
+    with server(tmp_path, "celery", "-A", "tasks", "worker", "-c", "2") as worker:
+        assert seed.wait_for("jobs", timeout=LIMIT)[0].port == 9
+        with urlopen(f"http://127.0.0.1:{port}/health/live", timeout=LIMIT) as response:
+            assert response.status == 200
+        seed.broadcast("flush")
+        eventually((tmp_path / "flushed").exists, LIMIT)
+        worker.send_signal(signal.SIGTERM)
+        expect(seed, left=1)
 
 
 def test_processes_of_multiprocessing_join_and_leave(tmp_path: Path, seed: ThreadedPeer) -> None:

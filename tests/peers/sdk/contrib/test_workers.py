@@ -302,6 +302,32 @@ print("instances:", len(peer.lookup("jobs")), "in", peer.region)
     assert "instances: 1 in eu" in in_task(body)
 
 
+@pytest.mark.parametrize(
+    ("helper", "call"),
+    [
+        ("flask", 'register(Flask("shop"), config, "shop", port=1)'),
+        ("django", 'register(Flask("shop"), config, "shop", port=1)'),
+        ("asgi", 'lifespan(config, "shop", port=1)'),
+    ],
+)
+def test_a_task_worker_names_the_settings_that_it_ignores_once(seed, helper, call):
+    body = f"""
+from gossamer.contrib import {helper}
+shared = PeerConfig.local(name="shop", zone="a", region="eu", log_level="debug")
+whole = shared.merge(
+    http="127.0.0.1:0", dns="127.0.0.1:0", data_dir="state", services_dir="services",
+    on=["broadcast:flush=true"], probes="127.0.0.1:0",
+)
+for config in (shared, whole, whole):
+    {helper}.{call}
+print("threads:", threads())
+"""
+    threads, warning = in_task(body).splitlines()
+    assert threads == "threads: 0"
+    assert "ignores data_dir, dns, http, on, probes, services_dir:" in warning
+    assert "start_peer" in warning
+
+
 def test_a_task_worker_uses_the_only_public_port_if_it_is_free(seed):
     """On a host of its own, a firewall may let no other port pass."""
     public = free_port()

@@ -252,7 +252,7 @@ class MeshClock:
         self._correct(when)
 
     def forget(self, name: str) -> None:
-        """Drop the clock of a member that will not return."""
+        """Drop the clock of a member that is forgotten, or has died on evidence."""
         self.jumps.forget(name)
         if self._clocks.pop(name, None) is not None and len(self._clocks) + 1 < _LEAST:
             self._guide, self._ahead = None, self._mesh - self._own

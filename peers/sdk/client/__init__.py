@@ -61,7 +61,7 @@ else:
         from importlib import import_module
 
         if _LAZY[name] in {"_clients", "_watches"}:
-            from gossamer.peers.sdk.contrib.service_calls import needs_extra
+            from gossamer._libraries import needs_extra
 
             with needs_extra("gossamer.client", "httpx"):
                 import_module("httpx")

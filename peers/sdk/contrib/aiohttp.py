@@ -19,6 +19,7 @@ from functools import lru_cache, partial
 from typing import Any, NamedTuple, Unpack
 from urllib.request import getproxies
 
+from gossamer._libraries import needs_extra
 from gossamer.peers.balancing.balancer import is_cancellation
 from gossamer.peers.balancing.policies import (
     DEFAULT_RETRIES,
@@ -36,7 +37,6 @@ from .service_calls import (
     Request,
     ServiceCalls,
     max_idle_connections,
-    needs_extra,
 )
 from .silence import SILENT_HOST, SilenceOption, SocketLimit, is_small_request
 
@@ -47,12 +47,20 @@ with needs_extra("gossamer.contrib.aiohttp", "aiohttp"):
     from aiohttp.helpers import BaseTimerContext, TimerNoop
     from aiohttp.tracing import Trace
     from attr import evolve
+    from multidict import CIMultiDict
     from yarl import URL
+
+    _ = aiohttp.helpers.AppKey  # of 3.9, the first to verify another name than the URL's host
 
 # After these, aiohttp sends an idempotent request again.
 _REPEATED_ERRORS = aiohttp.ClientOSError, aiohttp.ServerDisconnectedError
+# Version 3.9 never does, and has one class for all timeouts.
+_REPEATS_REQUESTS = hasattr(aiohttp.client, "IDEMPOTENT_METHODS")
+_SocketTimeout = getattr(aiohttp, "SocketTimeoutError", aiohttp.ServerTimeoutError)
 # aiohttp limits only the connections in use, and would keep idle ones to every instance.
 _MAX_IDLE = 1000
+# It was None before 3.9.2.
+_DEFAULT_TLS = True, None
 # Its total of five minutes is not the user's choice.
 _DEFAULT_TIMEOUT = getattr(aiohttp.client, "DEFAULT_TIMEOUT", None)
 
@@ -220,9 +228,9 @@ class _Connector(aiohttp.TCPConnector):
             raise aiohttp.ClientConnectorError(req.connection_key, cause) from error
 
     def _tls_of(self, req: aiohttp.ClientRequest) -> Hashable:
-        settings = self._ssl if req.ssl is True else req.ssl
-        if settings is True and req.server_hostname is None:
-            return None
+        settings = self._ssl if req.ssl in _DEFAULT_TLS else req.ssl
+        if settings in _DEFAULT_TLS:
+            return req.server_hostname
         identity = settings if isinstance(settings, bool) else weakref.ref(settings)
         return identity, req.server_hostname
 
@@ -235,7 +243,7 @@ class _Connector(aiohttp.TCPConnector):
     ) -> Connection:
         # aiohttp reads the address, and the key of its connection pool, from the request. Only for
         # this moment it has the instance's address: the headers name the service.
-        named = req.url, req.server_hostname
+        named = req.url, req.server_hostname, req.proxy_headers
         instance = queueing.attempts.instance
         address = instance.ip or instance.address
         self._services.require_real(address, aiohttp.ClientConnectionError)
@@ -243,6 +251,9 @@ class _Connector(aiohttp.TCPConnector):
         req.url = _origin(scheme, address, instance.port)
         if req.is_ssl():
             req.server_hostname = named[1] or named[0].host
+            # Before 3.14.1 the pool's key lacks that name, so a connection that was verified for
+            # one service would serve another. It has these headers, which only a proxy would get.
+            req.proxy_headers = CIMultiDict(name=req.server_hostname or "")
         task = asyncio.current_task()
         retried = self._retried_failure(task, req)
         if retried is not None and retried.was_silent:
@@ -254,7 +265,7 @@ class _Connector(aiohttp.TCPConnector):
         try:
             connection = await super().connect(req, traces, _with_sock_connect(limits, seconds))
         finally:
-            req.url, req.server_hostname = named
+            req.url, req.server_hostname, req.proxy_headers = named
             _queueing.reset(token)
         watch.on_request(
             self._limit_of(connection),
@@ -290,7 +301,8 @@ class _Connector(aiohttp.TCPConnector):
         idle = self._idle
         for _ in range(sum(map(len, idle.values())) - self._max_idle):
             oldest = next(key for key in idle if idle[key])
-            idle[oldest].popleft()[0].close()
+            idle[oldest][0][0].close()
+            del idle[oldest][0]  # a list before 3.11, and a deque since
             if not idle[oldest]:
                 del idle[oldest]
 
@@ -348,7 +360,7 @@ class _Exchange:
         try:
             await response.start(connection)
         except BaseException as error:
-            if isinstance(error, aiohttp.ClientOSError | aiohttp.SocketTimeoutError):
+            if isinstance(error, aiohttp.ClientOSError | _SocketTimeout):
                 watch.on_error(error)
             self._end(
                 FailureKind.FINAL if isinstance(error, Exception) else FailureKind.CALLER, error
@@ -421,7 +433,7 @@ def _is_safe(request: aiohttp.ClientRequest) -> bool:
     """Return whether a request changes nothing, and aiohttp would send it again."""
     has_stream = not isinstance(request.body, (bytes, aiohttp.BytesPayload))
     is_safe = kind_of_break(request.method, has_stream=has_stream) is FailureKind.BROKEN
-    return is_safe and getattr(request.session, "_retry_connection", True)
+    return is_safe and getattr(_session_of(request), "_retry_connection", _REPEATS_REQUESTS)
 
 
 @lru_cache(256)
@@ -434,6 +446,10 @@ def _timeouts(
 
 def _shortest(*timeouts: float | None) -> float | None:
     return min(filter(None, timeouts), default=None)
+
+
+def _session_of(request: aiohttp.ClientRequest) -> aiohttp.ClientSession:
+    return getattr(request, "session", None) or request._session  # private before 3.12
 
 
 def _timer_of(request: aiohttp.ClientRequest) -> BaseTimerContext:
@@ -454,5 +470,5 @@ def _has_explicit_proxy(request: aiohttp.ClientRequest) -> bool:
     """Return whether the program named a proxy; one of the environment cannot resolve services."""
     if request.proxy is None:
         return False
-    from_env = getproxies().get(request.url.scheme) if request.session.trust_env else None
+    from_env = getproxies().get(request.url.scheme) if _session_of(request).trust_env else None
     return from_env is None or URL(from_env).with_user(None) != request.proxy

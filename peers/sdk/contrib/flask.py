@@ -4,12 +4,12 @@ import os
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Unpack
 
+from gossamer._libraries import needs_extra
 from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 
 from .handles import Attached
 from .options import read_options
-from .service_calls import needs_extra
 from .serving import ServedApplication
 
 if TYPE_CHECKING:

@@ -3,9 +3,10 @@
 from collections.abc import Callable
 from typing import Unpack
 
+from gossamer._libraries import needs_extra
 from gossamer.peers.balancing.policies import DEFAULT_RETRIES, DEFAULT_SILENCE
 
-from .service_calls import AnyPeer, Balancing, needs_extra
+from .service_calls import AnyPeer, Balancing
 from .silence import SilenceOption
 from .transports import AsyncTransport, SyncTransport
 

@@ -1,0 +1,78 @@
+"""Explains an error that a missing or outdated library has caused.
+
+Installers enforce our floors only for the extras that were named, and pip lets a later install
+downgrade anything. So a module imports its libraries within `needs`. If an old version would import
+and go wrong later, the block also touches the newest feature that the module uses.
+
+Versions are read only after an error. A library below its floor therefore keeps working if it can,
+and a peer's start does not pay 16 ms for `importlib.metadata`.
+"""
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+
+# Those of pyproject.toml, which a test compares; a source tree has no metadata to read them from.
+FLOORS = {
+    "aiohttp": "3.11.18",
+    "cbor2": "6.3",
+    "flask": "2.1.3",
+    "httpx": "0.27",
+    "httpx2": "2.16",
+    "requests": "2.32.3",
+    "urllib3": "2.0.7",
+}
+
+
+class OutdatedLibrary(ImportError):
+    """A library is too old; the message names it, and the version to install."""
+
+
+@contextmanager
+def needs(*libraries: str) -> Iterator[None]:
+    """Raise `OutdatedLibrary` for an error in the block, if one of these is below its floor."""
+    try:
+        yield
+    except OutdatedLibrary:
+        raise
+    except Exception as error:
+        if advice := upgrade_advice(libraries):
+            raise OutdatedLibrary(advice) from error
+        raise
+
+
+@contextmanager
+def needs_extra(module: str, extra: str) -> Iterator[None]:
+    """As `needs`, for the library that an extra is named after; if it is missing, say so."""
+    try:
+        with needs(extra):
+            yield
+    except ModuleNotFoundError as error:
+        raise ModuleNotFoundError(
+            f"{module} needs {error.name}: pip install 'gossamer[{extra}]'", name=error.name
+        ) from error
+
+
+def upgrade_advice(libraries: Iterable[str]) -> str | None:
+    """Return a sentence about those that are installed in a version below their floor, if any."""
+    from importlib.metadata import PackageNotFoundError, version
+
+    needed, requirements = [], []
+    for name in libraries:
+        try:
+            installed = version(name)
+        except PackageNotFoundError:
+            continue
+        if () < _release(installed) < _release(FLOORS[name]):
+            needed.append(f"{name} {FLOORS[name]} or later (found {installed})")
+            requirements.append(f"'{name}>={FLOORS[name]}'")
+    if not needed:
+        return None
+    return f"Gossamer needs {' and '.join(needed)}: pip install {' '.join(requirements)}"
+
+
+def _release(version: str | None) -> tuple[int, ...]:
+    """Return the leading numbers of a version; none if the metadata is damaged."""
+    import re
+
+    numbers = re.match(r"\d+(\.\d+)*", version or "")
+    return tuple(map(int, numbers[0].split("."))) if numbers else ()

@@ -12,7 +12,7 @@ from statistics import median
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILT = ROOT / "build" / "bench"
-RELEASED = "4ceb4eca"
+RELEASED = "c275ffa4"
 
 
 @dataclass

@@ -18,7 +18,7 @@ _PUBLIC = ["gossamer", "gossamer.asyncio", "gossamer.balance", "gossamer.client"
 _PUBLIC += ["gossamer.testing"]
 
 
-@pytest.fixture(params=["b654ab5f", "6fc8d742", "7790b951", "3008464a", "4ceb4eca"])
+@pytest.fixture(params=["b654ab5f", "6fc8d742", "7790b951", "3008464a", "4ceb4eca", "c275ffa4"])
 def stored(request):
     """Return what tests/support/releases/pickles.py wrote for a version."""
     return pickle.loads((Path(__file__).parent / "stored" / f"{request.param}.pickle").read_bytes())

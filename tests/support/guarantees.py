@@ -18,7 +18,7 @@ _ORDERS = "mesh/test_small_worlds.py::test_no_order_of_events_breaks_a_promise"
 _ROLLING_UPGRADES = [
     "real/test_rolling_upgrade.py"
     f"::test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback[{commit}]"
-    for commit in ("7790b951", "3008464a", "4ceb4eca")
+    for commit in ("7790b951", "3008464a", "4ceb4eca", "c275ffa4")
 ]
 
 # The first five are those of docs/explanation/failure-model.md.

@@ -233,7 +233,8 @@ class _Values(TypedDict, total=False):
     metadata: Annotated[Mapping[str, str] | None, "Arbitrary key-value pairs."]
     weight: Annotated[
         int,
-        "Its share of the calls, in proportion to the weights of the others; 0 for none.",
+        "Its share of the calls, in proportion to the weights of the others. With 0 it is only a"
+        " last resort; to stop its calls, drain it.",
         ("minimum", 0),
         ("maximum", WEIGHT_MOST),
     ]
@@ -252,7 +253,7 @@ class _Values(TypedDict, total=False):
         ("maximum", TTL_MOST),
     ]
     status: Annotated[
-        InstanceStatus,
+        InstanceStatus | None,
         "Its first status: `UP` if omitted, or `STARTING` until its checks have passed.",
     ]
     ports: Annotated[

@@ -31,6 +31,14 @@ def on_page_markdown(markdown: str, *, page: Page, **_: object) -> str:
     return markdown
 
 
+def on_page_content(_html: str, *, page: Page, **_: object) -> None:
+    """Drop the common start of Python names in the sidebar, which would cut off their end."""
+    entries = list(page.toc)
+    for entry in entries:
+        entry.title = re.sub(r"^gossamer\.(contrib\.)?", "", entry.title)
+        entries += entry.children
+
+
 def _unlink_repository_files(markdown: str, folder: Path) -> str:
     """Replace links to files outside `docs/`, which the website lacks, with their paths."""
 

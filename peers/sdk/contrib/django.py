@@ -39,18 +39,28 @@ def register(
     """Return the application, registered as an instance of `service` while a server runs it.
 
     Call this in `wsgi.py` or `asgi.py`: servers load them, `manage.py migrate` and the like do not.
-    `fields` are the arguments of `Peer.register`, such as `port`, where your server listens.
-    The server is one instance, however many workers it has. `peer` may be the result of `attach`.
-    Its default `id` is SERVICE-ADDRESS-PORT, so it changes with the address of an embedded peer.
-    The instance becomes `UP` when its port accepts connections. On SIGTERM or SIGINT, it is
-    drained before the server stops, for at most `grace` seconds.
-    The port then stays open for `linger` seconds, by default up to 3, for callers that cache.
-    Unless `mark_failing` is false, the instance is `failing` while it has no worker, or nearly
-    all its requests fail. `is_failure` takes a status, and by default is true from 500. Requests
-    whose path begins with one of `ignore_paths` do not count.
+    The server is one instance, however many workers it has. It becomes `UP` when its port accepts
+    connections. On SIGTERM or SIGINT, it is drained before the server stops.
+
     The peer is `gossamer.contrib.django.peer`, in every worker. In a view, it is also
     `request.META["gossamer.peer"]`, or `request.scope["gossamer.peer"]` with ASGI.
     Raises `GossamerError` if the peer cannot start, or a field is invalid.
+
+    Arguments:
+      application: The result of `get_wsgi_application` or `get_asgi_application`.
+      peer: The settings of a peer that each worker starts, a running peer, or the result of
+        `attach`.
+      service: The name by which others call the application.
+      grace: The longest drain, in seconds.
+      linger: Seconds that the port stays open after the drain, for callers that cache. Default: up
+        to 3.
+      mark_failing: Whether the instance is `failing` while it has no worker, or nearly all its
+        requests fail.
+      is_failure: Takes a status, and returns whether the request has failed. Default: from 500.
+      ignore_paths: Requests whose path begins with one of these do not count.
+      port: The port on which your server listens.
+      id: Default: SERVICE-ADDRESS-PORT, so it changes with the address of an embedded peer.
+      fields: The other arguments of `Peer.register`.
     """
     options = read_options(grace, linger, mark_failing, is_failure, ignore_paths)
     served = ServedApplication(peer, service, options, fields)

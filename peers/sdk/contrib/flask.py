@@ -35,22 +35,33 @@ def register(
 ) -> "ThreadedPeer":
     """Register the application as an instance of `service` while a server runs it.
 
-    `fields` are the arguments of `Peer.register`, such as `port`, where your server listens.
-    The server is one instance, however many workers it has. `peer` may be the result of `attach`.
-    Its default `id` is SERVICE-ADDRESS-PORT, so it changes with the address of an embedded peer.
-    The instance becomes `UP` when its port accepts connections. On SIGTERM or SIGINT, it is
-    drained before the server stops, for at most `grace` seconds.
-    The port then stays open for `linger` seconds, by default up to 3, for callers that cache.
-    Unless `mark_failing` is false, the instance is `failing` while it has no worker, or nearly
-    all its requests fail. `is_failure` takes a status, and by default is true from 500. Requests
-    whose path begins with one of `ignore_paths` do not count.
+    The server is one instance, however many workers it has. It becomes `UP` when its port accepts
+    connections. On SIGTERM or SIGINT, it is drained before the server stops.
+
     Returns a handle of the peer, which works at module level and in every worker. In a request,
     the peer is also `request.environ["gossamer.peer"]`.
+
     Calls with equal arguments, as in an application factory, share one peer and one instance.
     Task workers and commands such as `flask shell` register nothing, and start a peer only if they
     use the handle.
     With `app.run(debug=True)`, only the process that serves requests has a peer.
     Raises `GossamerError` if the peer cannot start, or a field is invalid.
+
+    Arguments:
+      app: Your Flask application.
+      peer: The settings of a peer that each worker starts, a running peer, or the result of
+        `attach`.
+      service: The name by which others call the application.
+      grace: The longest drain, in seconds.
+      linger: Seconds that the port stays open after the drain, for callers that cache. Default: up
+        to 3.
+      mark_failing: Whether the instance is `failing` while it has no worker, or nearly all its
+        requests fail.
+      is_failure: Takes a status, and returns whether the request has failed. Default: from 500.
+      ignore_paths: Requests whose path begins with one of these do not count.
+      port: The port on which your server listens.
+      id: Default: SERVICE-ADDRESS-PORT, so it changes with the address of an embedded peer.
+      fields: The other arguments of `Peer.register`.
     """
     options = read_options(grace, linger, mark_failing, is_failure, ignore_paths)
     served = ServedApplication(peer, service, options, fields)

@@ -156,7 +156,10 @@ class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
             replicas: int | None = None,
             **fields: Unpack[ServiceFields],
         ) -> Instance:
-            """Register an instance, or replace it."""
+            """Register an instance, or replace it.
+
+            Example: `peer.register("orders", port=8080, tags=["v2"])`
+            """
             ...
 
         # `ProxiedAsyncMethod` also takes the timeout by position, which its type cannot say.

@@ -129,7 +129,10 @@ class PeerMethods(ThreadProxy[Peer], Finder):
         def lookup(
             self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]
         ) -> Lookup:
-            """Return the instances of a service that are `UP`; empty for an unknown service."""
+            """Return the instances of a service that are `UP`; empty for an unknown service.
+
+            Example: `[instance.url() for instance in peer.lookup("orders", tags=["v2"])]`
+            """
             ...
 
         def choose(
@@ -241,7 +244,10 @@ class PeerMethods(ThreadProxy[Peer], Finder):
 
     @spelled_out(Registration, CheckPlan)
     def register(self, service: str, **fields: Unpack[ServiceFields]) -> Instance:
-        """Register an instance, or replace it."""
+        """Register an instance, or replace it.
+
+        Example: `peer.register("orders", port=8080, tags=["v2"])`
+        """
         if (check := fields.get("check")) is not None:
             from gossamer.peers.runtime.health import as_check
 

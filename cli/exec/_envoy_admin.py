@@ -16,6 +16,7 @@ import trio
 
 from gossamer.cli.envoy.parts import PEERS
 from gossamer.peers.system.http_client import HttpExchange, encode_request
+from gossamer.peers.system.socket_table import tcp_connections
 
 # In seconds.
 _PATIENCE = 5.0
@@ -94,11 +95,6 @@ def _shows_work(gauges: str) -> bool:
 
 def _sends(ports: Collection[int]) -> bool:
     """Whether Linux still has bytes for callers; a reset or the end of a container drops them."""
-    for table in ("tcp", "tcp6"):
-        with suppress(OSError):
-            for line in Path("/proc/net", table).read_text().splitlines()[1:]:
-                _, local, _, _, queues, *_ = line.split()
-                # The end of a connection counts as one byte.
-                if int(local[-4:], 16) in ports and int(queues[:8], 16) > 1:
-                    return True
+    with suppress(OSError):
+        return any(connection.has_unsent_data for connection in tcp_connections(ports))
     return False

@@ -1,8 +1,10 @@
 """Finds the address of this host at which a server accepts connections.
 
 An instance gets its peer's address, which was chosen for gossip. Its server may listen only in the
-other IP version, or only on loopback. These functions block, and connect only to this host.
-They raise `OSError` if the system does not list its interfaces.
+other IP version, or only on loopback. A connection may use up a server such as `nc -l`, so the
+system's socket table is asked first.
+
+These functions block. They raise `OSError` if the system does not list its interfaces.
 """
 
 import socket
@@ -10,6 +12,8 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import ip_address
+
+from .socket_table import tcp_listeners
 
 # In seconds. This host responds at once, unless a firewall drops the connection.
 _CONNECT_TIMEOUT = 0.25
@@ -19,13 +23,22 @@ _SETTLE_TIME = 0.2
 _MAX_ADDRESSES = 16
 
 
-def accepts(address: str, port: int) -> bool:
+def accepts(address: str, port: int, timeout: float = _CONNECT_TIMEOUT) -> bool:
     """Return whether a port accepts a connection."""
     try:
-        socket.create_connection((address, port), _CONNECT_TIMEOUT).close()
+        socket.create_connection((address, port), timeout).close()
     except OSError:
         return False
     return True
+
+
+def is_open(address: str, port: int) -> bool:
+    """Return whether a port of this host is open; connect only if the table does not show that.
+
+    The table shows neither NAT rules, nor whether a listener at `::` also accepts IPv4.
+    """
+    listed = _listening_addresses(port) or ()
+    return address in listed or _wildcard(address) in listed or accepts(address, port)
 
 
 def is_local(address: str) -> bool:
@@ -56,8 +69,10 @@ def in_other_version(address: str) -> list[str]:
 
 def misplaced_warning(service: str, address: str, port: int) -> str | None:
     """Return a command's warning if a port accepts connections only elsewhere on this host."""
+    if _listening_addresses(port) == set():
+        return None  # there is no server to look for, and listing the interfaces is slow
     is_own = _source_for(address) == address or is_local(address)
-    if not is_own or accepts(address, port):
+    if not is_own or is_open(address, port):
         return None
     interfaces = _interfaces()
     loopback = [other for other in interfaces if ip_address(other).is_loopback]
@@ -66,10 +81,10 @@ def misplaced_warning(service: str, address: str, port: int) -> str | None:
     ]
     candidates = dict.fromkeys([*external[:_MAX_ADDRESSES], *loopback[:_MAX_ADDRESSES]])
     candidates.pop(address, None)
-    listener = _find_instead(address, list(candidates), lambda other: accepts(other, port))
+    listener = _find_instead(address, list(candidates), lambda other: is_open(other, port))
     if listener is None:
         return None
-    wildcard = "::" if ":" in address else "0.0.0.0"
+    wildcard = _wildcard(address)
     condition = " if all callers are on this host" if listener in loopback else ""
     return (
         f"{service} is registered at {address}, but port {port} accepts connections only at"
@@ -85,10 +100,10 @@ class ServerAddress:
         self.other: str | None = None
         """The address to register; None for the default."""
         self.is_settled = False
-        """Whether the server has accepted a connection, which ends the probes."""
+        """Whether the port has been seen open, which ends the probes."""
         self._port = 0
 
-    def update(self, default: str, port: int, probe: Callable[[str, int], bool] = accepts) -> None:
+    def update(self, default: str, port: int, probe: Callable[[str, int], bool] = is_open) -> None:
         """Probe the port, unless the last result still holds."""
         if (default, port) != (self.default, self._port):
             self.default = default
@@ -110,6 +125,18 @@ def _find_instead(address: str, others: list[str], probe: Callable[[str], bool])
         return None
     time.sleep(_SETTLE_TIME)
     return None if probe(address) else listener
+
+
+def _listening_addresses(port: int) -> set[str] | None:
+    """Return the addresses at which a port has a listener; None if the system does not say."""
+    try:
+        return {str(listener.address) for listener in tcp_listeners() if listener.port == port}
+    except OSError:
+        return None
+
+
+def _wildcard(address: str) -> str:
+    return "::" if ":" in address else "0.0.0.0"
 
 
 def _interfaces() -> dict[str, str]:

@@ -1,21 +1,18 @@
 """Finds out whether a port is open, and whether this process is the one that listens."""
 
 import os
-import socket
 import sys
-from collections.abc import Collection, Iterator
-from contextlib import suppress
+from collections.abc import Collection
 from enum import Enum, auto
-from pathlib import Path
 
 from gossamer.peers.model import Instance
+from gossamer.peers.system.local_ports import accepts
+from gossamer.peers.system.socket_table import socket_inodes, tcp_listeners, unix_listeners
 
 from .masters import Process
 
+# In seconds. The instance's address may be that of a proxy on another host.
 _CONNECT_TIMEOUT = 2.0
-# As /proc/net shows the state of a TCP listener, and the flags of a Unix one.
-_TCP_LISTEN = b"0A"
-_UNIX_LISTEN = b"00010000"
 
 
 class Listener(Enum):
@@ -30,13 +27,9 @@ class Listener(Enum):
     UNKNOWN = auto()
 
 
-def accepts(instance: Instance) -> bool:
+def is_reachable(instance: Instance) -> bool:
     """Return whether the port of an instance accepts a connection."""
-    try:
-        socket.create_connection((instance.address, instance.port), _CONNECT_TIMEOUT).close()
-    except OSError:
-        return False
-    return True
+    return accepts(instance.address, instance.port, _CONNECT_TIMEOUT)
 
 
 def who_listens(port: object, peer_ports: Collection[int]) -> Listener:
@@ -46,12 +39,13 @@ def who_listens(port: object, peer_ports: Collection[int]) -> Listener:
     if process is None or not sys.orig_argv:
         return Listener.UNKNOWN
     try:
-        ports = dict(_tcp_listeners())
-        own = {inode for member in (process, *process.children()) for inode in _sockets(member)}
+        ports = {listener.inode: listener.port for listener in tcp_listeners()}
+        family = process, *process.children()
+        own = {inode for member in family for inode in socket_inodes(member.pid)}
         own_ports = {ports[inode] for inode in own & ports.keys()}
         if port in own_ports:
             return Listener.SELF
-        if own_ports.difference(peer_ports) or not own.isdisjoint(_unix_listeners()):
+        if own_ports.difference(peer_ports) or not own.isdisjoint(unix_listeners()):
             return Listener.UNKNOWN
     except OSError:
         return Listener.UNKNOWN
@@ -64,40 +58,12 @@ def is_only_listener(port: object) -> bool:
     if process is None:
         return False
     try:
-        inodes = {inode for inode, number in _tcp_listeners() if number == port}
+        inodes = {listener.inode for listener in tcp_listeners() if listener.port == port}
         holders = [
             member
             for member in (process, *process.children())
-            if inodes and not inodes.isdisjoint(_sockets(member))
+            if inodes and not inodes.isdisjoint(socket_inodes(member.pid))
         ]
     except OSError:
         return False
     return holders == [process]
-
-
-def _tcp_listeners() -> Iterator[tuple[int, int]]:
-    """Yield the inode and port of each listener."""
-    for table in ("tcp", "tcp6"):
-        for row in _rows(table):
-            if row[3] != _TCP_LISTEN:
-                break  # Linux lists listeners first, and there may be many connections
-            yield int(row[9]), int(row[1].rpartition(b":")[2], 16)
-
-
-def _unix_listeners() -> Iterator[int]:
-    return (int(row[6]) for row in _rows("unix") if row[3:4] == [_UNIX_LISTEN])
-
-
-def _rows(table: str) -> Iterator[list[bytes]]:
-    with suppress(FileNotFoundError), Path("/proc/net", table).open("rb") as lines:
-        next(lines, None)
-        yield from map(bytes.split, lines)
-
-
-def _sockets(process: Process) -> Iterator[int]:
-    with suppress(FileNotFoundError):  # a child has exited
-        for descriptor in Path(f"/proc/{process.pid}/fd").iterdir():
-            with suppress(FileNotFoundError):
-                kind, _, inode = str(descriptor.readlink()).partition(":")
-                if kind == "socket":
-                    yield int(inode.strip("[]"))

@@ -43,7 +43,7 @@ from gossamer.peers.system.log import logger
 
 from .desired_state import Decisions, PeerSource, Phase, Removal, Spec
 from .handles import is_attached, is_own_host
-from .listeners import accepts
+from .listeners import is_reachable
 
 if TYPE_CHECKING:
     from gossamer.peers.sdk.embedding import ThreadedPeer
@@ -76,7 +76,7 @@ class Reconciler:
         *,
         grace: float,
         decisions: Decisions | None = None,
-        probe: Callable[[Instance], bool] = accepts,
+        probe: Callable[[Instance], bool] = is_reachable,
     ) -> None:
         self.decisions = decisions or Decisions()
         self.peer: ThreadedPeer | None = None

@@ -10,7 +10,7 @@ import trio
 from gossamer.peers.model import BadInput, GossamerError, Instance
 from gossamer.peers.model.failing import COUNT_INTERVAL, FailingRule
 from gossamer.peers.sdk.contrib.handles import GivenPeer
-from gossamer.peers.sdk.contrib.listeners import accepts
+from gossamer.peers.sdk.contrib.listeners import is_reachable
 from gossamer.peers.sdk.contrib.listing import Listing
 from gossamer.peers.sdk.contrib.owner_calls import wait_until
 from gossamer.peers.sdk.contrib.reconciler import Reconciler
@@ -199,4 +199,4 @@ class SimulatedListing(Listing):
 
 def _is_open(instance: Instance) -> bool:
     """Return whether a port counts as open; a test client calls an application without one."""
-    return accepts(instance) if _is_loopback(instance.address) else True
+    return is_reachable(instance) if _is_loopback(instance.address) else True

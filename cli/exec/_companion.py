@@ -11,7 +11,7 @@ import os
 import signal
 import socket
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Any, Protocol
 
 import click
@@ -21,8 +21,10 @@ from gossamer.cli.commands.run import user_error
 from gossamer.cli.common.client import PeerAt
 from gossamer.cli.common.failures import sentence
 from gossamer.peers import GossamerError
+from gossamer.peers.sdk.contrib.masters import Process
 
 from ._needed_services import InstanceAddress, variables
+from ._process_tree import kill_orphan
 from ._server_address import Relocatable, follow_server
 from ._specs import CommandSpec
 
@@ -57,6 +59,7 @@ class CompanionsEnd:
         self._socket = trio.socket.from_stdlib_socket(plain)
         self._supervisor = os.getppid()
         self._has_ended_normally = False
+        self._command: Process | None = None
 
     def has_failed(self) -> bool:
         """Whether the command's end makes its service lost: any but a reported normal end does."""
@@ -77,10 +80,18 @@ class CompanionsEnd:
         while data := await self._socket.recv(_PIECE):
             for document in lines.read(data):
                 # Noted here, since the closed connection may cancel the reader of the orders.
+                if "pid" in document:
+                    self._command = Process.find(document["pid"])
                 if document["order"] == "ended":
                     self._has_ended_normally = True
                 else:
                     yield document["order"]
+
+    async def end_command(self) -> None:
+        """Make sure that the command does not outlive the supervisor, whose orders have ended."""
+        if self._command is not None:
+            with trio.CancelScope(shield=True):
+                await kill_orphan(self._command, self._supervisor)
 
 
 class CommandHome(Relocatable, Protocol):
@@ -184,9 +195,11 @@ async def _until_over(channel: CompanionsEnd) -> AsyncIterator[trio.MemoryReceiv
     write, read = trio.open_memory_channel[str](8)
 
     async def listen() -> None:
-        async for order in channel.orders():
-            write.send_nowait(order)
+        with suppress(ConnectionResetError):  # it was killed before it had read a message
+            async for order in channel.orders():
+                write.send_nowait(order)
         nursery.cancel_scope.cancel()
+        await channel.end_command()
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(listen)

@@ -194,12 +194,15 @@ def start(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
 
 
 def _die_with(supervisor: int) -> None:
-    """Let Linux forward the one signal that the supervisor cannot: SIGKILL."""
+    """Let Linux stop the command if the supervisor is killed.
+
+    SIGKILL would leave a server's workers behind. If SIGTERM is not enough, see `kill_orphan`.
+    """
     if sys.platform == "linux":
         with suppress(ImportError, OSError):  # Python was built without ctypes, or statically
             import ctypes
 
-            ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
+            ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGTERM))
     if os.getppid() != supervisor:  # it was killed before that call
         os._exit(_NOT_STARTED)
 
@@ -308,7 +311,7 @@ class _CommandSupervisor:
             ) from None
         self._passed.close()
         self._notifications.start_forwarding(command)
-        self._order("begin")
+        self._order("begin", pid=command)
         end = self._accompany(command)
         self._notifications.finish()
         if end.code in NORMAL_EXIT_CODES or self._is_stopping:
@@ -429,9 +432,9 @@ class _CommandSupervisor:
                 case ProcessSignal(number) if number in ENDING:
                     os.kill(self._companion, signal.SIGKILL)
 
-    def _order(self, what: str) -> None:
+    def _order(self, what: str, **details: int) -> None:
         try:
-            self._socket.send(write({"order": what}))
+            self._socket.send(write({"order": what, **details}))
         except OSError:
             pass  # the companion has ended, which SIGCHLD reports
 

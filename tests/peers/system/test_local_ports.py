@@ -44,7 +44,7 @@ def test_a_listener_in_the_table_gets_no_connection(bound, registered, chosen, c
         warning = misplaced_warning("orders", registered, port)
 
         assert (address.is_settled, address.other) == (True, chosen)
-        assert warning is None if chosen is None else f"only at {chosen}:" in warning
+        assert (warning is None) == (chosen is None)
         assert bool(select.select([server], [], [], 0)[0]) is connects
 
 

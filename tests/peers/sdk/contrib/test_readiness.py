@@ -12,6 +12,7 @@ from gossamer.peers.sdk.contrib.desired_state import Spec
 from gossamer.peers.sdk.contrib.listing import Listing
 from gossamer.peers.sdk.contrib.options import HelperOptions
 from gossamer.peers.sdk.contrib.response_counter import ResponseCounter
+from gossamer.peers.system import socket_table
 
 
 @pytest.mark.parametrize(
@@ -30,7 +31,7 @@ def test_the_wait_for_the_registry_ends(monkeypatch, caplog, is_coming, seconds,
 
 @pytest.mark.sockets
 def test_a_server_is_listed_without_proc(monkeypatch, tmp_path, peer):
-    for module in (masters, listeners):
+    for module in (masters, socket_table):
         monkeypatch.setattr(module, "Path", lambda path, *rest: Path(f"{tmp_path}{path}", *rest))
     assert 0 < masters.Role(timeout=3).time_to_wait() < 3
     with socket.create_server(("127.0.0.1", 0)) as server:

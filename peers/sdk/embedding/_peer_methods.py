@@ -131,7 +131,7 @@ class PeerMethods(ThreadProxy[Peer], Finder):
         ) -> Lookup:
             """Return the instances of a service that are `UP`; empty for an unknown service.
 
-            Example: `[instance.url() for instance in peer.lookup("orders", tags=["v2"])]`
+            Example: `[instance.url() for instance in peer.lookup("orders", tag="v2")]`
             """
             ...
 

@@ -1,6 +1,5 @@
 """Balances the calls of one service over its instances, in threads, asyncio and trio."""
 
-import os
 import time
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Iterator, Mapping
 from functools import partial
@@ -23,6 +22,7 @@ from gossamer.peers.balancing.policies import (
     read_policy,
     with_statuses,
 )
+from gossamer.peers.inputs.forks import notice_fork, when_forked
 from gossamer.peers.inputs.ranking import HEALTHY
 from gossamer.peers.model import (
     ALL_REGIONS,
@@ -122,6 +122,7 @@ class Balancer:
           clock: Returns the time in seconds; for tests.
           rng: The source of random choices; for tests.
         """
+        notice_fork()
         self._service = _read_service(service, namespace)
         self._peer = peer = read_peer(peer)
         # In tests of users, the peer may be an object with `lookup` alone, or one with any method.
@@ -183,6 +184,7 @@ class Balancer:
         """
         if self.traffic.retries == 0:
             return False
+        notice_fork()
         with self._lock:
             return self._pool.budget.retry(self._clock())
 
@@ -194,6 +196,7 @@ class Balancer:
         """
         if not 0 < quantile < 1:
             raise BadInput("quantile", f"quantile must be between 0 and 1, not {quantile}")
+        notice_fork()
         with self._lock:
             return self._pool.latencies.quantile(quantile)
 
@@ -230,6 +233,7 @@ class Balancer:
         `instances`, `ejected` and `outstanding` are current values; `calls`, `failures`,
         `ejections` and `retries_refused` are totals.
         """
+        notice_fork()
         with self._lock:
             return self._pool.statistics(self._clock())
 
@@ -243,6 +247,7 @@ class Balancer:
         timeouts: tuple[float | None, ...] = (),
     ) -> tuple[Attempt, float]:
         """Choose an instance, and count the call; for `Call` and the HTTP clients."""
+        notice_fork()
         rules, deadline = self.traffic, deadline or self._deadline
         patiences = deadline.patiences(timeouts)
         failover = self._failover(rules)
@@ -378,8 +383,7 @@ class Balancer:
 
 
 _balancers: WeakSet[Balancer] = WeakSet()
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=Balancer._after_fork)
+when_forked(Balancer, lambda cls: cls._after_fork())
 
 
 def _read_service(service: object, namespace: str | None) -> str:

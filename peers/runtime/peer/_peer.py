@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from gossamer.gossip import Address, Coordinate, Gossip, Metric, Reason, by_key, measured
+from gossamer.peers.inputs.forks import when_forked
 from gossamer.peers.model import (
     BadInput,
     Conflict,
@@ -24,7 +25,6 @@ from gossamer.peers.runtime.network import Network, SeedAddresses
 from gossamer.peers.runtime.settings import PeerConfig, Seed, SeedKind, parse_seed
 from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.history import ConvergenceHistory, CountPoint, EventLog, ServiceCounts
-from gossamer.peers.system.process import when_forked
 
 from ._broadcasts import Broadcasting
 from ._durability import hand_over, securing
@@ -158,6 +158,7 @@ class Peer(Lookups, Actions, Broadcasting):
     def _after_fork(self) -> None:
         self._freeze(_FORKED)
         self._balancer_seeds.seed()
+        self._rng.seed()
         self._watches.after_fork()
         self._life.after_fork()
 

@@ -33,10 +33,10 @@ from pathlib import Path
 from typing import Self
 
 from gossamer.gossip import EPOCH_LIMIT, EPOCH_REACH, Parted, compose, describe_time, the_setting
+from gossamer.peers.inputs.forks import when_forked
 from gossamer.peers.model import ConfigError, format_mesh_id
 from gossamer.peers.state.disk import StoredIdentity, read_mesh_ids
 from gossamer.peers.system.files import read_file, remove_leftovers, write_whole
-from gossamer.peers.system.process import when_forked
 
 _log = logging.getLogger("gossamer")
 

@@ -21,6 +21,7 @@ from gossamer.gossip import (
     Gossip,
     Reason,
 )
+from gossamer.peers.inputs.forks import when_forked
 from gossamer.peers.model import Unavailable
 from gossamer.peers.state.disk import (
     SIGN_INTERVAL,
@@ -31,7 +32,7 @@ from gossamer.peers.state.disk import (
 )
 from gossamer.peers.system.files import waiting_for_disk
 from gossamer.peers.system.log import logger
-from gossamer.peers.system.process import Supervisor, when_forked
+from gossamer.peers.system.process import Supervisor
 
 from ._data_directory import FLUSH_REQUEST, DataDirectory
 from ._downgrade_copy import KeptFile, marked_parts, renew_offers

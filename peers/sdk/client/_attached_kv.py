@@ -5,6 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from gossamer.gossip import set_module
+from gossamer.peers.inputs.forks import notice_fork
 from gossamer.peers.model import (
     BadInput,
     KeyTuple,
@@ -36,6 +37,7 @@ class _KeyValueMethods:
     @property
     def reasons(self) -> tuple[Reason, ...]:
         """Why values may be out of date or missing; each value has them too."""
+        notice_fork()
         doubt = self._replica.doubt
         return self._replica.reasons if doubt is None else (*self._replica.reasons, doubt)
 
@@ -148,6 +150,7 @@ class AwaitedKeyValues(_KeyValueMethods):
 
     def _may_block(self, name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bool:
         """For `as_async`: whether a call may wait for the peer."""
+        notice_fork()
         if name == "get" and args and not kwargs:
             topic = self._replica.topics.get(f"key:{args[0]}")
             return topic is None or topic.is_awaited

@@ -3,7 +3,6 @@
 `_replica.py` keeps what is looked up, and `_leases.py` renews what is registered.
 """
 
-import random
 import threading
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -11,11 +10,13 @@ from dataclasses import fields as fields_of
 from functools import partial
 from ipaddress import ip_address
 from math import inf
+from random import Random
 from time import monotonic
-from typing import TYPE_CHECKING, Unpack, cast, get_args
+from typing import TYPE_CHECKING, Unpack, get_args
 
 from gossamer.peers.api_client import ApiRequest, Reply
 from gossamer.peers.inputs import Json, routes
+from gossamer.peers.inputs.forks import notice_fork, when_forked
 from gossamer.peers.model import (
     FAILOVER,
     ID_LENGTH,
@@ -112,6 +113,7 @@ class AttachedServices:
         The first lookup of a service waits for the peer; without a response it is empty and
         `degraded`. Raises `BadInput` for a filter, and `AccessDenied`.
         """
+        notice_fork()
         if not filters:
             found = (self._every if all else self._up).get(service)
             if found is not None:
@@ -208,8 +210,7 @@ class AttachedServices:
         if self._chooser is None:
             from gossamer.peers.balancing.policies import Chooser
 
-            # The generator of the module is seeded anew after a fork.
-            self._chooser = Chooser(cast("random.Random", random), self)
+            self._chooser = Chooser(when_forked(Random(), Random.seed), self)
         try:
             return self._chooser.choose(found, policy, region)
         except NoInstanceError as error:
@@ -237,6 +238,7 @@ class AttachedServices:
 
     def traffic(self, service: str) -> Traffic | None:
         """Return the traffic rules of a service; None if it never had any."""
+        notice_fork()
         if service not in self._rules:
             service = self.lookup(service).service
         return self._rules.get(service)

@@ -5,7 +5,6 @@ fork, and are those of gevent if it has patched the process since.
 """
 
 import math
-import os
 import threading
 from abc import ABC, abstractmethod
 from collections import OrderedDict
@@ -15,12 +14,12 @@ from functools import partial, wraps
 from time import monotonic
 from types import TracebackType
 from typing import Any, Concatenate, Generic, NamedTuple, ParamSpec, Self, TypeVar
-from weakref import WeakSet
 
 from gossamer.gossip import set_module
 from gossamer.peers.api_client import ApiRequest, ConnectionSettings
 from gossamer.peers.api_client.blocking import Connection, why
 from gossamer.peers.inputs import routes
+from gossamer.peers.inputs.forks import notice_fork, when_forked
 from gossamer.peers.model import (
     KV_KEY_BYTES,
     AccessDenied,
@@ -68,18 +67,19 @@ class Attachment:
         self.replica = Replica()
         self.delegation = Delegation()
         self.is_closed = False
-        self.leases: Leases | None = None
+        self._leases: Leases | None = None
         self.leaving: threading.Thread | None = None
         self.arguments: dict[str, Any] = {}
         """Those of `attach`."""
         self._first_wait = first_wait
         self._has_awaited_peer = False
         self._link: PeerConnection | None = None
-        _attachments.add(self)
+        when_forked(self, Attachment._after_fork)
 
     @property
     def link(self) -> PeerConnection:
         """The link of this process; raises `Unavailable` after `close`."""
+        notice_fork()
         if self.is_closed:
             raise stopped()
         if self._link is None:
@@ -99,15 +99,21 @@ class Attachment:
         """Why no peer could be used in the last round; None while one is used, or may be."""
         return None if self._link is None else self._link.failure
 
+    @property
+    def leases(self) -> Leases | None:
+        """The leases of this process, if it has begun any."""
+        notice_fork()
+        return self._leases
+
     def begin_leases(self) -> Leases:
         """Return the leases of this process."""
-        if self.leases is None:
+        if (leases := self.leases) is None:
             made = Leases(self.link, self.replica, self.access.timeout)
             with self.replica.lock:
-                self.leases = self.leases or made  # type: ignore[redundant-expr]  # other threads
-            if self.leases is not made:
+                leases = self._leases = self._leases or made  # another thread may be faster
+            if leases is not made:
                 made.close()
-        return self.leases
+        return leases
 
     def _moved(self) -> None:
         if self.leases is not None:
@@ -115,6 +121,7 @@ class Attachment:
 
     def close(self) -> None:
         """End the threads; answers stay."""
+        notice_fork()
         self.is_closed = True
         if self.leases is not None:
             self.leases.close()
@@ -124,10 +131,10 @@ class Attachment:
 
     def _after_fork(self) -> None:
         if not self.is_closed:
-            for part in (self._link, self.leases):
+            for part in (self._link, self._leases):
                 if part is not None:
                     part.abandon()
-            self._link = self.leases = self.leaving = None
+            self._link = self._leases = self.leaving = None
             self._has_awaited_peer = False
             self.replica.after_fork()
 
@@ -135,6 +142,7 @@ class Attachment:
 
     def topic(self, text: str, *, wait: bool = True) -> Topic:
         """Return a topic, for which the first call waits; raises if the peer refuses it."""
+        notice_fork()
         topic = self.replica.topics.get(text)
         if topic is None or topic.is_awaited:
             is_new, topic = topic is None, self.replica.follow(text)
@@ -152,7 +160,7 @@ class Attachment:
         """Whether a topic has come, or there is no use in waiting for it."""
         return topic.doubt is None or topic.refusal is not None or self.failure is not None
 
-    def _keeps_running(self) -> bool:
+    def keeps_running(self) -> bool:
         """Return False after `close`; else see to it that this process has a link."""
         if not self.is_closed:
             with suppress(Unavailable):
@@ -176,10 +184,11 @@ class Attachment:
 
     def wait(self, is_done: Callable[[], bool], timeout: float) -> bool:
         """Block until a condition holds, or the attachment ends; False after the time-out."""
+        notice_fork()
         event, ends = threading.Event(), monotonic() + timeout
         self.replica.add_waiter(event.set)
         try:
-            while self._keeps_running() and not is_done():
+            while self.keeps_running() and not is_done():
                 left = ends - monotonic()
                 if left <= 0:
                     return False
@@ -191,6 +200,7 @@ class Attachment:
 
     async def wait_async(self, is_done: Callable[[], bool], limit: float) -> bool:
         """As `wait`, on asyncio or trio."""
+        notice_fork()
         loop, ends = running_loop(), monotonic() + limit
         is_trio = hasattr(loop, "run_sync_soon")
         if is_trio:
@@ -210,7 +220,7 @@ class Attachment:
 
         self.replica.add_waiter(wake)
         try:
-            while self._keeps_running() and not is_done():
+            while self.keeps_running() and not is_done():
                 left = min(ends - monotonic(), 3600)
                 if left <= 0:
                     return False
@@ -362,18 +372,6 @@ def seconds(timeout: object, field: str = "timeout") -> float:
     raise BadInput(field, f"{field} must be a number of seconds, not {timeout!r}")
 
 
-_attachments: WeakSet[Attachment] = WeakSet()
-
-
-def _after_fork() -> None:
-    for each in _attachments:
-        each._after_fork()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
-
-
 class AttachedFollowing(ABC, Generic[Found]):
     """Makes a watch of an attached program an iterator of both kinds, and a context manager."""
 
@@ -476,6 +474,7 @@ class AttachedWatch(AttachedFollowing[Found]):
 
     def take(self) -> Found | None:
         """Return the next state if there is an unread change, without waiting."""
+        self._attachment.keeps_running()
         with self._attachment.replica.lock:
             if not self._names:
                 return None

@@ -1,7 +1,6 @@
 """Clients for programs that send requests to a peer of another process."""
 
 import inspect
-import random
 import ssl
 import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator
@@ -9,6 +8,7 @@ from contextlib import suppress
 from functools import cached_property, partial, update_wrapper
 from operator import itemgetter
 from os import PathLike
+from random import Random
 from types import TracebackType
 from typing import (
     TYPE_CHECKING,
@@ -18,7 +18,6 @@ from typing import (
     Self,
     TypeVar,
     Unpack,
-    cast,
     get_args,
     overload,
 )
@@ -36,6 +35,7 @@ from gossamer.peers.balancing.policies import (
     with_statuses,
 )
 from gossamer.peers.inputs import Credentials, Json, Server, clean_token, routes
+from gossamer.peers.inputs.forks import when_forked
 from gossamer.peers.model import (
     FAILOVER,
     BadInput,
@@ -289,8 +289,7 @@ class _Methods:
 
     @cached_property
     def _chooser(self) -> Chooser:
-        # The generator of the module is seeded anew after a fork.
-        return Chooser(cast(random.Random, random))
+        return Chooser(when_forked(Random(), Random.seed))
 
     def _choose(self, lookup: Lookup, policy: PolicyName | Policy, region: str | None) -> Instance:
         if policy == "nearest":

@@ -7,7 +7,6 @@ from ._process import (
     check_system as check_system,
     close_when_forked as close_when_forked,
     collect_rarely as collect_rarely,
-    when_forked as when_forked,
 )
 from ._refusals import Refusals as Refusals
 from ._resource_shortage import (

@@ -9,12 +9,11 @@ import gc
 import os
 import socket
 import sys
-from collections.abc import Callable
-from typing import Any, TypeVar
-from weakref import WeakKeyDictionary
+from typing import TypeVar
 
 import trio
 
+from gossamer.peers.inputs.forks import when_forked
 from gossamer.peers.model import Unavailable
 
 SYSTEMS = (
@@ -48,20 +47,7 @@ def collect_rarely() -> None:
     gc.set_threshold(*_THRESHOLDS)
 
 
-Copied = TypeVar("Copied")
 AnySocket = TypeVar("AnySocket", socket.socket, trio.socket.SocketType)
-
-# Functions registered with `os.register_at_fork` stay for ever, so a single one calls all these.
-_actions: WeakKeyDictionary[Any, Callable[[Any], object]] = WeakKeyDictionary()
-
-
-def when_forked(owned: Copied, act: Callable[[Copied], object]) -> Copied:
-    """Call `act(owned)` in each process that is forked while `owned` exists; return `owned`.
-
-    The forked process has only the thread that forked it, and must not use the event loop.
-    """
-    _actions[owned] = act
-    return owned
 
 
 def close_when_forked(opened: AnySocket) -> AnySocket:
@@ -74,12 +60,3 @@ def _close(opened: socket.socket | trio.socket.SocketType) -> None:
     descriptor = opened.detach()
     if descriptor >= 0:
         os.close(descriptor)
-
-
-def _act() -> None:
-    for owned, act in list(_actions.items()):
-        act(owned)
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_act)

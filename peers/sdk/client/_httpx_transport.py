@@ -1,25 +1,34 @@
 """The httpx transport: translates requests, responses and errors for both clients."""
 
+import re
 from typing import Any
 
 import httpx
 
 from gossamer.peers.api_client import ApiRequest, Failure, Reply, parse_document
-from gossamer.peers.inputs import Server
+from gossamer.peers.inputs import Server, routes
 
 # In seconds: how long a response may take after the peer has waited.
 _AFTER_WAITING = 10.0
+_DOT_SEGMENT = re.compile("/%2E(?=/)")
 
 
 def request_of(request: ApiRequest[Any], server: Server) -> dict[str, Any]:
     """Return the arguments of a request of httpx."""
     return {
         "method": request.line.method,
-        "url": server.url + request.line.target,
+        "url": server.url + _target_of(request.line),
         "headers": request.headers,
         "content" if isinstance(request.body, bytes) else "json": request.body,
         **({"timeout": request.waits + _AFTER_WAITING} if request.waits else {}),
     }
+
+
+def _target_of(line: routes.RequestLine) -> str:
+    """Return the path and query; a key loses each `./`, as in the paths of `os.walk(".")`."""
+    if line.path.startswith("/v1/kv/"):
+        line = line._replace(path=_DOT_SEGMENT.sub("", line.path))
+    return line.target
 
 
 def reply_of(response: httpx.Response) -> Reply | Failure:

@@ -26,7 +26,7 @@ from ._requests import if_match
 
 def get(key: str, *, region: str | None = None) -> ApiRequest[KeyValue | None]:
     """Raises `Unavailable` if no peer is ready, and the one that answers has no value."""
-    if key == "":  # no key is empty, and this path would list the whole store
+    if not key.replace("./", ""):  # no key is empty, and this path would list the whole store
         return ApiRequest(routes.LIVE, read=lambda _: None)
 
     def read(reply: Reply) -> KeyValue | None:

@@ -343,7 +343,17 @@ def test_arguments_that_cannot_be_used_are_named(given: dict[str, str], field: s
     assert caught.value.field == field
 
 
-@pytest.mark.parametrize("key", ["./dots", "a/../dots", "dots/a/..", "../kv/dots", "dots/."])
+@pytest.mark.parametrize("key", ["./conf/b", "conf/./b", "././conf/././b"])
+def test_a_key_may_be_written_as_a_relative_path(peer, client, key):
+    assert client.kv.put(key, "1").key == "conf/b"
+    assert client.kv.get(key).text == "1"
+    assert list(client.kv.keys(key[:-1])) == ["conf/b"]
+    assert client.kv.get("./") is None
+    assert client.kv.delete(key)
+    assert peer.kv.get("conf/b") is None
+
+
+@pytest.mark.parametrize("key", ["./../dots", "a/../dots", "dots/a/..", "../kv/dots", "dots/."])
 def test_dots_in_a_key_lead_to_no_other_key(peer, client, key):
     peer.kv.put("dots", "kept")
     assert client.kv.get(key) is None

@@ -32,6 +32,7 @@ from ._attachment_state import AttachedFollowing, Attachment, Found, seconds
 from ._broadcasts import EachOnce, stream
 from ._failover import Unreachable, read_reply
 from ._requests import events_line, read_event
+from ._threads import DaemonThread
 
 _AHEAD = 1000
 # In seconds: between two looks at the attachment; and before a retry that the peer refused.
@@ -67,8 +68,7 @@ class _Receiver(Generic[Found]):
         """Start the thread, at first and after a fork."""
         if self._process != os.getpid():
             self._process = os.getpid()
-            name = "gossamer stream"
-            threading.Thread(target=self._run, args=(connection,), name=name, daemon=True).start()
+            DaemonThread("gossamer stream", self._run, connection, self._process).start()
 
     def _open(self, *, needs_position: bool = False) -> Connection:
         request = self._events.begin()
@@ -88,12 +88,13 @@ class _Receiver(Generic[Found]):
             raise
         return connection
 
-    def _run(self, connection: Connection | None) -> None:
-        while True:
+    # Under gevent it goes on in a forked process, where it must not read the parent's stream.
+    def _run(self, connection: Connection | None, process: int) -> None:
+        while process == os.getpid():
             try:
                 with closing(connection or self._open()) as opened:
                     self.error = None
-                    self._read(opened)
+                    self._read(opened, process)
             except _BROKEN:
                 pass
             except GossamerError as error:
@@ -108,12 +109,15 @@ class _Receiver(Generic[Found]):
     def _ends(self, wait: float) -> bool:
         return self.closed.wait(wait) or self.attachment.is_closed
 
-    def _read(self, connection: Connection) -> None:
+    def _read(self, connection: Connection, process: int) -> None:
         link, heard = self.attachment.link, monotonic()
         while not self._ends(_LOOK_AGAIN if len(self.received) >= _AHEAD else 0):
             if len(self.received) >= _AHEAD:
                 continue
-            if connection.wait(_LOOK_AGAIN):
+            has_input = connection.wait(_LOOK_AGAIN)
+            if process != os.getpid():
+                return
+            if has_input:
                 self._receive(next(self._pieces))
                 heard = monotonic()
             elif link.server != connection.server or monotonic() - heard > STREAM_TIMEOUT:

@@ -14,6 +14,8 @@ from gossamer.peers.api_client.blocking import Connection
 from gossamer.peers.inputs import Server, routes
 from gossamer.peers.model import Effect, effects_of
 
+from ._threads import DaemonThread
+
 # In seconds.
 _PROBE_INTERVAL = 0.5
 _PROBE_TIMEOUT = 2.0
@@ -35,8 +37,7 @@ class ReturnProbe:
         self._is_stopped = False
         self._server = server
         self._settings = settings
-        name = "gossamer probes"
-        threading.Thread(target=self._run, args=(delay, wake), name=name, daemon=True).start()
+        DaemonThread("gossamer probes", self._run, delay, wake).start()
 
     def stop(self) -> None:
         """End it after its current pause; takes no lock, so it is safe after a fork."""

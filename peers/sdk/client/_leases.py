@@ -46,6 +46,7 @@ from ._failover import refusal
 from ._peer_connection import CATCH_UP, PeerConnection, log
 from ._replica import Replica, Topic
 from ._requests import Result
+from ._threads import DaemonThread
 
 TTL = 10.0
 """The lease of a registration without `ttl`, in seconds."""
@@ -153,7 +154,7 @@ class Leases:
         self._timeout = timeout
         self._woken = threading.Event()
         self._is_closed = False
-        threading.Thread(target=self._run, name="gossamer renews", daemon=True).start()
+        DaemonThread("gossamer renews", self._run).start()
 
     def key_of(self, service: str, id: str) -> tuple[str, str]:
         """Return the key that an instance has, or would get, in `own`."""
@@ -441,7 +442,7 @@ class LocalCheck:
         self._changed = changed
         self._stopped = threading.Event()
         self._running: threading.Thread | None = None
-        threading.Thread(target=self._run, name="gossamer checks", daemon=True).start()
+        DaemonThread("gossamer checks", self._run).start()
 
     def stop(self) -> None:
         """Close it."""
@@ -464,10 +465,8 @@ class LocalCheck:
         results: list[tuple[CheckStatus, str]] = []
         # A thread cannot be stopped: while the last call lasts, each run fails.
         if self._running is None or not self._running.is_alive():
-            self._running = threading.Thread(
-                target=lambda: results.append(self._call(self.instance)),
-                name="gossamer check",
-                daemon=True,
+            self._running = DaemonThread(
+                "gossamer check", lambda: results.append(self._call(self.instance))
             )
             self._running.start()
         self._running.join(self.plan.timeout)

@@ -48,6 +48,7 @@ from ._failover import NoAnswer, PeerFailover, Unreachable, read_reply, refusal
 from ._first_peer import ReturnProbe, as_guest
 from ._replica import TOPICS_MOST, Replica, Topic
 from ._requests import Result
+from ._threads import DaemonThread
 
 log = logging.getLogger("gossamer.client")
 
@@ -139,7 +140,7 @@ class PeerConnection:
         self._alarm, self._bell = socket.socketpair()
         self._alarm.setblocking(False)
         self._bell.setblocking(False)
-        self._thread = threading.Thread(target=self._run, name="gossamer attach", daemon=True)
+        self._thread = DaemonThread("gossamer attach", self._run)
 
     # For other threads
 

@@ -13,6 +13,7 @@ from math import ceil
 from random import Random
 from typing import Literal
 
+from gossamer.peers.inputs.forks import when_forked
 from gossamer.peers.model import BadInput, Instance, shorten
 
 from ._picker import Picker, Target, WeightedDraw
@@ -27,7 +28,7 @@ class WeightedRandom:
     """Chooses each instance in proportion to its weight, as the policy `"weighted"` does."""
 
     def __init__(self, rng: Random | None = None) -> None:
-        self._rng = rng or Random()
+        self._rng = rng or when_forked(Random(), Random.seed)
 
     def __call__(self, candidates: Sequence[Instance]) -> Instance:
         """Return one of at least one candidates."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Unpack
 import trio
 
 from gossamer.gossip import Metric, Reason, measured
+from gossamer.peers.inputs.forks import notice_fork
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     ALL_REGIONS,
@@ -333,6 +334,7 @@ class Lookups(Reading):
         while no instance of that zone is healthy.
         Without `region`, it follows the traffic rule `failover`.
         """
+        notice_fork()
         if filters:
             # Earlier versions took it, and then chose what was not UP.
             filters.pop("all", None)  # type: ignore[typeddict-item]

@@ -1,7 +1,8 @@
 """Crosses between a program's event loop, asyncio or trio, and threads; imports neither."""
 
 import sys
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any, TypeVar
 
@@ -56,6 +57,29 @@ def running_loop() -> Any:
         return trio.lowlevel.current_trio_token()
     asyncio = sys.modules.get("asyncio")
     return None if asyncio is None else asyncio._get_running_loop()
+
+
+def call_soon(loop: Any, function: Callable[[], object]) -> None:
+    """Schedule a call, from any thread or finalizer; raises `RuntimeError` after the loop's end."""
+    if hasattr(loop, "run_sync_soon"):
+        loop.run_sync_soon(function)
+    else:
+        loop.call_soon_threadsafe(function)
+
+
+def start_cleanup(clean_up: Callable[[], Awaitable[object]]) -> None:
+    """Run an async function in the background of the running loop, and ignore its errors."""
+
+    async def run() -> None:
+        with suppress(Exception):  # trio would crash
+            await clean_up()
+
+    loop = running_loop()
+    if hasattr(loop, "run_sync_soon"):
+        with suppress(RuntimeError):  # the run is ending
+            sys.modules["trio"].lowlevel.spawn_system_task(run)
+    else:
+        loop.create_task(run())
 
 
 def awaiting(timeout: float) -> Callable[[Any], object]:

@@ -1,6 +1,7 @@
 """Balances the calls of one service over its instances, in threads, asyncio and trio."""
 
 import time
+from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Iterator, Mapping
 from functools import partial
 from inspect import iscoroutinefunction
@@ -149,6 +150,7 @@ class Balancer:
         self._clock = clock
         self._rng = rng or new_rng(peer)
         self._deadline = Deadline()
+        self._dropped = deque[Attempt]()
         # A user's policy may have no hash; its id is unique while this balancer keeps it alive.
         same_policy = policy if isinstance(policy, str) else id(policy)
         self._options = same_policy, self._region, self._rules.filter, subset, slow_start
@@ -235,6 +237,7 @@ class Balancer:
         """
         notice_fork()
         with self._lock:
+            self._finish_dropped()
             return self._pool.statistics(self._clock())
 
     # For calls
@@ -253,6 +256,7 @@ class Balancer:
         failover = self._failover(rules)
         names = self._bar(barred, rules) if barred else ()
         with self._lock:
+            self._finish_dropped()
             # Within the lock, so that an older lookup never replaces a newer one.
             now = self._clock()
             if rules.failover is None and self._region is None:
@@ -272,7 +276,7 @@ class Balancer:
                 if remote is None:
                     raise self._with_suggestion(error, found) from None
                 target = remote
-            return Attempt(pool, target, deadline, timeouts, frozen_by), now
+            return Attempt(pool, target, deadline, timeouts, frozen_by, self._dropped), now
 
     def _has_untried(self, tried: Collection[Instance]) -> bool:
         """Return whether a retry would find an instance, also in the regions of `failover`."""
@@ -356,6 +360,11 @@ class Balancer:
         with self._lock:
             now = self._clock()
             target.finish(now, now - began, succeeded)
+
+    def _finish_dropped(self) -> None:
+        while self._dropped:
+            # The time until a collection says nothing about the instance.
+            self._dropped.popleft().finish(self._clock(), 0.0, None)
 
     def _use(self, results: Results) -> None:
         """Begin a pool that learns from these results, and adds to them."""

@@ -1,6 +1,7 @@
 """One call of a balancer: how it ends, and who learns from its timeout."""
 
 import errno
+from collections import deque
 from collections.abc import Collection, Hashable
 from functools import lru_cache
 from math import inf, log2
@@ -71,6 +72,7 @@ class Attempt:
     """A call in flight, and what is known about its end."""
 
     __slots__ = (
+        "_dropped",
         "deadline",
         "error",
         "frozen_by",
@@ -88,8 +90,13 @@ class Attempt:
         deadline: Deadline,
         timeouts: tuple[float | None, ...],
         frozen_by: str,
+        dropped: "deque[Attempt]",
     ) -> None:
-        """`frozen_by` says why the address may be outdated; usually it is empty."""
+        """`frozen_by` says why the address may be outdated; usually it is empty.
+
+        An unfinished attempt that nothing refers to joins `dropped`, for its balancer to finish:
+        the garbage collector may run in the middle of a change to the pool.
+        """
         self.frozen_by = frozen_by
         self.pool = pool
         self.target = target
@@ -99,6 +106,12 @@ class Attempt:
         self.error = ""
         # With an unknown result, it means that the call was cancelled and may be late.
         self.timed_out = False
+        self._dropped: deque[Attempt] | None = dropped
+
+    def __del__(self) -> None:
+        # A signal may have interrupted `__init__`.
+        if (dropped := getattr(self, "_dropped", None)) is not None:
+            dropped.append(self)
 
     def explain(self, error: BaseException | None) -> None:
         """Add to a connection error that the address may be outdated, and keep its type."""
@@ -110,7 +123,9 @@ class Attempt:
             error.args = *error.args, self.frozen_by
 
     def finish(self, now: float, seconds: float, succeeded: bool | None) -> None:
-        """Give the result to the pool; the caller has the pool's lock."""
+        """Give the result to the pool, once; the caller has the pool's lock."""
+        if self._dropped is None:
+            return
         pool, deadline = self.pool, self.deadline
         if self.timed_out and succeeded is None and pool.is_late(seconds):
             succeeded, patiences = False, deadline.expire(seconds, self.timeouts)
@@ -120,6 +135,7 @@ class Attempt:
                 patiences = patiences[:1]  # it says nothing about the deadlines of new clients
             deadline.outlast(seconds)
         timed_out = self.timed_out and succeeded is False
+        self._dropped = None
         pool.give(self.target, now, seconds, succeeded, self.error, timed_out, patiences)
 
 

@@ -30,7 +30,7 @@ from gossamer.peers.model import (
     WaitTimeout,
 )
 from gossamer.peers.sdk.delegation import Delegation
-from gossamer.peers.sdk.loops import running_loop
+from gossamer.peers.sdk.loops import call_soon, running_loop
 
 from ._failover import NoAnswer, PeerFailover, Unreachable, read_reply
 from ._leases import Leases
@@ -207,16 +207,15 @@ class Attachment:
             import trio
 
             make: Any = trio.Event
-            call_soon = loop.run_sync_soon
         else:
             import asyncio
 
-            make, call_soon = asyncio.Event, loop.call_soon_threadsafe
+            make = asyncio.Event
         event = make()
 
         def wake() -> None:
             with suppress(RuntimeError):  # the loop has ended
-                call_soon(lambda: event.set())  # noqa: PLW0108 - the event of that moment
+                call_soon(loop, lambda: event.set())  # noqa: PLW0108 - the event of that moment
 
         self.replica.add_waiter(wake)
         try:

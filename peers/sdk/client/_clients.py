@@ -59,6 +59,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import Changing, KeyValueAccess, Operator, Reading
 from gossamer.peers.model.broadcasts import Broadcast
+from gossamer.peers.sdk.contrib.httpx_pool import AsyncPool, SyncPool, transport_factory
 from gossamer.peers.sdk.loops import sleep
 
 from . import _broadcasts, _kv_requests as kv_requests, _requests as requests
@@ -247,6 +248,7 @@ class _Methods:
 
     _http: Any
     _open: Callable[..., Any]
+    _new_pool: Callable[[ssl.SSLContext], object]
 
     def __init__(
         self,
@@ -279,7 +281,7 @@ class _Methods:
             headers=access.headers(),
             timeout=timeout,
             trust_env=False,  # a proxy may not reach the peers
-            verify=self._tls(access),
+            transport=self._new_pool(self._tls(access)),
         )
 
     @classmethod
@@ -359,6 +361,9 @@ class Client(_Methods, Handle):
 
     _http: httpx.Client
     _open = httpx.Client
+
+    def _new_pool(self, tls: ssl.SSLContext) -> SyncPool:
+        return SyncPool(httpx, transport_factory(httpx, httpx.HTTPTransport, tls))
 
     def _ask(self, request: ApiRequest[Result]) -> Result:
         """Send the request to one peer after the other, until one answers."""
@@ -489,6 +494,9 @@ class AsyncClient(_Methods, AsyncHandle):
 
     _http: httpx.AsyncClient
     _open = httpx.AsyncClient
+
+    def _new_pool(self, tls: ssl.SSLContext) -> AsyncPool:
+        return AsyncPool(httpx, transport_factory(httpx, httpx.AsyncHTTPTransport, tls))
 
     def _for_balancers(self) -> None:
         """Balancers cannot await a lookup, so they refuse this client."""

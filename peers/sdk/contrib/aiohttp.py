@@ -27,6 +27,7 @@ from gossamer.peers.balancing.policies import (
     FailureKind,
     kind_of_break,
 )
+from gossamer.peers.inputs.descriptors import max_idle_connections
 from gossamer.peers.model import GossamerError, Instance
 
 from .service_calls import (
@@ -36,7 +37,6 @@ from .service_calls import (
     Balancing,
     Request,
     ServiceCalls,
-    max_idle_connections,
 )
 from .silence import SILENT_HOST, SilenceOption, SocketLimit, is_small_request
 

@@ -1,300 +1,230 @@
-"""The connections of an httpx or httpx2 client that has no `inner` transport.
+"""The connection pools of httpx and httpx2 clients; they have the interface of a transport.
 
-The library's pool keeps 20 idle connections, and examines all of them for each request. Balancing
-needs more. So each connection here is one of the library's transports, which serves one request at
-a time, and is found by its origin. The other limits are the library's, for the whole client.
-
-A connection that has been idle beyond the library's expiry may be closed by its server just as a
-request is sent. So only a request that can be sent again reuses such an old connection.
+A pool has the library's limit of requests in flight. It has separate `Connections` for each
+process, and for each loop of asyncio, since a connection works only in the loop that opened it.
+A request with an `inner` transport uses that one's connections and limits; the pool then only
+closes its response if that is dropped, and keeps it from forked processes.
 """
 
-import threading
-from collections import OrderedDict, deque
-from collections.abc import AsyncIterator, Callable, Hashable, Iterator
-from contextlib import suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from functools import cache, partial
 from math import inf
-from time import monotonic
-from typing import Any
+from ssl import SSLContext
+from typing import Any, NamedTuple
 
-from .service_calls import max_idle_connections
+from gossamer.peers.inputs.forks import keep_inherited, notice_fork, when_forked
+from gossamer.peers.sdk.loops import running_loop
 
-ON_OLD_CONNECTION = "gossamer.on_old_connection"
-"""The extension of such a request: a function, which is called if it gets one."""
+from .fair_semaphore import FairSemaphore
+from .httpx_connections import AsyncLoan, Connections, Loan
 
-# The library's `max_connections` and `keepalive_expiry`.
+# The library's `max_connections`.
 _MAX_REQUESTS = 100
-_IDLE_SECONDS = 5.0
-# An instance's second connection is needed only now and then, even by a busy client.
-_MAX_IDLE_SECONDS = 30.0
-# Two for each of 100 instances, since concurrent requests meet at some of them.
-_MAX_IDLE = 200
 _POOL_IS_FULL = f"all {_MAX_REQUESTS} connections of the client are in use"
-
-
-class _IdleConnections:
-    """Transports without a request; threads may share them."""
-
-    def __init__(self) -> None:
-        self._limit = max_idle_connections(_MAX_IDLE)
-        self._lock = threading.Lock()
-        # Both have the oldest first.
-        self._by_origin: dict[Hashable, list[Any]] = {}
-        self._by_age = OrderedDict[Any, tuple[Hashable, float]]()
-        self._returned = deque[tuple[Any, Hashable, float]]()
-        self._surplus = deque[Any]()
-
-    def put(self, origin: Hashable, transport: Any) -> None:
-        # No lock: the garbage collector may end a response while this thread holds it.
-        self._returned.append((transport, origin, monotonic()))
-
-    def take(self, origin: Hashable, on_old: Callable[[], None] | None) -> Any:
-        """Return the latest one of an origin, so that a surplus expires; None without any."""
-        now = monotonic()
-        with self._lock:
-            self._file_returned()
-            transport = self._take_latest(origin, now, on_old)
-            self._expire(now - _MAX_IDLE_SECONDS)
-            return transport
-
-    def take_surplus(self) -> Any:
-        """Return one that `take` has dropped, and that the caller must close; or None."""
-        with self._lock:
-            return self._surplus.popleft() if self._surplus else None
-
-    def _take_latest(self, origin: Hashable, now: float, on_old: Callable[[], None] | None) -> Any:
-        while origin in self._by_origin:
-            transport, since = self._remove(origin, -1)
-            if now - since < _IDLE_SECONDS:
-                return transport
-            if on_old is not None and now - since < _MAX_IDLE_SECONDS:
-                on_old()
-                return transport
-            self._surplus.append(transport)
-        return None
-
-    def _expire(self, cutoff: float) -> None:
-        while self._by_age:
-            origin, since = next(iter(self._by_age.values()))
-            if since > cutoff and len(self._by_age) < self._limit:
-                return
-            transport, _ = self._remove(origin, 0)
-            self._surplus.append(transport)
-
-    def _file_returned(self) -> None:
-        while self._returned:
-            transport, origin, since = self._returned.popleft()
-            self._by_origin.setdefault(origin, []).append(transport)
-            self._by_age[transport] = origin, since
-
-    def _remove(self, origin: Hashable, index: int) -> tuple[Any, float]:
-        transport = self._by_origin[origin].pop(index)
-        if not self._by_origin[origin]:
-            del self._by_origin[origin]
-        _, since = self._by_age.pop(transport)
-        return transport, since
-
-
-class _FairSemaphore:
-    """Serves threads in the order of their arrival.
-
-    With `threading.Semaphore`, a busy thread takes its slot back before a waiting one wakes up.
-    `release` never blocks, since the garbage collector may call it anywhere.
-    """
-
-    def __init__(self, slots: int) -> None:
-        self._free = deque([None] * slots)
-        # Each waiting thread sleeps on a lock of its own.
-        self._waiters = deque[threading.Lock]()
-
-    def acquire(self, timeout: float | None) -> bool:
-        """Take a slot; return False if none became free in time."""
-        if not self._waiters and self._take():
-            return True
-        deadline = None if timeout is None else monotonic() + timeout
-        wakeup = threading.Lock()  # looked up now, since gevent may patch it after the import
-        wakeup.acquire()
-        self._waiters.append(wakeup)
-        try:
-            while True:
-                if self._waiters[0] is wakeup and self._take():
-                    return True
-                seconds = -1 if deadline is None else max(deadline - monotonic(), 0)
-                if not wakeup.acquire(timeout=seconds):
-                    return False
-        finally:
-            self._waiters.remove(wakeup)
-            self._wake_first()
-
-    def release(self) -> None:
-        self._free.append(None)
-        self._wake_first()
-
-    def _take(self) -> bool:
-        try:
-            self._free.pop()
-        except IndexError:
-            return False
-        return True
-
-    def _wake_first(self) -> None:
-        if self._waiters:
-            with suppress(IndexError, RuntimeError):  # it has just left, or was woken already
-                self._waiters[0].release()
-
-
-class _Pool:
-    _free_slot: Callable[[], None]
-
-    def __init__(self, library: Any, new_transport: Callable[[], Any]) -> None:
-        self._library = library
-        self._new_transport = new_transport
-        self._idle = _IdleConnections()
-        self._open: set[Any] = set()
-
-    def _lend(self, request: Any) -> tuple[Any, Callable[[], None]]:
-        """Return a transport for a request that has a slot, and a function that frees both."""
-        url = request.url
-        origin = url.scheme, url.raw_host, url.port
-        on_old = request.extensions.get(ON_OLD_CONNECTION)
-        transport = self._idle.take(origin, on_old) or self._new_transport()
-        self._open.add(transport)
-        return transport, partial(self._release, origin, transport)
-
-    def _release(self, origin: Hashable, transport: Any) -> None:
-        self._idle.put(origin, transport)
-        self._free_slot()
+_SWITCHING_PROTOCOLS = 101
 
 
 class _LentStream:
-    """The body of a response, which frees its connection when it is closed or fails."""
+    """The body of a response, which ends its loan when it is closed, fails, or is dropped."""
 
-    def __init__(self, response: Any, release: Callable[[], None]) -> None:
-        self._stream = response.stream
-        self._release: Callable[[], None] | None = release
+    def __init__(self, library: Any, response: Any, loan: Loan) -> None:
+        self._library = library
+        self._stream = loan.body = response.stream
+        self._loan = loan
         if response.is_closed:  # a mock has read it, so nobody closes this stream
-            self._end()
+            loan.end(is_clean=True)
+        elif response.status_code == _SWITCHING_PROTOCOLS:
+            # A WebSocket needs only this object, and may outlive the response.
+            upgraded = response.extensions.get("network_stream")
+            getattr(upgraded, "__dict__", {})["_gossamer_loan"] = loan
 
-    def _end(self) -> None:
-        release, self._release = self._release, None
-        if release is not None:
-            release()
+    def _check_process(self) -> None:
+        if self._loan.connections.is_inherited():
+            raise self._library.ReadError(
+                "this response belongs to the parent process: send the request again"
+            )
 
 
 class _SyncStream(_LentStream):
     def __iter__(self) -> Iterator[bytes]:
+        self._check_process()
         try:
-            yield from self._stream
+            for part in self._stream:
+                yield part
+                self._check_process()
         except BaseException:
-            self._end()
+            self._loan.end()
             raise
 
     def close(self) -> None:
         try:
-            self._stream.close()
-        finally:
-            self._end()
+            if not self._loan.connections.is_inherited():
+                self._stream.close()
+        except BaseException:
+            self._loan.end()
+            raise
+        self._loan.end(is_clean=True)
 
 
 class _AsyncStream(_LentStream):
     async def __aiter__(self) -> AsyncIterator[bytes]:
+        self._check_process()
         try:
             async for part in self._stream:
                 yield part
+                self._check_process()
         except BaseException:
-            self._end()
+            self._loan.end()
             raise
 
     async def aclose(self) -> None:
         try:
-            await self._stream.aclose()
-        finally:
-            self._end()
+            if not self._loan.connections.is_inherited():
+                await self._stream.aclose()
+        except BaseException:
+            self._loan.end()
+            raise
+        self._loan.end(is_clean=True)
 
 
 @cache
-def _stream_class(ours: type, theirs: type) -> Any:
+def stream_class(ours: type, theirs: type) -> Any:
+    """Return our class of bodies with the base class that a library requires."""
     return type(ours.__name__, (ours, theirs), {})
 
 
-class SyncPool(_Pool):
-    """A transport for `Client`."""
+class SyncPool:
+    """The pool of a `Client`; `new_transport` makes the transport for one connection."""
 
     def __init__(self, library: Any, new_transport: Callable[[], Any]) -> None:
-        super().__init__(library, new_transport)
-        self._stream_class = _stream_class(_SyncStream, library.SyncByteStream)
-        self._slots = _FairSemaphore(_MAX_REQUESTS)
-        self._free_slot = self._slots.release
+        self._library = library
+        self._new_transport = new_transport
+        self._stream_class = stream_class(_SyncStream, library.SyncByteStream)
+        self._start_empty()
+        when_forked(self, SyncPool._start_empty)
 
-    def handle_request(self, request: Any) -> Any:
+    def handle_request(self, request: Any, inner: Any = None) -> Any:
         """Send a request, as soon as the client has fewer than the limit in flight."""
-        if not self._slots.acquire(_pool_timeout(request)):
-            raise self._library.PoolTimeout(_POOL_IS_FULL)
-        transport, release = self._lend(request)
+        notice_fork()
+        connections = self._connections
+        loan = Loan(connections)
         try:
-            for surplus in iter(self._idle.take_surplus, None):
-                self._close(surplus)
-            response = transport.handle_request(request)
+            if inner is None:
+                loan.has_slot = connections.slots.acquire(_pool_timeout(request))
+                if not loan.has_slot:
+                    raise self._library.PoolTimeout(_POOL_IS_FULL)
+                inner = loan.take_transport(request.url)
+            if connections.discarded:
+                connections.close_discarded()
+            response = inner.handle_request(request)
         except BaseException:
-            release()
+            loan.end()
             raise
-        response.stream = self._stream_class(response, release)
+        response.stream = self._stream_class(self._library, response, loan)
         return response
 
     def close(self) -> None:
-        """Close all connections."""
-        for transport in list(self._open):
-            self._close(transport)
+        """Close all connections of this process."""
+        notice_fork()
+        self._connections.discard_all()
+        self._connections.close_discarded()
 
-    def _close(self, transport: Any) -> None:
-        self._open.discard(transport)
-        transport.close()
+    def _start_empty(self) -> None:
+        self._connections = Connections(self._new_transport, FairSemaphore(_MAX_REQUESTS))
 
 
-class AsyncPool(_Pool):
-    """A transport for `AsyncClient`."""
+class _LoopState(NamedTuple):
+    connections: Connections
+    closer: AsyncGenerator[None]
+
+
+class AsyncPool:
+    """The pool of an `AsyncClient`; `new_transport` makes the transport for one connection."""
 
     def __init__(self, library: Any, new_transport: Callable[[], Any]) -> None:
         import anyio  # both libraries depend on it, and blocking clients need none
 
-        super().__init__(library, new_transport)
-        self._stream_class = _stream_class(_AsyncStream, library.AsyncByteStream)
         self._anyio = anyio
-        self._slots = anyio.Semaphore(_MAX_REQUESTS)
-        self._free_slot = self._slots.release
+        self._library = library
+        self._new_transport = new_transport
+        self._stream_class = stream_class(_AsyncStream, library.AsyncByteStream)
+        self._loops: dict[Any, _LoopState] = {}
+        when_forked(self, AsyncPool._after_fork)
 
-    async def handle_async_request(self, request: Any) -> Any:
+    async def handle_async_request(self, request: Any, inner: Any = None) -> Any:
         """Send a request, as soon as the client has fewer than the limit in flight."""
-        if self._slots.value:
-            self._slots.acquire_nowait()
-        else:
-            await self._wait_for_slot(request)
-        transport, release = self._lend(request)
+        notice_fork()
+        loop = running_loop()
+        key = _key_of(loop)
+        connections, _ = self._loops.get(key) or await self._add_loop(key)
+        loan = AsyncLoan(connections, loop)
         try:
-            # One at a time, so that after a cancellation the rest is still in the pool.
-            for surplus in iter(self._idle.take_surplus, None):
-                await self._close(surplus)
-            response = await transport.handle_async_request(request)
+            if inner is None:
+                if connections.slots.value:
+                    connections.slots.acquire_nowait()
+                else:
+                    await self._wait_for_slot(connections, request)
+                loan.has_slot = True
+                inner = loan.take_transport(request.url)
+            if connections.discarded:
+                await connections.aclose_discarded()
+            response = await inner.handle_async_request(request)
         except BaseException:
-            release()
+            loan.end()
             raise
-        response.stream = self._stream_class(response, release)
+        response.stream = self._stream_class(self._library, response, loan)
         return response
 
     async def aclose(self) -> None:
-        """Close all connections."""
-        for transport in list(self._open):
-            await self._close(transport)
+        """Close all connections of this loop; other loops close their own."""
+        notice_fork()
+        state = self._loops.get(_key_of(running_loop()))
+        self._loops = {}
+        if state is not None:
+            state.connections.discard_all()
+            await state.connections.aclose_discarded()
+            await state.closer.aclose()
 
-    async def _wait_for_slot(self, request: Any) -> None:
+    async def _add_loop(self, key: Any) -> _LoopState:
+        for loop in list(self._loops):
+            if loop is not None and not loop.is_running():
+                self._loops.pop(loop, None)
+        connections = Connections(self._new_transport, self._anyio.Semaphore(_MAX_REQUESTS))
+        state = self._loops[key] = _LoopState(connections, _close_with_loop(connections))
+        if key is not None:
+            await anext(state.closer)
+        return state
+
+    async def _wait_for_slot(self, connections: Connections, request: Any) -> None:
         with self._anyio.move_on_after(_pool_timeout(request)):
-            await self._slots.acquire()
+            await connections.slots.acquire()
             return
         raise self._library.PoolTimeout(_POOL_IS_FULL)
 
-    async def _close(self, transport: Any) -> None:
-        self._open.discard(transport)
-        await transport.aclose()
+    def _after_fork(self) -> None:
+        keep_inherited(self._loops)
+        self._loops = {}
+
+
+def transport_factory(library: Any, plain: Any, tls: SSLContext | None) -> Callable[[], Any]:
+    """Return the `new_transport` of a pool, for the library's class of transports."""
+    limits = library.Limits(keepalive_expiry=None)  # the pool expires them
+    return partial(plain, verify=tls, limits=limits)
+
+
+def _key_of(loop: Any) -> Any:
+    """Return a loop of asyncio, or None for trio, whose sockets work in any run."""
+    return None if hasattr(loop, "run_sync_soon") else loop
+
+
+# Only its own loop can close a connection. asyncio has no hook for a loop's end, but it then closes
+# the generators that have begun, as it does when one is dropped.
+async def _close_with_loop(connections: Connections) -> AsyncGenerator[None]:
+    try:
+        yield
+    finally:
+        connections.discard_idle()
+        await connections.aclose_discarded()
 
 
 def _pool_timeout(request: Any) -> float | None:

@@ -28,20 +28,14 @@ class Progress:
 
     has_connection = False
     """Whether the attempt has left the queue of the connection pool, which traces nothing."""
-    has_old_connection = False
-    """Whether its connection had been idle beyond the library's expiry."""
     _new_socket: SocketLimit | None = None
     _sent_at = 0.0
 
-    def __init__(
-        self, request: Any, attempts: Attempts, kind_of_break: FailureKind, *, is_first: bool
-    ) -> None:
+    def __init__(self, request: Any, attempts: Attempts, kind_of_break: FailureKind) -> None:
         self._attempts = attempts
         self._watch = attempts.silence
         self._users_trace = request.extensions.get("trace")
         self._is_safe = kind_of_break is FailureKind.BROKEN
-        # Only once in a call: what has ended one old connection may have ended all.
-        self.takes_old_connection = is_first and self._is_safe and self._watch.moves_safe_request
         # The library's own lookups scan and decode all headers each time.
         headers = {name.lower().decode("latin-1"): value for name, value in request.headers.raw}
         self._is_small = is_small_request(headers)
@@ -64,10 +58,6 @@ class Progress:
         if self._users_trace is not None:
             await users_call
 
-    def on_old_connection(self) -> None:
-        """Note that the pool has lent one."""
-        self.has_old_connection = True
-
     def _on_stream(self, info: Any) -> None:
         stream = info.get("return_value")
         with suppress(AttributeError):  # a user's network backend has other streams
@@ -82,7 +72,6 @@ class Progress:
         return self._new_socket
 
     def _on_connect(self, info: Any) -> None:
-        self.has_old_connection = False
         self._new_socket = None  # httpcore may connect again after a failed handshake
         self._on_stream(info)
 

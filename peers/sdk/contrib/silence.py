@@ -203,8 +203,7 @@ class SilenceWatch:
         self._timeout = shortest(timeout, seconds_left)
         self._can_move = can_move and limits.short is not None
         has_time = self._timeout is None or self._timeout > MIN_SILENCE
-        self.moves_safe_request = self._can_move and has_time
-        """Whether a safe request would leave a silent host, also after it was sent."""
+        self._moves_safe_request = self._can_move and has_time
 
     def connect_timeout(self, given: float | None, total: float | None = None) -> float | None:
         """Return the seconds that the connect may take; `total` limits all connects of the call."""
@@ -222,7 +221,7 @@ class SilenceWatch:
         """Set the limit before the request is sent; `is_safe` if it would be sent again."""
         self._connection = connection
         self._is_small = is_small
-        self._has_short_limit = is_safe and self.moves_safe_request
+        self._has_short_limit = is_safe and self._moves_safe_request
         limit_for = self._limits.to_move if self._has_short_limit else self._limits.to_end
         connection.set(limit_for(self._timeout), is_small)
 

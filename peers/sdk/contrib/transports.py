@@ -12,9 +12,11 @@ from weakref import WeakKeyDictionary, ref
 
 from gossamer.peers.balancing.balancer import is_cancellation
 from gossamer.peers.balancing.policies import FailureKind, kind_of_break, shortest
+from gossamer.peers.inputs.forks import when_forked
 from gossamer.peers.model import BadInput, GossamerError
 
-from .httpx_pool import ON_OLD_CONNECTION, AsyncPool, SyncPool
+from .httpx_connections import forget_inherited
+from .httpx_pool import AsyncPool, SyncPool, transport_factory
 from .httpx_progress import Progress
 from .service_calls import KEY_HEADER, AnyPeer, Attempts, Balancing, Request, ServiceCalls
 from .silence import SILENT_HOST, SilenceOption
@@ -61,19 +63,18 @@ class _Transport:
             route=_route_of(inner, self._is_plain),
             **balancing,
         )
-        self._inner = inner
-        self._connections = inner
-        if inner is None:
-            context = self.library.create_ssl_context(trust_env=trust_env)
-            self._inner = plain(verify=context)  # a test mesh replaces its sockets
-            limits = self.library.Limits(keepalive_expiry=None)  # our pool expires them
-            new_transport = partial(plain, verify=context, limits=limits)
-            self._connections = self._pool_class(self.library, new_transport)
+        context = self.library.create_ssl_context(trust_env=trust_env) if inner is None else None
+        self._users_inner = inner
+        # A test mesh replaces the sockets of this one.
+        self._inner = plain(verify=context) if inner is None else inner
+        new_transport = transport_factory(self.library, plain, context)
+        self._connections: Any = self._pool_class(self.library, new_transport)
         self._tls = None if inner is None and trust_env else _tls_of(self._inner)
         # The library ignores the environment's proxies if it is given a transport.
         self._has_proxies = inner is None and trust_env and bool(getproxies())
         # A transport around this one retries by sending the same request again.
         self._attempts = WeakKeyDictionary[Any, Attempts]()
+        when_forked(self, forget_inherited)
 
     def statistics(self) -> dict[str, dict[str, int]]:
         """Return the counters of `Balancer.statistics` for each service that was called."""
@@ -84,7 +85,7 @@ class _Transport:
         return getattr(self.library, self._client)()
 
     def _transport_for_host(self, url: Any) -> Any:
-        """Return the transport for a URL that names no service."""
+        """Return the transport for a URL that names no service; None for one of the pool."""
         if not self._has_proxies:
             return self._direct_transport()
         inner = self._plain_client._transport_for_url(url)
@@ -94,13 +95,12 @@ class _Transport:
 
     def _direct_transport(self, instance_address: str | None = None) -> Any:
         if (simulated := self._services.simulated_host) is None:
-            return self._connections
+            return self._users_inner
         simulated.route(self._inner, instance_address)
         return self._inner
 
     def _to_close(self) -> list[Any]:
-        own_pool = None if self._connections is self._inner else self._connections
-        parts = self._inner, own_pool, vars(self).get("_plain_client")
+        parts = self._connections, self._inner, vars(self).get("_plain_client")
         return [part for part in parts if part is not None]
 
     def _choose_instance(self, request: Any) -> Attempts | None:
@@ -129,22 +129,18 @@ class _Transport:
             self._attempts[request] = attempts
         return attempts
 
-    def _address(
-        self, request: Any, attempts: Attempts, progress: Progress, trace: Any
-    ) -> tuple[Any, Any]:
+    def _address(self, request: Any, attempts: Attempts, trace: Any) -> tuple[Any, Any]:
         """Return a transport, and the request with the instance's address and the time left.
 
         The service's name stays in `Host`, and the instance's certificate must be for this name.
         """
         url = request.url
         scheme, host, port = attempts.target(url.scheme)
-        on_old = progress.on_old_connection if progress.takes_old_connection else None
         extensions = {
             "sni_hostname": url.host,
             **request.extensions,
             "timeout": _timeouts(request, attempts),
             "trace": trace,
-            ON_OLD_CONNECTION: on_old,
         }
         # Tracing, such as OpenTelemetry's, reads the URL in the library's own transport.
         if not self._is_plain:
@@ -175,9 +171,6 @@ class _Transport:
         timed_out = _is_timeout(self.library, error) or (is_cancellation(error) and not is_queued)
         silence = _silence_error(self.library, attempts, error)
         kind = self._kind(request, silence or error)
-        is_closed = kind is FailureKind.BROKEN and not attempts.silence.is_silent
-        if is_closed and progress.has_old_connection:
-            return True  # not the instance's fault: the attempt goes on with a new connection
         if attempts.retry(kind, error, timed_out=timed_out):
             return True
         if silence is not None:
@@ -210,6 +203,11 @@ class _Body:
         response.extensions["instance"] = attempts.instance
         if response.is_closed:  # the inner transport has read it, so nobody closes this stream
             attempts.end()
+
+    def __del__(self) -> None:
+        # The request refers to its attempts, and may outlive the response.
+        if hasattr(self, "_attempts"):  # a signal may have interrupted `__init__`
+            self._attempts.drop()
 
     def _end(self) -> None:
         self._attempts.end()
@@ -252,14 +250,12 @@ class SyncTransport(_Transport):
         """Return the response of the first instance that gives one."""
         attempts = self._choose_instance(request)
         if attempts is None:
-            return self._transport_for_host(request.url).handle_request(request)
-        is_first = True
+            return self._connections.handle_request(request, self._transport_for_host(request.url))
         while True:
-            progress = Progress(request, attempts, self._kind_of_break(request), is_first=is_first)
-            is_first = False
+            progress = Progress(request, attempts, self._kind_of_break(request))
             try:
-                inner, addressed = self._address(request, attempts, progress, progress.trace)
-                response = inner.handle_request(addressed)
+                inner, addressed = self._address(request, attempts, progress.trace)
+                response = self._connections.handle_request(addressed, inner)
             except BaseException as error:
                 if not self._retry(request, attempts, progress, error):
                     raise
@@ -302,15 +298,14 @@ class AsyncTransport(_Transport):
         """Return the response of the first instance that gives one."""
         attempts = self._choose_instance(request)
         if attempts is None:
-            return await self._transport_for_host(request.url).handle_async_request(request)
-        is_first = True
+            inner = self._transport_for_host(request.url)
+            return await self._connections.handle_async_request(request, inner)
         while True:
-            progress = Progress(request, attempts, self._kind_of_break(request), is_first=is_first)
-            is_first = False
+            progress = Progress(request, attempts, self._kind_of_break(request))
             try:
                 trace = progress.async_trace if self._traces else partial(self._detect, progress)
-                inner, addressed = self._address(request, attempts, progress, trace)
-                response = await inner.handle_async_request(addressed)
+                inner, addressed = self._address(request, attempts, trace)
+                response = await self._connections.handle_async_request(addressed, inner)
             except BaseException as error:
                 if not self._retry(request, attempts, progress, error):
                     raise

@@ -527,17 +527,15 @@ def test_an_attached_program_calls_as_a_peer_does(
             eventually(lambda: client.ask("GET", "http://orders/").json()["by"] == "a-old", 30)
 
 
-@only_requests
-def test_a_dropped_response_ends_its_call(
-    open_client: Open, register: Register, results: list[bool | None]
-) -> None:
+def test_a_dropped_response_ends_its_call(peer: ThreadedPeer, register: Register) -> None:
     """Programs with requests often forget to close a stream; its instance must not stay busy."""
-    client = open_client()
-    with http_services("o1") as services:
-        register("orders", *services)
-        assert client.ask("GET", "http://orders/", stream=True).ok
-        client.ask("GET", "http://orders/")
-    assert results == [None, True]
+    from gossamer.contrib.requests import session
+
+    with http_services("o1") as services, session(peer) as client:
+        register("dropped", *services)
+        assert client.get("http://dropped/", stream=True).ok
+        counters = client.statistics()["dropped"]
+    assert (counters["calls"], counters["outstanding"], counters["failures"]) == (1, 0, 0)
 
 
 @only_requests

@@ -3,7 +3,6 @@
 import resource
 import socket
 from concurrent.futures import ThreadPoolExecutor
-from types import SimpleNamespace
 
 import pytest
 
@@ -22,7 +21,7 @@ from real.silent_hosts import open_site
 
 from gossamer.balance import Balancer
 from gossamer.contrib.httpx import transport
-from gossamer.peers.sdk.contrib import httpx_pool, httpx_progress
+from gossamer.peers.sdk.contrib import httpx_connections, httpx_pool, httpx_progress
 
 pytestmark = [pytest.mark.sockets, pytest.mark.extras]
 
@@ -34,7 +33,7 @@ CONNECT_ERRORS = (
 )
 IN_TURN = {"zone": None, "policy": "round-robin"}
 POOL_CLOCKS = (
-    "gossamer.peers.sdk.contrib.httpx_pool.monotonic",
+    "gossamer.peers.sdk.contrib.httpx_connections.monotonic",
     "gossamer.peers.sdk.contrib.requests.monotonic",
     "aiohttp.connector.monotonic",
 )
@@ -70,7 +69,7 @@ def test_idle_connections_leave_descriptors_to_the_program(library, peer, certif
 
 @pytest.mark.parametrize("library", ["httpx", "httpx-trio"])
 def test_idle_connections_expire(library, peer, certificate, monkeypatch):
-    monkeypatch.setattr(httpx_pool, "_MAX_IDLE_SECONDS", 0)
+    monkeypatch.setattr(httpx_connections, "_IDLE_SECONDS", 0)
     with open_site(library, peer, certificate) as site:
         site.client.call("GET")
         site.deregister(site.first)
@@ -78,45 +77,15 @@ def test_idle_connections_expire(library, peer, certificate, monkeypatch):
         eventually(lambda: count_open([site.first]) == 0, 5)
 
 
-@pytest.mark.parametrize("library", sampled(["httpx", "httpx2-asyncio"], in_ci=["httpx"]))
-def test_only_a_request_that_can_move_takes_an_old_connection(
-    library, peer, certificate, monkeypatch
-):
-    def reconnects_after(seconds, method, **arguments):
-        pauses.append(seconds)
-        before = len(site.first.connections)
-        assert site.client.call(method, **arguments) == b"first"
-        return len(site.first.connections) > before
-
+@pytest.mark.parametrize("method", ["GET", "POST"])
+def test_httpx_reuses_a_connection_for_five_seconds(method, peer, certificate, monkeypatch):
     pauses = []
-    clock = SimpleNamespace(monotonic=lambda: sum(pauses))
-    monkeypatch.setattr(httpx_pool, "monotonic", clock.monotonic)
-    for module in ("httpcore._sync.http11", "httpcore2._async.http11"):
-        monkeypatch.setattr(f"{module}.time", clock)
-    with open_site(library, peer, certificate) as site:
-        site.client.call("GET")
-        assert not reconnects_after(4, "POST")
-        assert not reconnects_after(29, "GET")
-        assert reconnects_after(30, "GET")
-        assert reconnects_after(5, "POST")
-        assert reconnects_after(5, "GET", timeout=2)
-        site.deregister(site.second)
-        assert reconnects_after(5, "GET")
-        eventually(lambda: count_open([site.first]) == 1, 5)
-
-
-@pytest.mark.parametrize("library", ["httpx", "httpx2-asyncio"])
-def test_an_old_connection_that_breaks_is_no_failure(library, peer, certificate, monkeypatch):
-    monkeypatch.setattr(httpx_pool, "_IDLE_SECONDS", 0)
-    with open_site(library, peer, certificate) as site:
-        site.second.close()
-        site.client.call("GET")
-        call = site.start_held("waiting", "GET")
-        [connection] = site.first.connections
-        connection.shutdown(socket.SHUT_RDWR)
-        site.first.resume.set()
-        assert call.result(10) == b"first"
-        assert site.client.statistics()["failures"] == 0
+    monkeypatch.setattr(httpx_connections, "monotonic", lambda: sum(pauses))
+    with open_site("httpx", peer, certificate) as site:
+        for pause, connections in [(0, 1), (4.5, 1), (4.5, 1), (5, 2)]:
+            pauses.append(pause)
+            assert site.client.call(method) == b"first"
+            assert len(site.first.connections) == connections
 
 
 @pytest.mark.parametrize(
@@ -157,7 +126,7 @@ def test_threads_get_a_connection_in_the_order_of_their_requests(monkeypatch):
             with pytest.raises(httpx.PoolTimeout):
                 send("/impatient", 0)
             threads.submit(lambda path: send(path).close(), f"/{count}")
-            eventually(lambda count=count: len(pool._slots._waiters) == count, 5)
+            eventually(lambda count=count: len(pool._connections.slots._waiters) == count, 5)
         response.close()
         send("/4").close()
     assert served == ["/0", "/1", "/2", "/3", "/4"]
@@ -224,7 +193,11 @@ def test_the_libraries_have_the_internals_that_the_adapters_use(peer, certificat
     for library in (httpx, httpx2):
         limits = library._config.DEFAULT_LIMITS
         assert limits.max_connections == httpx_pool._MAX_REQUESTS
-        assert limits.keepalive_expiry == httpx_pool._IDLE_SECONDS
+        assert limits.keepalive_expiry == httpx_connections._IDLE_SECONDS
+        for plain in (library.HTTPTransport, library.AsyncHTTPTransport):
+            pool = plain(verify=False)._pool
+            assert {"_connections", "_requests", "_optional_thread_lock"} <= vars(pool).keys()
+    assert {"_maxsize", "dispose_func"} <= vars(urllib3.PoolManager().pools).keys()
     with open_site("aiohttp", peer, certificate) as site:
         site.client.call("GET")
         assert len(site.client.adapter._conns) == 1

@@ -102,6 +102,11 @@ class CommandHome(Relocatable, Protocol):
         """Environment variables for the command."""
         ...
 
+    @property
+    def command_address(self) -> str:
+        """The address at which the command receives the instance's calls."""
+        ...
+
     async def find(
         self, service: str, patience: float | None
     ) -> tuple[InstanceAddress, Sequence[InstanceAddress]]:
@@ -176,7 +181,7 @@ async def _accompany(spec: CommandSpec, end: socket.socket) -> None:
                         await channel.say(finished=True)
                     else:
                         await home.drain()
-                        await channel.say(drained=True)
+                        await channel.say(drained=True, address=home.command_address)
     except* (click.ClickException, GossamerError) as errors:
         error = _first(errors)
         await channel.say(error=sentence(error), code=error.exit_code)

@@ -39,6 +39,14 @@ class CommandSpec:
     """The settings of a new peer, or a running peer."""
     proxy: ProxySpec | None = None
     """The Envoy beside the command; it needs a new peer."""
+    wait_for_calls: float = 0.0
+    """Seconds that calls may take after the drain, before the command gets its signal."""
+
+    @property
+    def ports(self) -> set[int]:
+        """The command's main port, if it has one, and its named ports."""
+        ports = self.fields.get("port"), *self.fields.get("ports", {}).values()
+        return {port for port in ports if isinstance(port, int)}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

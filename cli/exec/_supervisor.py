@@ -8,7 +8,8 @@ reaps them: nothing else in this process waits for children.
 
 It blocks all signals, and takes them one by one. So none is lost, and it can tell which ones come
 from the terminal: these have reached the command as well. The command gets a signal that ends it
-only after the peers have stopped listing the instance, or after a second signal.
+only after the peers have stopped listing the instance and `--wait-for-calls` is over, or after a
+second signal.
 """
 
 from __future__ import annotations
@@ -46,6 +47,7 @@ from gossamer.cli.common.standard_streams import finish_streams, reset_streams
 from gossamer.peers.inputs.stop_signals import RepeatFilter
 from gossamer.peers.model import NORMAL_EXIT_CODES
 
+from ._call_wait import CallWait
 from ._companion import JsonLines, accompany, write
 from ._specs import CommandSpec
 
@@ -261,7 +263,8 @@ def supervise(spec: CommandSpec) -> int:
         _be_companion(spec, theirs)
     theirs.close()
     ours.setblocking(False)
-    return _CommandSupervisor(spec, ours, pid, passed).run()
+    calls = CallWait(spec.ports, spec.wait_for_calls) if spec.wait_for_calls else None
+    return _CommandSupervisor(spec, ours, pid, passed, calls).run()
 
 
 def _be_companion(spec: CommandSpec, end: socket.socket) -> NoReturn:
@@ -282,7 +285,12 @@ def _be_companion(spec: CommandSpec, end: socket.socket) -> NoReturn:
 
 class _CommandSupervisor:
     def __init__(
-        self, spec: CommandSpec, companion: socket.socket, pid: int, passed: PassedSockets
+        self,
+        spec: CommandSpec,
+        companion: socket.socket,
+        pid: int,
+        passed: PassedSockets,
+        calls: CallWait | None = None,
     ) -> None:
         self._spec = spec
         self._socket = companion
@@ -290,6 +298,9 @@ class _CommandSupervisor:
         self._waiting: deque[_News] = deque()
         self._companion: int | None = pid
         self._passed = passed
+        self._calls = calls
+        # Where the command receives its calls; the companion reports it after the drain.
+        self._address = ""
         self._is_stopping = False
         self._repeats = RepeatFilter()
         self._notifications = Notifications()
@@ -342,7 +353,7 @@ class _CommandSupervisor:
 
     def _accompany(self, command: int) -> ChildExit:
         """Wait for the end of the command, and return it."""
-        # The signal that the command gets after the drain, and when it gets it at the latest.
+        # The signal that the command gets after the drain, and when to stop waiting for an event.
         held: int | None = None
         ends_at: float | None = None
         while True:
@@ -375,13 +386,24 @@ class _CommandSupervisor:
                 case {"error": str(said)}:
                     note(said)
                     continue
-                case {"drained": _} | _Late():
+                case {"drained": _} as message:
+                    self._address = message.get("address", "")
+                case _Late():
                     pass
                 case _:
                     continue
-            if held is not None:
-                os.kill(command, held)
-            held = ends_at = None
+            ends_at = None if held is None else self._signal_after_calls(command, held)
+            if ends_at is None:
+                held = None
+
+    def _signal_after_calls(self, command: int, number: int) -> float | None:
+        """Signal the command, or return when to try again if it may still have calls."""
+        if self._calls is not None:
+            next_poll = self._calls.poll(command, self._address, time.monotonic())
+            if next_poll is not None:
+                return next_poll
+        os.kill(command, number)
+        return None
 
     def _give_up(self, command: int, code: int) -> NoReturn:
         """Stop a command that nobody can reach any more, and fail, whatever its exit code is."""

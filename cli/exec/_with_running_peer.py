@@ -79,6 +79,11 @@ class RunningPeer:
         self._sent: tuple[KnownStatus, str] = self._said
         self.target = CheckTarget("", spec.fields["port"])
 
+    @property
+    def command_address(self) -> str:
+        """The address at which the command receives the instance's calls."""
+        return self.target.address
+
     async def find(
         self, service: str, patience: float | None
     ) -> tuple[InstanceAddress, Sequence[InstanceAddress]]:

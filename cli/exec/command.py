@@ -19,6 +19,7 @@ from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.log import LEVELS
 from gossamer.cli.common.options import (
     SECONDS,
+    Seconds,
     access_options,
     checks,
     pairs,
@@ -114,6 +115,13 @@ def _suggest_needs(ctx: click.Context, param: click.Parameter, incomplete: str) 
     help="On SIGTERM, wait up to this long for all peers to stop listing the instance.",
 )
 @click.option(
+    "--wait-for-calls",
+    type=Seconds(0),
+    default=0,
+    help="After the drain, wait up to this long for the command's connections to close before"
+    " signaling it.",
+)
+@click.option(
     "--http",
     metavar="HOST:PORT",
     envvar="GOSSAMER_HTTP",
@@ -145,6 +153,7 @@ def exec_command(
     needs: dict[str, str],
     wait: float | None,
     grace: float,
+    wait_for_calls: float,
     peer: PeerAt | None,
     **given: Any,
 ) -> int:
@@ -191,6 +200,7 @@ def exec_command(
             needs=needs,
             wait=wait,
             grace=max(0.0, grace),
+            wait_for_calls=wait_for_calls,
             proxy=proxy,
             peer=_own_peer(given, zone=fields.get("zone"), with_xds=proxy is not None)
             if peer is None

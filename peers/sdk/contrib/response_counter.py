@@ -10,17 +10,16 @@ If the application raises before the body is complete, the response **broke**, w
 success. An error that follows the caller's hang-up is no failure.
 
 Before the response, a server cannot tell a long poll from a handler that hangs. So a request is
-**stuck** only if it has waited for a second, does not look like a long poll, and either
-
-- its route has succeeded before, and never took half as long, or
-- its route has no success yet, and its caller has given up.
+**stuck** only if it does not look like a long poll, has waited for a second, and its route never
+took half as long. A route is new until its fifth success, since a quick warm-up says little about
+its usual time; there, the caller must also have given up.
 """
 
 import asyncio
 import re
 import socket
 import sys
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, MutableMapping, Sized
 from contextlib import suppress
 from math import ceil, inf
@@ -40,6 +39,7 @@ AsgiApplication = Callable[[Any, Any, Any], Awaitable[None]]
 # The rule needs shares, not exact numbers, so it gets about this many outcomes at a time.
 _MAX_OUTCOMES = 64
 _MAX_ROUTES = 512
+_MIN_SUCCESSES = 5
 # In seconds.
 _SLOWEST_KEPT = 600.0
 _TCP_ESTABLISHED = 1
@@ -184,6 +184,25 @@ class _Wait:
         self.is_stuck = self.is_abandoned = False
 
 
+class _RouteHistory:
+    """How often a route has succeeded, and its longest recent time."""
+
+    __slots__ = ("_expires_at", "slowest", "successes")
+
+    def __init__(self) -> None:
+        self.successes = 0
+        self.slowest = 0.0
+        self._expires_at = -inf
+
+    def note_duration(self, seconds: float, now: float) -> None:
+        if now >= self._expires_at:
+            self.slowest = 0.0
+        # A similar time renews the longest one.
+        if 2 * seconds >= self.slowest:
+            self.slowest = max(seconds, self.slowest)
+            self._expires_at = now + _SLOWEST_KEPT
+
+
 def _latest(items: list[_T], share: float) -> list[_T]:
     return items[len(items) - ceil(share * len(items)) :]
 
@@ -200,8 +219,7 @@ class ResponseCounter:
         self._results = deque[tuple[_Request, Result]](maxlen=_MAX_OUTCOMES)
         self._result_count = 0
         self._waits: dict[_Request, _Wait] = {}
-        # For each route that has succeeded: its longest time, and until when that counts.
-        self._slowest = BoundedMap[str, tuple[float, float]](_MAX_ROUTES)
+        self._routes = BoundedMap[str, _RouteHistory](_MAX_ROUTES)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_ping_pending = False
 
@@ -305,8 +323,11 @@ class ResponseCounter:
         count = max(count, len(results))
         results = [pair for pair in results if self._counts(*pair)]
         self._follow_waits(now)
-        for route in {request.route for request, result in results if result == "succeeded"}:
-            self._note_duration(route, 0.0, now)
+        succeeded = Counter(request.route for request, result in results if result == "succeeded")
+        for route, successes in succeeded.items():
+            history = self._keep_history(route)
+            history.successes += successes
+            history.note_duration(0.0, now)
         stuck = [request for request, wait in self._waits.items() if self._sticks(wait, now)]
         # Both kinds are thinned alike, so that their shares stay true at any rate.
         total = max(count + len(stuck), _MAX_OUTCOMES)
@@ -350,22 +371,21 @@ class ResponseCounter:
             has_succeeded = request.status and request.status not in self._options.failure_statuses
             # The time of a response that came too late for its caller is not a usual one.
             if has_succeeded and wait.route is not None and not wait.is_abandoned:
-                self._note_duration(wait.route, now - wait.since, now)
+                self._keep_history(wait.route).note_duration(now - wait.since, now)
 
-    def _note_duration(self, route: str, seconds: float, now: float) -> None:
-        slowest, until = self._slowest.get(route, (0.0, -inf))
-        # A similar time renews the longest one.
-        if now >= until or 2 * seconds >= slowest:
-            longest = seconds if now >= until else max(seconds, slowest)
-            self._slowest.keep(route, (longest, now + _SLOWEST_KEPT))
+    def _keep_history(self, route: str) -> _RouteHistory:
+        history = self._routes.get(route) or _RouteHistory()
+        self._routes.keep(route, history)
+        return history
 
     def _sticks(self, wait: _Wait, now: float) -> bool:
         """Return whether a request becomes stuck now."""
         waited = now - wait.since
         if wait.is_stuck or wait.route is None or waited < STUCK_AFTER:
             return False
-        known = self._slowest.get(wait.route)
-        wait.is_stuck = wait.is_abandoned if known is None else waited > 2 * known[0]
+        history = self._routes.get(wait.route) or _RouteHistory()
+        if waited > 2 * history.slowest:
+            wait.is_stuck = wait.is_abandoned or history.successes >= _MIN_SUCCESSES
         return wait.is_stuck
 
     def _is_blocked(self) -> bool:

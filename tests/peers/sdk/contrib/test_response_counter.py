@@ -170,9 +170,15 @@ def test_servers_still_recognise_lists_and_files(body):
     assert application({"wsgi.file_wrapper": FileWrapper}, None) is body
 
 
+def make_usual(counter, target):
+    """Let a route succeed at once, and often enough for that time to count as usual."""
+    for _ in range(5):
+        Call(counter, target).respond(200)
+
+
 def test_shares_stay_true_at_high_rates():
     counter = make_counter()
-    Call(counter, "/").respond(200)
+    make_usual(counter, "/")
     waiting = [Call(counter, "/") for _ in range(200)]
     counter.take(0)
     for number in range(600):
@@ -189,7 +195,7 @@ def stuck_until(counter, start, end):
 
 def test_a_request_is_stuck_once_if_its_route_is_usually_quick():
     counter = make_counter()
-    Call(counter, "/orders/1").respond(200)
+    make_usual(counter, "/orders/1")
     calls = [Call(counter, f"/orders/{number}") for number in range(3)]
     assert stuck_until(counter, 0, 2) == len(calls)
     assert stuck_until(counter, 2, 60) == 0
@@ -198,7 +204,7 @@ def test_a_request_is_stuck_once_if_its_route_is_usually_quick():
 def test_streams_websockets_and_long_polls_are_not_stuck():
     counter = make_counter()
     for path in "/stream", "/socket", "/kv", "/poll":
-        Call(counter, path).respond(200)
+        make_usual(counter, path)
     calls = [
         Call(counter, "/stream").respond(200),
         Call(counter, "/socket", "websocket"),
@@ -209,7 +215,8 @@ def test_streams_websockets_and_long_polls_are_not_stuck():
     ]
     assert stuck_until(counter, 0, 30) == 0
     calls[-1].respond(200)
-    calls += [Call(counter, "/updates").respond(200), Call(counter, "/updates")]
+    make_usual(counter, "/updates")
+    calls.append(Call(counter, "/updates"))
     assert stuck_until(counter, 30, 80) == 0
     assert stuck_until(counter, 80, 100) == 1
 
@@ -223,9 +230,35 @@ def test_a_request_of_a_new_route_is_stuck_when_its_caller_gives_up():
 
 
 @pytest.mark.parametrize("has_gone", [False, True])
+@pytest.mark.parametrize("status", [200, 429])
+@pytest.mark.parametrize("responses", range(1, 7))
+def test_a_route_is_new_until_its_fifth_success(responses, status, has_gone):
+    counter = make_counter()
+    for number in range(responses):
+        quick = Call(counter, "/")
+        counter.take(number / 10)
+        quick.respond(status)
+    counter.take(responses / 10)
+    slow = Call(counter, "/")
+    slow.disconnected = has_gone
+    assert stuck_until(counter, 1, 9) == (has_gone or (responses >= 5 and status == 200))
+
+
+def test_an_impatient_caller_does_not_make_a_slow_new_route_stuck():
+    counter = make_counter()
+    first = Call(counter, "/")
+    assert stuck_until(counter, 0, 8) == 0
+    first.respond(200)
+    second = Call(counter, "/")
+    second.disconnected = True
+    assert stuck_until(counter, 8, 24) == 0
+    assert stuck_until(counter, 24, 30) == 1
+
+
+@pytest.mark.parametrize("has_gone", [False, True])
 def test_a_stuck_request_succeeds_only_if_its_caller_still_waits(has_gone):
     counter = make_counter()
-    Call(counter, "/").respond(200)
+    make_usual(counter, "/")
     call = Call(counter, "/")
     call.disconnected = has_gone
     assert stuck_until(counter, 0, 3) == 1
@@ -236,7 +269,7 @@ def test_a_stuck_request_succeeds_only_if_its_caller_still_waits(has_gone):
 def test_a_handler_that_blocks_the_loop_blocks_the_worker():
     async def main():
         counter.watch_loop()
-        Call(counter, "/").respond(200)
+        make_usual(counter, "/")
         call = Call(counter, "/")
         blocked = []
         for second in range(4):

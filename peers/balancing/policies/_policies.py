@@ -190,10 +190,10 @@ class TwoChoices(Picker):
             return targets[0]
         first, second = self._lot.draw_two()
         one, other = targets[first], targets[second]
-        return other if self._cost(other, now) < self._cost(one, now) else one
+        return other if self._is_better(other, one, now) else one
 
-    def _cost(self, target: Target, now: float) -> float:
-        return target.outstanding / target.weight
+    def _is_better(self, one: Target, other: Target, now: float) -> bool:
+        return one.outstanding / one.weight < other.outstanding / other.weight
 
 
 class PeakEwma(TwoChoices):
@@ -203,13 +203,22 @@ class PeakEwma(TwoChoices):
     would be under way; a latency above the average replaces it at once ("peak"). So a slow
     instance is left within a few calls, and tried again later: Finagle's `PeakEwma`, 2014;
     Buoyant, "Beyond round robin: load balancing for latency", 2016.
+
+    Unlike there, a latency decays only to the better one of the pair: with long calls, the instance
+    that responds least often would look fastest. If the latencies are then equal, or one is
+    unknown, the less busy instance wins.
     """
 
-    def _cost(self, target: Target, now: float) -> float:
-        # One that was never called costs nothing, and is tried; but not twice before it answers.
-        if target.latency == 0.0 and target.outstanding:
-            return float("inf")
-        return target.expected(now) * (target.outstanding + 1) / target.weight
+    def _is_better(self, one: Target, other: Target, now: float) -> bool:
+        floor = min(one.latency, other.latency)
+        latency, other_latency = max(one.expected(now), floor), max(other.expected(now), floor)
+        if not floor or latency == other_latency:
+            return super()._is_better(one, other, now)
+        return _cost(one, latency) < _cost(other, other_latency)
+
+
+def _cost(target: Target, latency: float) -> float:
+    return latency * (target.outstanding + 1) / target.weight
 
 
 # What policies that go by keys have in common: hashes, and new instances that begin slowly.

@@ -3,8 +3,8 @@
 import pytest
 from virtual.cores import ROOT, Bench, about, address_of
 
-from gossamer.gossip import MemberSuspected, ReachChanged, SeenElsewhere, Status
-from gossamer.gossip.messages import Ack, Ping
+from gossamer.gossip import AddressFailed, MemberSuspected, ReachChanged, SeenElsewhere, Status
+from gossamer.gossip.messages import Ack, Gone, Nack, Ping, PingReq
 from gossamer.gossip.state import OWN_TAIL, MemberFlags, decode_member_update, read_tail, write_tail
 
 UNREACHED = write_tail(OWN_TAIL, marks=MemberFlags.UNREACHED)
@@ -240,3 +240,31 @@ def test_a_member_on_the_same_host_does_not_vouch_for_the_address(neighbour_has_
             bench.hear(name, Ack(item.told(Ping).sequence, ROOT, None, seen), sender=item.address)
         bench.hear("beside", Ping(1, "me"), sender=neighbour)
     assert "others see 192.168.56.7" in bench.reasons["unreachable"]
+
+
+def _guessing_bench():
+    """Return a peer that has guessed its address, with one member on its host and one elsewhere."""
+    bench = _bench("local", "remote")
+    bench.core.doubt_address({address_of("me")[0], address_of("local")[0]}, bench.now)
+    return bench
+
+
+@pytest.mark.parametrize(("sender", "stays_doubted"), [("local", True), ("remote", False)])
+def test_only_a_ping_from_another_host_confirms_a_guessed_address(sender, stays_doubted):
+    bench = _guessing_bench()
+    bench.hear(sender, Ping(1, "me"))
+    marks = decode_member_update(bench.core.own_update).about.marks
+    assert (MemberFlags.UNCONFIRMED in marks) == bench.core.is_address_doubted == stays_doubted
+
+
+@pytest.mark.parametrize(("is_refused", "rounds"), [(True, 1), (False, 3)])
+def test_a_guessed_address_fails_if_another_host_does_not_reach_it(is_refused, rounds):
+    bench = _guessing_bench()
+    for _ in range(rounds):
+        assert not bench.events(AddressFailed)
+        [request] = [sent for sent in bench.sent(PingReq) if sent.told(PingReq).target == "me"]
+        assert request.address == address_of("remote")
+        sequence = request.told(PingReq).sequence
+        bench.hear("remote", Gone(sequence) if is_refused else Nack(sequence, ROOT))
+        bench.run(0.5)
+    assert bench.events(AddressFailed)

@@ -30,7 +30,8 @@ class Gateway:
 class XdsCaller:
     """Follows the endpoints of clusters, and returns its versions to the next peer."""
 
-    def __init__(self, form, *clusters):
+    def __init__(self, form, *clusters, zone=""):
+        self._node = {"locality": {"zone": zone}}
         self._form = form
         self._clusters = clusters
         self._assignments = {}
@@ -46,12 +47,15 @@ class XdsCaller:
             self._stream = open_stream(delta=True)
             await self._stream.say(
                 ENDPOINTS,
+                node=self._node,
                 resource_names_subscribe=list(self._clusters),
                 initial_resource_versions=self._versions,
             )
         elif self._form == "whole":
             self._stream = open_stream()
-            await self._stream.say(ENDPOINTS, *self._clusters, version_info=self._version)
+            await self._stream.say(
+                ENDPOINTS, *self._clusters, node=self._node, version_info=self._version
+            )
 
     def close(self):
         if self._stream is not None:
@@ -69,7 +73,7 @@ class XdsCaller:
         }
 
     async def _poll(self):
-        body = {"resource_names": self._clusters, "version_info": self._version}
+        body = {"node": self._node, "resource_names": self._clusters, "version_info": self._version}
         response = await self._lab.connect().ask(
             "POST", "/v3/discovery:endpoints", body, x_envoy_expected_rq_timeout_ms="50"
         )

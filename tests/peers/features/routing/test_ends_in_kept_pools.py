@@ -47,9 +47,9 @@ async def assert_pools(callers, expected):
             assert await caller.pool(cluster) == expected, (form, cluster)
 
 
-async def callers_of(peer, expected):
+async def callers_of(peer, expected, zone=""):
     """Return xDS clients that got their pools from a peer, and have lost their connections."""
-    callers = {form: XdsCaller(form, *CLUSTERS) for form in FORMS}
+    callers = {form: XdsCaller(form, *CLUSTERS, zone=zone) for form in FORMS}
     async with serve_xds(peer) as fronts:
         await connect(callers, fronts)
         await assert_pools(callers, expected)
@@ -107,6 +107,21 @@ async def test_only_the_ended_instances_leave(autojump_clock, seed):
                     assert gateway.pool(peer, "orders") == expected
                     is_certain = expected.isdisjoint(near)
                     assert Gateway().pool(peer, "orders") == (set() if is_certain else None)
+
+
+async def test_the_second_priority_becomes_the_first_when_that_has_ended(autojump_clock):
+    """Clients refuse priorities with a gap."""
+    async with open_town() as town:
+        peer, far_peer = await town.start(1), await town.start(2, join=())
+        register(far_peer, "10.0.8.1", zone="own")
+        register(far_peer, "10.0.9.1", zone="other")
+        callers = await callers_of(far_peer, {"10.0.8.1"}, zone="own")
+        async with serve_xds(peer) as fronts:
+            register(peer, "10.0.8.1", status="DOWN")
+            await trio.sleep(1)
+            await end(peer, "10.0.8.1", "removal")
+            await connect(callers, fronts)
+            await assert_pools(callers, {"10.0.9.1"})
 
 
 async def test_a_new_gateway_waits_at_a_peer_that_never_saw_the_other_side(autojump_clock):

@@ -2,11 +2,14 @@
 
     python -m benchmarks calls_by_name                  # a few minutes
     python -m benchmarks calls_by_name --against DIR    # beside another checkout
+    python -m benchmarks calls_by_name --policies       # failed calls and p99 of each policy
 
 Each library makes one GET at a time, with its default pool and timeout. The instances are ports of
 one other process on loopback. Each checkout has a process of its own, and they take turns in short
 rounds, so that a change of the machine's speed affects all alike. Times are medians of the rounds;
 `reconnects` is a share of all their calls.
+
+`--policies` runs on a virtual clock instead; docs/explanation/balancing.md explains its table.
 """
 
 import asyncio
@@ -147,7 +150,15 @@ def main() -> None:
     parser.add_argument("--libraries", nargs="+", choices=LIBRARIES, default=LIBRARIES)
     parser.add_argument("--instances", nargs="+", type=int, default=[3, 30, 300])
     parser.add_argument("--rounds", type=int, default=15)
+    parser.add_argument("--policies", action="store_true")
+    parser.add_argument("--seed", type=int, default=1, help="for --policies")
     options = parser.parse_args()
+    if options.policies:
+        # Not at the top: the callers of --against import this file with another Gossamer.
+        from benchmarks.embedding._policy_table import print_policies
+
+        print_policies(options.seed)
+        return
     heads = ["library", "instances", "scheme", "direct, ms", "by name / direct"]
     heads += ["now / before"] if options.against else []
     heads.append("reconnects")

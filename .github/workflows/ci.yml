@@ -62,7 +62,11 @@ jobs:
   new-seeds:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        campaign: ["", "--steps"]
     steps:
       - uses: actions/checkout@v4
       - run: make .venv/.installed-test
@@ -70,4 +74,4 @@ jobs:
         run: |
           day=$(($(date +%s) / 86400))
           first=$((day * 1000))
-          .venv/bin/python -m tests.chaos.simulated --seeds "$first" "$((first + 1000))"
+          .venv/bin/python -m tests.chaos.simulated ${{ matrix.campaign }} --seeds "$first" "$((first + 1000))"

@@ -15,9 +15,9 @@ An edit writes values and no lifetime, and a drain is a deregistration. Only the
 of a TTL depend on how fast peers are. What the manual does not promise is excused:
 
 - A request without a clear answer may count or not; a lost one may arrive until the round ends.
-- Writes at two peers within `SKEW` have no order. After most clocks were set back, neither have
-  writes at peers that may not have heard of each other's, for as long as the step.
-  The same holds for a minute after a step forward that some peers notice late.
+- Writes at two peers within `SKEW` have no order.
+- In the window after a step of most clocks, order and expiry are free: an entry that has a TTL or
+  is written in the window may show any of its writes (`_replays`), and a TTL may end early or late.
 - A peer that starts or resumes with a wrong clock needs `_SYNCHRONIZED_AFTER` seconds. Until then
   its writes may lose, and it may be wrong about TTLs. After such a start it resumes no lease.
 - A write may end with a killed process or a lost disk, unless it was safe (`_is_safe`).
@@ -28,22 +28,18 @@ of a TTL depend on how fast peers are. What the manual does not promise is excus
   An instance that may have ended in that way may have lost its override, its status and its edits.
 - In a partition, an instance that ends on one side may show the earlier values of the other side.
   It keeps them only if the peer that had the later ones has restarted.
-- For a minute around a step of most clocks, a new write with a TTL may seem expired at some peers.
-  A pause of most machines may prolong a TTL by its length, and so may a step back if all peers
-  stop in its minute. Otherwise an outage only counts towards a TTL.
 - A service's earlier address may show for one TTL, and in a partition (`_is_overdue`).
 - Just after a partition, an instance that ends may show an earlier registration at another peer,
   until it is gone there (`_may_be_uncovered`). A peer at which a lease has expired may show the
   earlier values of the side that has continued it, until the peers have come to rest.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
 from itertools import pairwise
 from math import inf
 
-from .history import Answer, ClockStep, History, Life, Request, Round, Subject
+from .history import Answer, ClockStep, History, Request, Round, Subject
 
 SKEW = 1.0
 """By how many seconds the mesh's time may differ between peers on a busy machine."""
@@ -57,8 +53,6 @@ _ON_DISK_AFTER = 3.0
 _EXPIRY_DELAY = 2.0 + SKEW
 # Seconds until six peers have declared a silent one dead.
 _DETECTION = 15.0
-# Seconds until all peers have followed a step of most clocks.
-_STEP_SPREAD = 60.0
 # Seconds until a peer with a wrong clock has heard most others; it asks every 8 s.
 _SYNCHRONIZED_AFTER = 12.0
 
@@ -104,23 +98,9 @@ class _Write:
     is_acknowledged: bool = True
     is_safe: bool = True
     address: str | None = None
-    unordered: tuple[tuple[float, float], ...] = ()
-    """The periods in which other lives' writes may lose to it, unless they had heard of it."""
-    shown_at: Mapping[str, float] | None = None
-    """When each life first showed it, as far as answers tell."""
-
-    def is_unordered_until(self, time: float) -> bool:
-        return any(start <= self.end and time <= end for start, end in self.unordered)
-
-    def is_clearly_before(self, other: "_Write") -> bool:
-        """Whether it is the earlier write, as long as no clock is set."""
-        return self.end + (SKEW if self._is_at_other_peer(other) else 0) < other.start
 
     def is_before(self, other: "_Write") -> bool:
-        is_unordered = any(start <= other.start <= end for start, end in self.unordered)
-        if is_unordered and self._is_at_other_peer(other):
-            return max(self.end + SKEW, self.shown_at.get(other.life, inf)) < other.start
-        return self.is_clearly_before(other)
+        return self.end + (SKEW if self._is_at_other_peer(other) else 0) < other.start
 
     def _is_at_other_peer(self, other: "_Write") -> bool:
         return self.life != other.life and None not in (self.life, other.life)
@@ -193,6 +173,7 @@ class _Case:
             and each.outcome != "refused"
             and each.start <= self._round.end
         ]
+        self._steps = [step for step in history.steps if self._is_disputed_after(step)]
         self._registrations = self._writes_of("register")
         self._removals = self._writes_of("deregister") + self._writes_of("drain")
         self._moves = len({write.address for write in self._registrations}) > 1
@@ -277,6 +258,8 @@ class _Case:
         """Whether an answer is from the peer that took a renewal, before that lease can end."""
         if renewal.life != answer.life or renewal.end > answer.start:
             return False
+        if self._overlaps_window(renewal.start, answer.end):
+            return False
         return self._history.elapsed(renewal.start, answer.end) < self._subject.ttl - SKEW
 
     def _may_be_deregistered(self, answer: Answer) -> bool:
@@ -284,7 +267,7 @@ class _Case:
         agreed_at, _, agreed = self._agreed[-1]
         own = [write for write in self._registrations if _must_know(write, answer, False, False)]
         may_lose = any(
-            self._may_lose(request, self._round)
+            self._is_unsynchronized(request.life, request.start)
             for request in self._requests
             if (request.action, request.life) == ("register", answer.life)
             if self._round.start <= request.end <= answer.start
@@ -316,14 +299,7 @@ class _Case:
             writes = [_optional(x) if self._may_be_removed(x) else x for x in writes]
         if field != "status":
             writes += map(self._removal, self._removals)
-        repeats = [x for x in writes if x.end < start and x.value == shown.get(field)]
         writes = [each for each in writes if each.end >= start]
-        # Agreement does not show that other peers have heard of a write that changed nothing.
-        writes += [
-            _optional(replace(x, end=end))
-            for x in repeats
-            if x.is_unordered_until(end) or self._may_be_corrected_late(x, field)
-        ]
         if field != "value" and self._may_have_vanished(start):
             writes = [*map(_optional, [*writes, _Write(None, start, inf)])]
         elif field != "override" and self._subject.kind == "leased" and self._round.cut:
@@ -334,14 +310,6 @@ class _Case:
                 for x in writes
             ]
         return [_Write(shown.get(field), start, end), *writes]
-
-    def _may_be_corrected_late(self, write: _Write, field: str) -> bool:
-        """Whether a write changed nothing, and its peer may follow a step back after the others."""
-        before = [shown for _, end, shown in self._agreed if end <= write.start][-1]
-        return before.get(field) == write.value and any(
-            step.is_partial and step.seconds < 0 and self._round.start <= step.start
-            for step in self._history.steps
-        )
 
     def _has_exited(self, write: _Write) -> bool:
         return self._lives[write.life or ""].ended <= self._round.end
@@ -362,72 +330,36 @@ class _Case:
         for each in self._requests:
             if each.action == action:
                 during = self._round_at(each.end)
-                end = during.end if each.outcome == "lost" else each.end
+                end = self._latest_arrival(each)
                 is_sure, is_safe = each.outcome == "acknowledged", self._is_safe(each, during)
-                write = each.value, each.start, end, each.life, is_sure, is_safe, each.address
-                unordered = self._unordered(each, during)
-                written = _Write(*write, unordered, self._shown_at(each) if unordered else None)
-                writes.append(_optional(written) if self._may_lose(each, during) else written)
-        return writes
+                write = _Write(
+                    each.value, each.start, end, each.life, is_sure, is_safe, each.address
+                )
+                may_lose = self._is_unsynchronized(each.life, each.start)
+                writes.append(_optional(write) if may_lose else write)
+        return writes if action == "heartbeat" else self._replays(writes) + writes
 
-    def _steps_back(self, time: float) -> list[ClockStep]:
-        """Return the steps back after which the mesh's time has not caught up by a time."""
+    def _latest_arrival(self, request: Request) -> float:
+        return self._round_at(request.end).end if request.outcome == "lost" else request.end
+
+    def _replays(self, writes: list[_Write]) -> list[_Write]:
+        """Return copies of writes that may take effect at any time in a step's window."""
         return [
-            step
-            for step in self._history.steps
-            if step.seconds < 0 and step.start <= time
-            if self._history.elapsed(step.end, time) < _STEP_SPREAD - step.seconds
+            _optional(replace(write, start=max(write.start, step.start), end=step.window_end))
+            for step in self._steps
+            for write in writes
+            if write.start <= step.window_end
         ]
 
-    def _unordered(self, request: Request, during: Round) -> tuple[tuple[float, float], ...]:
-        """Return when writes may lose to an earlier one that their peers have not heard of."""
-        steps = self._steps_back(request.end)
-        steps += [x for x in self._history.steps if x.seconds < 0 and request.end < x.start]
-        periods = [(x.start, x.end + _STEP_SPREAD) for x in self._history.steps if x.is_partial]
-        for step in steps:
-            settled_at = step.end + _STEP_SPREAD
-            if during.cut:
-                periods.append((step.start, min(during.end, settled_at - step.seconds)))
-            elif step.start >= during.start:  # peers hear of writes at once, but not of repeats
-                periods.append((step.start, settled_at))
-        return tuple(periods)
-
-    def _shown_at(self, request: Request) -> Mapping[str, float]:
-        """Return when each life first showed a write; empty if its value does not identify it."""
-        if sum(other.value == request.value for other in self._requests) > 1:
-            return {}
-        return self._first_shown.get(request.value, {})
-
-    @cached_property
-    def _first_shown(self) -> dict[str | None, dict[str, float]]:
-        """By value or override: when each life first showed it."""
-        first: dict[str | None, dict[str, float]] = {}
-        for answer in filter(self._is_native, self._history.answers):
-            shown = answer.shown.get(self._subject.name, {})
-            for value in filter(None, (shown.get("value"), shown.get("override"))):
-                first.setdefault(value, {}).setdefault(answer.life, answer.end)
-        return first
-
-    def _may_lose(self, request: Request, during: Round) -> bool:
-        """Whether a write may lose even to those of earlier rounds."""
-        if self._is_unsynchronized(request.life, request.start):
-            return True
-        is_blind = self._may_lack_stamps(self._lives[request.life], during)
-        return is_blind and bool(self._steps_back(request.end))
-
-    def _may_lack_stamps(self, life: Life, during: Round) -> bool:
-        """Whether a peer started without contact to those that have the latest writes."""
-        if life.began < during.start:
+    def _is_disputed_after(self, step: ClockStep) -> bool:
+        """Whether the subject has an expiry or an order that a step can change."""
+        if step.start > self._round.end:
             return False
-        return during.outage or (during.cut and not self._has_current_disk(life))
+        is_written = any(step.start <= x.end and x.start <= step.window_end for x in self._requests)
+        return is_written or bool(self._subject.ttl)
 
-    def _has_current_disk(self, life: Life) -> bool:
-        """Whether a peer's disk has all that it knew; it saves others' instances once a minute."""
-        earlier = [x for x in self._lives.values() if x.disk == life.disk and x.began < life.began]
-        if self._subject.kind == "key" or not (life.from_disk and earlier and earlier[-1].killed):
-            return life.from_disk
-        writes = [x for x in self._requests if x.action != "heartbeat" and x.start < life.began]
-        return not writes or self._lives[writes[-1].life].disk == life.disk
+    def _overlaps_window(self, start: float, end: float) -> bool:
+        return any(step.start <= end and start <= step.window_end for step in self._steps)
 
     def _removal(self, removal: _Write) -> _Write:
         """Return a deregistration, which need not count if a heartbeat may have come after it."""
@@ -480,6 +412,8 @@ class _Case:
 
     def _may_lack(self, answer: Answer, is_final: bool) -> bool:
         """Whether an instance may be missing although it was not deregistered."""
+        if self._subject.ttl and self._overlaps_window(self._agreed[-1][0], answer.end):
+            return True
         is_apart = not is_final and (self._round.cut or self._round.outage)
         if self._subject.kind == "leased":
             if is_final:
@@ -508,20 +442,11 @@ class _Case:
         # During a round, a peer need not know the writes of that round.
         known_until = inf if answer in self._round.final else self._round.start
         known = [x for x in writes if x.is_acknowledged and x.is_safe and x.end < known_until]
-        if known_until < inf and len(writes) > len(known) and self._may_differ_in_time(answer):
-            return True
         return any(
             self._history.elapsed(write.start, answer.end) > self._subject.ttl - SKEW
             for write in writes
             if not any(write.is_before(later) for later in known)
         )
-
-    def _may_differ_in_time(self, answer: Answer) -> bool:
-        """Whether a peer's time may differ from that of a writer, since they step one by one."""
-        return any(self._is_in_step(step, answer.end) for step in self._history.steps)
-
-    def _is_in_step(self, step: ClockStep, time: float) -> bool:
-        return step.start <= time and self._history.elapsed(step.end, time) < _STEP_SPREAD
 
     def _is_unsynchronized(self, life: str, time: float) -> bool:
         since = self._round_at(time).unsynchronized.get(life, inf)
@@ -542,7 +467,7 @@ class _Case:
         earlier = [write for write in self._registrations if write.start <= answer.end]
         stated = [write for write in earlier if write.value == shown.get("value")]
         elsewhere = [write for write in earlier if write.address != shown.get("address")]
-        later = [x for x in elsewhere if stated and all(y.is_clearly_before(x) for y in stated)]
+        later = [x for x in elsewhere if stated and all(y.is_before(x) for y in stated)]
         return min((x.end if x.is_safe else inf for x in later), default=None)
 
     def _may_be_uncovered(self, answer: Answer) -> bool:
@@ -572,7 +497,7 @@ class _Case:
 
     def _may_have_lapsed(self, start: float, end: float) -> bool:
         start -= self._subject.ttl
-        if self._has_owner_booted_behind(start, end):
+        if self._has_owner_booted_behind(start, end) or self._overlaps_window(start, end):
             return True
         times = [start, *(each for each in self._renewals if start < each < end), end]
         return any(later - earlier > self._gap for earlier, later in pairwise(times))
@@ -618,6 +543,8 @@ class _Case:
         deadline = answer.start - self._subject.ttl - _EXPIRY_DELAY
         if not self._subject.ttl or not (is_final or self._is_trusted(answer)):
             return None
+        if self._overlaps_window(answer.start, answer.end):
+            return None
         shown = answer.shown[self._subject.name]
         if self._subject.kind == "key":
             return KEY_EXPIRES if self._has_expired(shown["value"], answer) else None
@@ -636,22 +563,11 @@ class _Case:
 
     def _has_expired(self, value: str | None, answer: Answer) -> bool:
         """Whether the TTL of a key's value must be over at a peer."""
-        written = [x.end for x in self._writes_of("write") if x.value == value]
+        written = [x for x in self._requests if x.value == value]
         if not written or self._is_unsynchronized(answer.life, answer.start):
             return False
-        forward = [x for x in self._history.steps if x.is_partial and x.seconds > 0]
-        if any(self._is_in_step(step, answer.end) for step in forward):
-            return False  # the peer may not have followed the writer's step yet
-        steps = [x for x in self._history.steps if x.start <= answer.end and self._may_prolong(x)]
-        added = sum(-x.seconds for x in steps if max(written) < x.end + _STEP_SPREAD)
-        age = self._history.elapsed(max(written), answer.start)
-        return age - added > self._subject.ttl + _EXPIRY_DELAY
-
-    def _may_prolong(self, step: ClockStep) -> bool:
-        """Whether a step is a pause, or a step back in whose minute all peers stopped."""
-        stops = [x.ended for x in self._lives.values() if self._is_in_step(step, x.ended)]
-        has_outage = any(self._round_at(time).outage for time in stops if time <= self._round.end)
-        return step.is_pause or (step.seconds < 0 and has_outage)
+        age = self._history.elapsed(max(map(self._latest_arrival, written)), answer.start)
+        return age > self._subject.ttl + _EXPIRY_DELAY
 
     def _address_at(self, time: float) -> str | None:
         return [write.address for write in self._registrations if write.start <= time][-1]

@@ -91,10 +91,11 @@ class ClockStep:
     start: float
     end: float
     seconds: float
-    is_pause: bool = False
-    """Whether they fell behind because their machines were paused."""
-    is_partial: bool = False
-    """Whether some clocks were set at another time, so that their peers notice the step late."""
+
+    @property
+    def window_end(self) -> float:
+        """When order and expiry hold again: after a minute, plus the length of a step back."""
+        return self.end + 60 + max(0, -self.seconds)
 
 
 @dataclass

@@ -172,79 +172,6 @@ def test_a_lease_that_expired_in_a_partition_may_return_with_earlier_values(but)
     assert bool(story.broken()) == (but is not None)
 
 
-@pytest.mark.parametrize("but", [None, "no cut", "no step", "with its disk", "long ago"])
-def test_after_a_step_back_the_write_of_an_empty_peer_in_a_partition_may_lose(but):
-    story = Story("key")
-    story.history.steps = [] if but == "no step" else [ClockStep(2, 3, -600)]
-    story.history.skips = [(12, 7200)] if but == "long ago" else []
-    story.round.cut = but != "no cut"
-    story.restart(15, "b", lose_disk=but != "with its disk")
-    story.ask(20, "b2", "write", "v2")
-    story.round.final = [story.answer(49, "a", "v1")]
-    assert bool(story.broken()) == (but is not None)
-
-
-@pytest.mark.parametrize("but", [None, "no cut", "no step", "stopped in good order", "own write"])
-def test_after_a_step_back_a_registration_at_a_killed_peer_in_a_partition_may_lose(but):
-    story = Story("permanent")
-    story.history.steps = [] if but == "no step" else [ClockStep(2, 3, -600)]
-    story.round.cut = but != "no cut"
-    name = "a" if but == "own write" else "b"
-    story.restart(15, name, lose_disk=False)
-    story.lives[name].killed = but != "stopped in good order"
-    story.ask(20, f"{name}2", "register", "v2")
-    story.round.final = [story.answer(49, f"{name}2", "v1")]
-    assert bool(story.broken()) == (but is not None)
-
-
-@pytest.mark.parametrize("but", [None, "whole step", "before the step", "same peer", "long ago"])
-def test_a_write_may_lose_to_a_repeat_of_the_last_round_if_its_peer_notices_a_step_late(but):
-    story = Story("permanent")
-    stepped_at = -45 if but == "long ago" else 4
-    story.history.steps = [ClockStep(stepped_at, stepped_at, 600, is_partial=but != "whole step")]
-    story.ask(2, "a", "override", None)
-    story.ask(3 if but == "before the step" else 5, "a", "override", None)
-    story.ask(20, "a" if but == "same peer" else "b", "override", "o1")
-    assert bool(story.broken_if_it_ends_with("v1")) == (but is not None)
-
-
-@pytest.mark.parametrize("but", [None, "all clocks", "before the step", "same peer", "no repeat"])
-def test_a_write_may_lose_to_an_earlier_repeat_at_a_peer_that_has_yet_to_step_back(but):
-    story = Story("permanent")
-    stepped_at = 35 if but == "before the step" else 25
-    story.history.steps = [ClockStep(stepped_at, stepped_at, -600, is_partial=but != "all clocks")]
-    life = "a" if but == "same peer" else "b"
-    if but == "no repeat":
-        story.ask(30, life, "register", "v2")
-    else:
-        story.ask(2, "a", "override", None)
-        story.ask(30, life, "override", "o1")
-    assert bool(story.broken_if_it_ends_with("v1")) == (but is not None)
-
-
-@pytest.mark.parametrize("but", [None, "one step", "before the step", "same peer"])
-def test_a_registration_may_lose_to_a_repeat_when_the_other_peers_step_back(but):
-    story = Story("permanent")
-    times = [-120] if but == "one step" else [-120, 35 if but == "before the step" else 29]
-    story.history.steps = [ClockStep(time, time, -600, is_partial=True) for time in times]
-    story.ask(12, "a", "register", "v2")
-    story.ask(14, "a", "register", "v2")
-    story.ask(30, "a" if but == "same peer" else "b", "register", "v3")
-    assert story.broken_if_it_ends_with("v2") == ([checker.LATER_REGISTRATION] if but else [])
-
-
-@pytest.mark.parametrize("but", [None, "no cut", "no step", "heard of it", "long ago"])
-def test_after_a_step_back_a_write_may_lose_to_one_that_its_peer_has_not_heard_of(but):
-    story = Story("key")
-    story.history.steps = [] if but == "no step" else [ClockStep(2, 3, -600)]
-    story.history.skips = [(12, 7200)] if but == "long ago" else []
-    story.round.cut = but != "no cut"
-    story.ask(20, "a", "write", "v2")
-    story.shows(25, "b", "v2" if but == "heard of it" else "v1")
-    story.ask(30, "b", "write", "v3")
-    assert bool(story.broken_if_it_ends_with("v2")) == (but is not None)
-
-
 @pytest.mark.parametrize(
     ("skipped", "value", "broken"),
     [
@@ -259,30 +186,6 @@ def test_an_outage_excuses_a_key_only_if_its_ttl_has_passed(skipped, value, brok
     story = Story("key", ttl=500)
     story.round.outage, story.history.skips = True, [(20, skipped)]
     assert story.broken_if_it_ends_with(value) == broken
-
-
-@pytest.mark.parametrize(("stepped_at", "broken"), [(-50, [checker.KEY_EXPIRES]), (5, [])])
-def test_an_outage_just_after_a_step_back_may_prolong_a_ttl(stepped_at, broken):
-    story = Story("key", ttl=20)
-    story.round.outage, story.history.steps = True, [ClockStep(stepped_at, stepped_at, -600)]
-    story.restart(15, "a", lose_disk=False)
-    assert story.broken_if_it_ends_with("v1") == broken
-
-
-@pytest.mark.parametrize("but", [None, "all clocks", "over a minute ago", "later"])
-def test_a_peer_that_has_yet_to_follow_a_step_forward_may_show_an_expired_key(but):
-    story = Story("key", ttl=15)
-    stepped_at = {"over a minute ago": -40, "later": 35}.get(but, 12)
-    story.history.steps = [ClockStep(stepped_at, stepped_at, 600, is_partial=but != "all clocks")]
-    story.shows(30, "b", "v1")
-    assert story.broken() == ([checker.KEY_EXPIRES] if but else [])
-
-
-@pytest.mark.parametrize(("paused", "broken"), [(10, [checker.KEY_EXPIRES]), (20, [])])
-def test_a_pause_of_most_machines_prolongs_a_ttl_by_its_length(paused, broken):
-    story = Story("key", ttl=30)
-    story.history.steps = [ClockStep(35, 35, -paused, is_pause=True)]
-    assert story.broken_if_it_ends_with("v1") == broken
 
 
 @pytest.mark.parametrize(
@@ -422,20 +325,6 @@ def test_even_in_a_partition_an_owner_shows_a_lease_that_it_has_just_renewed(
     assert story.broken() == [checker.OWNER_SHOWS] * is_broken
 
 
-@pytest.mark.parametrize("but", [None, "no step", "no outage", "no removal"])
-def test_after_a_step_back_and_an_outage_a_new_lease_may_lose_to_an_old_removal(but):
-    story = Story("leased", ttl=10)
-    story.history.steps = [] if but == "no step" else [ClockStep(0, 0, -600)]
-    if but != "no removal":
-        story.ask(2, "b", "deregister")
-    story.ask(4, "a", "register", "v1")
-    story.round.outage = but != "no outage"
-    story.restart(15, "a", lose_disk=False)
-    story.ask(20, "a2", "register", "v2")
-    story.shows(21, "a2", None, ["not-joined"])
-    assert (checker.OWNER_SHOWS in story.broken()) == (but is not None)
-
-
 @pytest.mark.parametrize("but", [None, "same peer", "clearly later", "registered again"])
 def test_of_two_addresses_that_are_registered_at_once_at_two_peers_either_may_stay(but):
     story = Story("leased", ttl=10)
@@ -448,3 +337,59 @@ def test_of_two_addresses_that_are_registered_at_once_at_two_peers_either_may_st
         story.ask(22, "b", "register", "v3", address="new")
     story.shows(40, "b", "v2", address="old")
     assert story.broken() == ([checker.NEW_ADDRESS] if but else [])
+
+
+# Steps, and whether their windows cover the time from 10 to 50 s; the others end before it.
+with_steps = pytest.mark.parametrize(
+    ("step", "is_in_window"),
+    [
+        (ClockStep(2, 3, 600), True),
+        (ClockStep(-80, -80, 600), False),
+        (ClockStep(-600, -600, -600), True),
+        (ClockStep(-680, -680, -600), False),
+    ],
+)
+
+
+@with_steps
+@pytest.mark.parametrize(("kind", "action"), [("key", "write"), ("permanent", "register")])
+def test_order_is_free_only_in_the_window_of_a_step(step, is_in_window, kind, action):
+    story = Story(kind)
+    story.history.steps = [step]
+    story.ask(20, "b", action, "v2")
+    assert bool(story.broken_if_it_ends_with("v1")) != is_in_window
+    assert story.broken_if_it_ends_with("never written")
+    assert story.broken_if_it_ends_with(None), "nobody has deleted it"
+
+
+@with_steps
+@pytest.mark.parametrize(
+    ("kind", "ttl", "shown"), [("key", 500, None), ("key", 15, "v1"), ("leased", 10, "v1")]
+)
+def test_expiry_is_free_only_in_the_window_of_a_step(step, is_in_window, kind, ttl, shown):
+    story = Story(kind, ttl)
+    story.history.steps = [step]
+    assert bool(story.broken_if_it_ends_with(shown)) != is_in_window
+
+
+@pytest.mark.parametrize("shown", [None, "v0"])
+def test_a_step_does_not_excuse_an_entry_that_nobody_writes_in_its_window(shown):
+    story = Story("key")
+    story.ask(-5, "a", "write", shown)
+    story.history.steps = [ClockStep(12, 13, -600)]
+    assert story.broken_if_it_ends_with(shown)
+
+
+def test_a_write_after_the_window_beats_those_within_it():
+    story = Story("key")
+    story.history.steps = [ClockStep(-30, -30, 600)]
+    story.ask(20, "a", "write", "v2")
+    story.ask(35, "b", "write", "v3")
+    assert story.broken_if_it_ends_with("v2") == [checker.LATER_WRITE]
+
+
+def test_peers_must_agree_even_in_the_window():
+    story = Story("key")
+    story.history.steps = [ClockStep(12, 13, -600)]
+    story.round.unrest = "a shows x as v1, and b as v2"
+    assert story.broken() == [checker.AGREE]

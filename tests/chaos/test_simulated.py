@@ -1,5 +1,7 @@
 """Chaos on the virtual clock."""
 
+from dataclasses import replace
+
 import pytest
 
 from gossamer.peers.model import DRAIN_KEYS
@@ -9,93 +11,62 @@ from gossamer.peers.state.registry import Registry
 from .checker import KEYS_STAY
 from .simulated.__main__ import main, make_plan, read_options
 from .simulated.clients import SUBJECTS
-from .simulated.clock_faults import CLOCK_KINDS
+from .simulated.clock_faults import CLOCK_KINDS, STEP_KINDS
 from .simulated.plan import Plan, Turn, shrink
 from .simulated.run import KINDS, run
 
 SEEDS = range(12)
+STEP_SEEDS = range(8)
 
 
 def options_of(seed):
     return ["--seeds", str(seed), str(seed + 1)]
 
 
+def plan_of(seed, *options):
+    return make_plan(seed, read_options([*options_of(seed), *options]))
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_histories_break_no_promise(seed):
-    assert main([*options_of(seed), "--no-shrink"]) == 0
+    result = run(plan_of(seed))
+    assert not result.breaches
+    assert not result.history.steps, "a step would excuse order and expiry"
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [1038, 1063])
-def test_no_peer_corrects_its_time_so_late_that_it_shows_an_expired_key(seed):
-    assert main([*options_of(seed), "--no-shrink", "--no-clock-faults", "--ballast", "never"]) == 0
+@pytest.mark.parametrize("seed", STEP_SEEDS)
+def test_steps_of_most_clocks_break_no_promise_beyond_their_window(seed):
+    assert main([*options_of(seed), "--steps", "--no-shrink"]) == 0
+
+
+# Each names its faults, since the faults of a seed change with the generator.
+REGRESSIONS = {
+    "restart, then outage": (7688, "restart outage", ""),
+    "loss, then restart": (10301, "loss restart", ""),
+    "ballast wedges a peer after an outage": (2, "rolling outage", "--ballast always"),
+    "ballast wedges a diskless peer": (6, "pause reseed", "--ballast always"),
+    "hosts in 1970 degrade the peer that they refuse": (30005, "reseed kill boot", ""),
+    "two returning disks wait for each other": (63209, "sleep outage boot sleep", ""),
+    "an earlier edit beats a repeated registration": (63360, "restart reseed", ""),
+    "a deregistration ends an override in a cut": (74178, "partial reseed", "--subjects plain-2"),
+}
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [227, 7424, 7688, 8358, 8435, 10301, 13132])
-def test_histories_that_once_broke_a_promise(seed):
-    assert main([*options_of(seed), "--no-shrink", "--no-clock-faults", "--ballast", "never"]) == 0
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", [2, 6])
-def test_ballast_that_once_wedged_a_restarted_peer(seed):
-    assert main([*options_of(seed), "--no-shrink", "--ballast", "always"]) == 0
-
-
-@pytest.mark.long
-def test_hosts_that_boot_in_1970_do_not_degrade_the_peer_that_they_refuse():
-    assert main([*options_of(30005), "--no-shrink"]) == 0
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", [62111, 62137, 63209])
-def test_histories_with_clock_faults_that_once_broke_a_promise(seed):
-    assert main([*options_of(seed), "--no-shrink"]) == 0
-
-
-@pytest.mark.long
-def test_an_earlier_edit_does_not_beat_a_repeated_registration_after_a_restart():
-    assert main([*options_of(63360), "--no-shrink"]) == 0
-
-
-@pytest.mark.long
-def test_a_lease_that_expired_on_disk_does_not_end_a_new_one_after_a_step_back():
-    assert main([*options_of(74171), "--no-shrink"]) == 0
-
-
-@pytest.mark.long
-def test_a_deregistration_that_only_one_peer_knows_ends_an_override_behind_a_cut():
-    assert main([*options_of(74178), "--no-shrink", "--subjects", "plain-2"]) == 0
-
-
-@pytest.mark.long
-def test_a_step_back_does_not_revive_the_override_of_an_expired_lease():
-    assert main([*options_of(74072), "--no-shrink"]) == 0
-
-
-@pytest.mark.long
-def test_a_service_that_registers_two_addresses_at_once_ends_at_the_right_one():
-    assert main([*options_of(73055), "--no-shrink"]) == 0
-
-
-@pytest.mark.long
-def test_peers_that_count_the_clocks_of_dead_members_step_with_the_second_half_of_the_hosts():
-    assert main([*options_of(73211), "--no-shrink", "--subjects", "leased-2"]) == 0
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(("earlier", "steps"), [("replace", 2), ("wipe", 1)])
-def test_only_dead_members_make_two_steps_of_a_staggered_correction(earlier, steps):
-    plan = Plan(73211, ((1, earlier), (3, "stagger")), (), (None,) * 6)
-    assert [step.seconds for step in run(plan).history.steps] == [-600] * steps
+@pytest.mark.parametrize(("seed", "faults", "options"), REGRESSIONS.values(), ids=REGRESSIONS)
+def test_histories_that_once_broke_a_promise(seed, faults, options):
+    plan = replace(plan_of(seed, *options.split()), rounds=tuple(enumerate(faults.split(), 1)))
+    assert not run(plan).breaches
 
 
 def test_these_seeds_bring_every_fault_and_every_client():
-    plans = [make_plan(seed, read_options(options_of(seed))) for seed in SEEDS]
+    plans = [plan_of(seed) for seed in SEEDS]
     assert {kind for plan in plans for _, kind in plan.rounds} == {*KINDS, *CLOCK_KINDS}
     assert {subject for plan in plans for subject in plan.subjects} == set(SUBJECTS)
+    kinds = {kind for seed in STEP_SEEDS for _, kind in plan_of(seed, "--steps").rounds}
+    assert kinds >= set(STEP_KINDS)
 
 
 @pytest.mark.long

@@ -14,7 +14,7 @@ from tests.chaos.checker import Breach, tell_calls
 
 from .ballast import choose_ballast
 from .clients import SUBJECTS
-from .clock_faults import CLOCK_KINDS, choose_clock_rounds
+from .clock_faults import CLOCK_KINDS, STEP_KINDS, choose_clock_rounds, choose_step_rounds
 from .plan import Plan, Turn, shrink
 from .run import KINDS, run
 from .site import HOSTS
@@ -23,15 +23,21 @@ from .site import HOSTS
 def make_plan(seed: int, options: argparse.Namespace) -> Plan:
     """Return the plan of a seed; consecutive seeds take turns through all faults and clients."""
     rng = Random(f"{seed} plan")
-    kinds = _take(options.only, options.rounds, seed)
-    if options.clock_faults and options.only == KINDS:
-        kinds += choose_clock_rounds(seed, KINDS)  # last, so that they change no earlier round
+    kinds = _choose_rounds(seed, options)
     subjects = _take(options.subjects, min(options.clients, len(options.subjects)), seed)
     older = rng.sample(HOSTS, options.older or rng.randint(1, len(HOSTS) - 1))
     releases = tuple(options.release if host in older else None for host in HOSTS)
     has_ballast = options.ballast == "always" or (options.ballast == "some" and seed % 5 == 4)
     ballast = choose_ballast(seed) if has_ballast else None
     return Plan(seed, tuple(enumerate(kinds, 1)), tuple(subjects), releases, ballast=ballast)
+
+
+def _choose_rounds(seed: int, options: argparse.Namespace) -> list[str]:
+    if options.steps:
+        return choose_step_rounds(seed, KINDS)
+    if options.only:
+        return _take(options.only, options.rounds, seed)
+    return _take(KINDS, options.rounds, seed) + choose_clock_rounds(seed, KINDS)
 
 
 def _take(items: Sequence[str], count: int, seed: int) -> list[str]:
@@ -56,14 +62,10 @@ def read_options(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser("python -m tests.chaos.simulated", description=__doc__)
     add = parser.add_argument
     add("--seeds", nargs=2, type=int, required=True, metavar=("FROM", "TO"), help="without TO")
-    add("--only", nargs="+", choices=KINDS + CLOCK_KINDS, default=KINDS, help="only these faults")
-    add(
-        "--clock-faults",
-        action=argparse.BooleanOptionalAction,
-        default=True,
-        help="end each odd seed with a clock fault, and perhaps one more fault",
-    )
-    add("--rounds", type=int, default=2, help="faults for each seed (default: %(default)s)")
+    add_either = parser.add_mutually_exclusive_group().add_argument
+    add_either("--steps", action="store_true", help="the second campaign: most clocks step")
+    add_either("--only", nargs="+", choices=KINDS + CLOCK_KINDS + STEP_KINDS, help="these faults")
+    add("--rounds", type=int, default=2, help="faults for each seed, without --steps (default: 2)")
     add("--subjects", nargs="+", choices=SUBJECTS, default=SUBJECTS, help="only these clients")
     add("--clients", type=int, default=9, help="clients for each seed (default: %(default)s)")
     add(

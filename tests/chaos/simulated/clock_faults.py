@@ -14,11 +14,15 @@ from tests.chaos.history import ClockStep, Request, Subject
 
 from .site import SimulatedHost, SimulatedSite
 
-CLOCK_KINDS = ["freeze", "suspend", "boot", "ahead", "leap", "stagger"]
-"""The methods of `ClockFaults` that a plan adds to its other rounds."""
+CLOCK_KINDS = ["freeze", "suspend", "boot", "ahead"]
+"""The methods of `ClockFaults` in which most clocks stay right."""
+STEP_KINDS = ["clock", "leap", "stagger", "freeze_most"]
+"""Those in which most clocks step; only the second campaign has them."""
 
 _HOUR = 3600
 _DAY = 24 * _HOUR
+# Seconds after a window in which leases end that it has prolonged.
+_AFTER_WINDOW = 15
 # Keys that the faults write themselves, since clients rarely write at the right moment and place.
 _EXPIRING = Subject("key-expiring", "key", 12)
 _DELETED = Subject("key-deleted", "key")
@@ -31,6 +35,21 @@ def choose_clock_rounds(seed: int, other_kinds: Sequence[str]) -> list[str]:
     rng = Random(f"{seed} clock faults")
     kind = CLOCK_KINDS[seed // 2 % len(CLOCK_KINDS)]
     return [kind, *rng.sample(other_kinds, rng.randint(0, 1))]
+
+
+def choose_step_rounds(seed: int, other_kinds: Sequence[str]) -> list[str]:
+    """Return a fault, a step, perhaps a fault in its window, and one after the window."""
+    rng = Random(f"{seed} steps")
+    # These cause the bounds that outlast the window; test_clock_faults.py has their histories.
+    before = [kind for kind in other_kinds if kind != "replace"]
+    within = [kind for kind in other_kinds if kind != "outage"]
+    return [
+        rng.choice(before),
+        STEP_KINDS[seed % len(STEP_KINDS)],
+        *rng.sample(within, rng.randint(0, 1)),
+        "outlast_window",
+        rng.choice(other_kinds),
+    ]
 
 
 class ClockFaults(Faults):
@@ -53,8 +72,14 @@ class ClockFaults(Faults):
         self._wait(3, 5)
 
     def freeze(self) -> None:
-        """Pause one or most machines with all their clocks; NTP sets them some time later."""
-        hosts = self._random.sample(self._hosts, self._random.choice([1, 1, 4]))
+        """Pause a machine with all its clocks; NTP sets them some time later."""
+        self._freeze(self._random.sample(self._hosts, 1))
+
+    def freeze_most(self) -> None:
+        """Pause so many machines that the mesh's time falls behind with them."""
+        self._freeze(self._random.sample(self._hosts, 4))
+
+    def _freeze(self, hosts: list[SimulatedHost]) -> None:
         others = [host for host in self._hosts if host not in hosts]
         seconds, this = self._random.uniform(5, 50), self._history.rounds[-1]
         with self._preferring(hosts):
@@ -75,7 +100,7 @@ class ClockFaults(Faults):
             self._heal()
             self._wait(1, 25)
         if len(hosts) > len(others):
-            self._history.steps.append(ClockStep(paused_at, resumed_at, -seconds, is_pause=True))
+            self._history.steps.append(ClockStep(paused_at, resumed_at, -seconds))
             self._step(hosts, seconds)
         else:
             this.unsynchronized = {host.peer.life.name: resumed_at for host in hosts}
@@ -132,7 +157,11 @@ class ClockFaults(Faults):
             self._wait(3, 5)
 
     def stagger(self) -> None:
-        """Correct the clocks of all hosts by ten minutes, in two groups that are minutes apart."""
+        """Correct the clocks of all hosts by ten minutes, in two groups.
+
+        If the first group moves the mesh's time, the second follows within a minute: a peer that
+        follows a step later than that is among the bounds that outlast the window.
+        """
         hosts, size = self._random.sample(self._hosts, len(self._hosts)), self._random.randint(2, 4)
         seconds = self._random.choice([600, -600])
         # Of two middle clocks, the earlier one is the mesh's time.
@@ -141,18 +170,18 @@ class ClockFaults(Faults):
         (self._step if first_decides else self._set_clocks)(hosts[:size], seconds)
         self._wait(5, 10)
         with self._resting():
-            self._wait(100, 130)
-        # Peers that also count the clocks of dead members may step only now. The manual excuses
-        # the order of changes for that long only after a step back.
-        second_decides = not first_decides or (seconds < 0 and self._has_dead_members())
-        (self._step if second_decides else self._set_clocks)(hosts[size:], seconds)
+            self._wait(*(20, 35) if first_decides else (100, 130))
+        self._step(hosts[size:], seconds)
         self._wait(3, 5)
 
-    def _has_dead_members(self) -> bool:
-        members = (
-            member for host in self._hosts for member in host.process.gossip.members.values()
-        )
-        return any(member.status.name == "DEAD" for member in members)
+    def outlast_window(self) -> None:
+        """Rest until order and expiry hold again, unless that takes days, as after a leap back."""
+        window_end = max((step.window_end for step in self._history.steps), default=0)
+        seconds = window_end + _AFTER_WINDOW - self._history.now()
+        if 0 < seconds < _HOUR:
+            self._note(f"the clients rest for {seconds:.0f} s, until the window is over")
+            with self._resting():
+                self._sleep(seconds)
 
     def _write(self, subject: Subject, host: SimulatedHost, *, deletes: bool = False) -> None:
         history, now = self._history, host.process.now
@@ -171,9 +200,7 @@ class ClockFaults(Faults):
         """Set clocks so that the mesh's time follows."""
         start = self._history.now()
         self._set_clocks(hosts, seconds)
-        is_partial = len(hosts) < len(self._hosts)
-        step = ClockStep(start, self._history.now(), seconds, is_partial=is_partial)
-        self._history.steps.append(step)
+        self._history.steps.append(ClockStep(start, self._history.now(), seconds))
 
     def _set_clocks(self, hosts: list[SimulatedHost], seconds: float) -> None:
         for host in hosts:

@@ -18,7 +18,7 @@ from .clock_faults import ClockFaults
 from .plan import Plan, Turn
 from .site import SimulatedHost, SimulatedSite
 
-KINDS = [*(kind for kind in REAL_KINDS if kind != "full"), "restart", "clock"]
+KINDS = [*(kind for kind in REAL_KINDS if kind != "full"), "restart"]
 _TRACE_INTERVAL = 0.05
 
 

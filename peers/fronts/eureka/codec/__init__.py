@@ -10,6 +10,7 @@ from ._instances import (
     EurekaRegistration as EurekaRegistration,
     changed_at as changed_at,
     clean_whole as clean_whole,
+    echoes_lease as echoes_lease,
     is_held_up as is_held_up,
     is_listed as is_listed,
     read_instance as read_instance,

@@ -10,7 +10,7 @@ import json
 from collections.abc import Mapping
 from functools import lru_cache
 from math import ceil
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 from gossamer.peers.model import (
     FOREIGN_BYTES,
@@ -56,6 +56,32 @@ _NO_PORT = ("0", "-1")
 _CENTERS = ("Netflix", "Amazon", "MyOwn")
 
 
+class _Lease(NamedTuple):
+    """The `leaseInfo` of a document, in seconds; the interval is 0 if it states none."""
+
+    duration: int
+    interval: int
+
+    @classmethod
+    def of(cls, document: Document) -> Self:
+        duration = _lease_field(document, "durationInSecs") or DURATION
+        return cls(duration, _lease_field(document, "renewalIntervalInSecs"))
+
+    @property
+    def is_short(self) -> bool:
+        """Whether it ends before the next heartbeat; Eureka's server waits for two leases."""
+        return self.duration <= self.interval
+
+    @property
+    def ttl(self) -> int:
+        return min(2 * self.interval if self.is_short else self.duration, int(TTL_MOST))
+
+
+def _lease_field(document: Document, name: str, most: int = INT_MOST) -> int:
+    lease = document.get("leaseInfo")
+    return clean_whole(lease.get(name), 0, most) if isinstance(lease, Mapping) else 0
+
+
 def clean(document: Document) -> dict[str, Any]:
     """Return the fields of an instance's document to store, each as Eureka writes it."""
     kept: dict[str, Any] = {}
@@ -67,11 +93,10 @@ def clean(document: Document) -> dict[str, Any]:
     for name, number, enabled in (("port", PORT, True), ("securePort", SECURE_PORT, False)):
         kept[name] = clean_port(document.get(name), number, enabled)
     kept["dataCenterInfo"] = _clean_center(document.get("dataCenterInfo"))
-    lease = document.get("leaseInfo")
-    renewal = lease.get("renewalIntervalInSecs") if isinstance(lease, Mapping) else None
-    kept["leaseInfo"] = {
-        "renewalIntervalInSecs": clean_whole(renewal, RENEWAL, INT_MOST) or RENEWAL
-    }
+    lease = _Lease.of(document)
+    kept["leaseInfo"] = {"renewalIntervalInSecs": lease.interval or RENEWAL}
+    if lease.is_short:  # its TTL does not show what the client sent
+        kept["leaseInfo"]["durationInSecs"] = lease.duration
     changed_at = clean_whole(document.get("lastDirtyTimestamp"), 0, LONG_MOST)
     if changed_at:
         kept["lastDirtyTimestamp"] = str(changed_at)
@@ -265,7 +290,7 @@ def read_instance(document: Document, app: str) -> EurekaRegistration:
         status=_read_own_status(document.get("status"), was_last_resort=was_last_resort),
         metadata=metadata,
         zone=metadata.get("zone") or center.get("availability-zone"),
-        ttl=_read_duration(document.get("leaseInfo")),
+        ttl=_Lease.of(document).ttl,
         source="http",
         foreign=_pack(kept),
     )
@@ -322,9 +347,14 @@ def _read_port(port: object, otherwise: int) -> Any:
     return clean_whole(number, -1, INT_MOST) if isinstance(number, str) else number
 
 
-def _read_duration(lease: object) -> int:
-    seconds = lease.get("durationInSecs") if isinstance(lease, Mapping) else None
-    return min(clean_whole(seconds, DURATION, INT_MOST) or DURATION, int(TTL_MOST))
+def echoes_lease(document: Document, instance: Instance) -> bool:
+    """Whether a document was fetched, and has the instance's lease as a peer showed it.
+
+    Its interval may then be our default, which no client has stated.
+    """
+    if instance.ttl is None or not _lease_field(document, "registrationTimestamp", LONG_MOST):
+        return False
+    return _Lease.of(document) == _Lease.of(show_instance(instance))
 
 
 def is_listed(instance: Instance) -> bool:
@@ -432,13 +462,20 @@ def _show_lease(instance: Instance, own: Document, ended_at: float) -> Document:
     registered, updated = round(instance.registered_at * 1000), round(instance.updated_at * 1000)
     return {
         "renewalIntervalInSecs": own["leaseInfo"]["renewalIntervalInSecs"],
-        "durationInSecs": DURATION if instance.ttl is None else ceil(instance.ttl),
+        "durationInSecs": _show_duration(instance.ttl, own),
         "registrationTimestamp": registered,
         # Heartbeats stay at one peer; this is the last change that all peers have.
         "lastRenewalTimestamp": updated,
         "evictionTimestamp": round(ended_at * 1000),
         "serviceUpTimestamp": registered,
     }
+
+
+def _show_duration(ttl: float | None, own: Document) -> int:
+    # Another interface may have changed the TTL since the client sent its short lease.
+    if "durationInSecs" in own["leaseInfo"] and (sent := _Lease.of(own)).ttl == ttl:
+        return sent.duration
+    return DURATION if ttl is None else ceil(ttl)
 
 
 def _show_metadata(instance: Instance, *, is_own: bool) -> Mapping[str, str]:

@@ -9,6 +9,7 @@ from gossamer.peers.fronts.eureka.codec import (
     EurekaRegistration,
     changed_at,
     clean_whole,
+    echoes_lease,
     is_held_up,
     read_instance,
     read_known,
@@ -71,6 +72,8 @@ class WriteHandlers:
             with suppress(NotFound):  # the peer has asked for this one, to learn its address
                 self._renew_lease(present)
                 return Response(204)
+        if present is not None and echoes_lease(document, present):
+            wanted = replace(wanted, ttl=present.ttl)
         if present is not None and present.checks:
             # Clients of Eureka have no checks, and so must not remove any.
             wanted = replace(wanted, is_change=True)

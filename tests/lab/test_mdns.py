@@ -175,3 +175,49 @@ def test_a_taken_mdns_port_is_reported_and_retried(lab):
         peer = host.peer("a", *SHOP)
         eventually(lambda: "UDP port 5353" in peer.reasons().get("not-joined", ""), 10)
     eventually(lambda: peer.is_calm(1), 10)
+
+
+ISOLATED = "seed mdns:shop reaches no other host"
+
+
+def test_hosts_without_a_usable_address_say_so_and_meet_once_they_have_one(lab):
+    lan = lab.network()
+    hosts = [lab.host(name, lan, gateway=False) for name in "ab"]
+    for number, host in enumerate(hosts, 1):
+        host.interfaces[0].set_addresses(f"169.254.7.{number}")
+    peers = [host.peer(host.name, *SHOP) for host in hosts]
+    everywhere(peers, lambda peer: peer.logged(f"{ISOLATED}.*link-local"), 20)
+    for number, host in enumerate(hosts, 1):
+        # The address stays tentative for 3 s, which is longer than a peer needs to notice it.
+        settings = [f"net.ipv6.conf.eth0.{name}" for name in ("accept_dad=1", "dad_transmits=3")]
+        host.run("sysctl", *settings).check_returncode()
+        ip("-n", host.namespace, "address", "add", f"fd00:7::{number}/64", "dev", "eth0")
+    everywhere(peers, lambda peer: peer.is_calm(2), 40)
+
+
+@outside_ci
+def test_a_peer_that_is_bound_to_a_link_local_address_needs_a_seed_address(lab):
+    lan, peers = lab.network(), []
+    for number, name in enumerate("ab", 1):
+        host = lab.host(name, lan, gateway=False)
+        host.interfaces[0].set_addresses(f"169.254.7.{number}")
+        peers.append(host.peer(host.name, *SHOP, "--bind", f"169.254.7.{number}:7946"))
+    everywhere(peers, lambda peer: peer.logged(f"{ISOLATED}.*link-local"), 20)
+    assert peers[1].gossamer("join", "169.254.7.1:7946").code == 0
+    everywhere(peers, lambda peer: peer.is_calm(2), 20)
+
+
+@pytest.mark.parametrize("moment", ["start", pytest.param("later", marks=outside_ci)])
+def test_an_interface_that_is_down_gets_one_warning_and_no_traceback(lab, tmp_path, moment):
+    host, log = lab.host("a", lab.network()), tmp_path / "program.log"
+    program = f"import logging; logging.basicConfig(filename={str(log)!r})\n{_SERVICE}"
+    if moment == "start":
+        ip("-n", host.namespace, "link", "set", "eth0", "down")
+    with host.start(sys.executable, "-c", program, "mdns:shop") as service:
+        assert service.stdout.readline() == "starting\n"
+        responses(service)
+        ip("-n", host.namespace, "link", "set", "eth0", "down")
+        eventually(lambda: ISOLATED in log.read_text(), 20)
+        service.communicate(timeout=20)
+    assert log.read_text().count(ISOLATED) == 1
+    assert "Traceback" not in log.read_text()

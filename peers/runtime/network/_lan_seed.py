@@ -7,6 +7,7 @@ them, as for any other seed.
 import secrets
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from hashlib import sha256
 
 import trio
@@ -35,10 +36,19 @@ NOBODY_ANNOUNCED = Resolved(
 
 
 class LanSeed:
-    """Announces this peer until it is closed; calls `changed` when the group has changed."""
+    """Announces this peer until it is closed; calls `changed` when the group has changed.
+
+    `isolated` gets the cause when no other host can hear this peer.
+    """
 
     def __init__(
-        self, name: str, cluster: str, network: Network, bound: Address, changed: Callable[[], None]
+        self,
+        name: str,
+        cluster: str,
+        network: Network,
+        bound: Address,
+        changed: Callable[[], None],
+        isolated: Callable[[str], None],
     ) -> None:
         from ._mdns import MdnsThread
 
@@ -48,13 +58,15 @@ class LanSeed:
         self._first_lookup_ends = trio.current_time() + _FIRST_LOOKUP_TIME
         token = trio.lowlevel.current_trio_token()
 
-        def notify() -> None:
+        def notify(callback: Callable[..., None], *args: str) -> None:
             with suppress(trio.RunFinishedError):
-                token.run_sync_soon(changed, idempotent=True)
+                token.run_sync_soon(callback, *args, idempotent=True)
 
         # A digest fits into a DNS label, whatever the two names are.
         group = sha256(f"{name}\0{cluster}".encode()).hexdigest()[:16]
-        self._thread = MdnsThread(group, bound[1], self._announced_hosts, notify)
+        self._thread = MdnsThread(group, bound[1], self._announced_hosts, partial(notify, changed))
+        if not is_loopback(bound[0]):  # that is a choice
+            self._thread.on_isolation = partial(notify, isolated)
         self._thread.start()
 
     async def look_up(self) -> Resolved:

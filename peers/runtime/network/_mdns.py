@@ -5,17 +5,22 @@
   (RFC 6762, section 6.2). So others never hear an address of a network that they are not on.
 - A peer queries unless another one has just done so: one query per interval serves the whole LAN.
   zeroconf's browser would notice the end of a partition only after many minutes.
+- An address gets its responder once it can be bound. zeroconf would go on without a socket.
 
 zeroconf needs asyncio, so it runs in a thread.
 """
 
 import asyncio
+import errno
+import logging
 import random
 import secrets
+import socket
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from threading import Thread
+from math import inf
+from threading import Thread, current_thread
 
 from dns.rdataclass import IN
 from dns.rdatatype import PTR
@@ -32,6 +37,7 @@ from zeroconf import (
 from zeroconf.asyncio import AsyncZeroconf
 
 from gossamer.gossip import Address
+from gossamer.peers.model import leads_elsewhere
 
 SERVICE_TYPE = "_gossamer._udp.local."
 # In seconds. An announcement outlasts two lost responses.
@@ -41,6 +47,10 @@ _FIRST_QUERY_DELAYS = (1.0, 1.0, 2.0)
 _INTERFACE_POLL_INTERVAL = 2.0
 # In seconds: responses to one query arrive together, and are read together.
 _BATCH_DELAY = 0.05
+# In seconds. A new IPv6 address is tentative for up to two (RFC 4862, section 5.4).
+_ISOLATION_DELAY = 3.0
+_INTERFACE_DOWN = {errno.EADDRNOTAVAIL, errno.ENETDOWN, errno.ENETUNREACH, errno.ENODEV}
+_IPV4_GROUP = "224.0.0.251", 5353
 
 
 class _Responder(RecordUpdateListener):
@@ -131,10 +141,14 @@ class MdnsThread(Thread):
         self._loop = asyncio.SelectorEventLoop()
         self._woken = asyncio.Event()
         self._is_stopping = False
+        self._isolation = ""
+        self._report_isolation_at = inf
         self.addresses = frozenset[Address]()
         """The addresses that the group announces, including this peer's."""
         self.error = ""
         """Why no responder runs; empty if one does."""
+        self.on_isolation: Callable[[str], None] = lambda _: None
+        """Gets the cause, in this thread, when no other host can hear this peer any more."""
 
     def run(self) -> None:
         with asyncio.Runner(loop_factory=lambda: self._loop) as runner:
@@ -165,13 +179,21 @@ class MdnsThread(Thread):
                 await self._responders.pop(host).aclose()
                 self._woken.set()
         cause = ""
-        for host in set(hosts) - self._responders.keys():
+        for host in filter(_is_ready, set(hosts) - self._responders.keys()):
             try:
                 address = (host, self._port)
                 self._responders[host] = _Responder(self._group_id, address, self._woken.set)
             except (OSError, RuntimeError) as error:  # the second: the address has just gone
                 cause = getattr(error, "strerror", None) or str(error)
         self.error = "" if self._responders else cause
+        self._note_isolation(_isolation_of(hosts))
+
+    def _note_isolation(self, cause: str) -> None:
+        if cause != self._isolation:
+            self._isolation, self._report_isolation_at = cause, time.monotonic() + _ISOLATION_DELAY
+        elif cause and time.monotonic() >= self._report_isolation_at:
+            self._report_isolation_at = inf
+            self.on_isolation(cause)
 
     def _publish(self) -> None:
         addresses = frozenset(
@@ -180,3 +202,46 @@ class MdnsThread(Thread):
         if addresses != self.addresses:
             self.addresses = addresses
             self._changed()
+
+
+def _isolation_of(hosts: Sequence[str]) -> str:
+    """Return why no other host hears an announcement at these addresses; empty if one may."""
+    usable = list(filter(leads_elsewhere, hosts))
+    if not usable:
+        return (
+            "this peer has only loopback or link-local addresses;"
+            " give it another one, or join a peer by its address"
+        )
+    if all(_multicast_errno(host) in _INTERFACE_DOWN for host in usable):
+        return f"the interface of {usable[0]} is down or not ready; this peer keeps trying"
+    return ""
+
+
+def _is_ready(host: str) -> bool:
+    return _multicast_errno(host) != errno.EADDRNOTAVAIL
+
+
+def _multicast_errno(host: str) -> int | None:
+    """Return the error that multicast from an address would meet; this sends nothing."""
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    try:
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.bind((host, 0))
+            if family == socket.AF_INET:  # it can be bound even if its interface is down
+                probe.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(host))
+                probe.connect(_IPV4_GROUP)
+    except OSError as error:
+        return error.errno
+    return None
+
+
+def _is_worth_logging(record: logging.LogRecord) -> bool:
+    """Drop zeroconf's traceback of a failed send, unless it comes from the program's own use."""
+    error = record.exc_info[1] if record.exc_info else None
+    if isinstance(error, OSError) and isinstance(current_thread(), MdnsThread):
+        return error.errno not in _INTERFACE_DOWN
+    return True
+
+
+# An interface may go down at any time, and hosts often have some that are never up.
+logging.getLogger("zeroconf").addFilter(_is_worth_logging)

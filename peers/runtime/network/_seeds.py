@@ -200,7 +200,12 @@ class SeedAddresses:
         if seed not in self._lan_seeds:
             try:
                 self._lan_seeds[seed] = LanSeed(
-                    seed.target, self._cluster, self._network, self._bound, self._note_announcement
+                    seed.target,
+                    self._cluster,
+                    self._network,
+                    self._bound,
+                    self._note_announcement,
+                    partial(self._log.warning, "seed %s reaches no other host: %s", seed.text),
                 )
             except OSError:  # its event loop needs descriptors
                 return _NO_DESCRIPTOR._replace(is_discovered=True)

@@ -143,8 +143,9 @@ class Instance(Copyable):
     failing_requests: FailingRequests | None = None
     """`all` if failed requests have made it `failing`; `most` if it keeps its rank despite them."""
     handover: Handover | None = None
-    """Set while its lease outlasts its owner on another host, and so can move to another peer:
-    `expected` if the owner has stopped (it then keeps its calls), `possible` if it fell silent."""
+    """Set while its lease outlasts its owner, and so can move to another peer: `expected` if an
+    owner on another host has stopped (it then keeps its calls); `possible` if that owner fell
+    silent, or if one on its own host has stopped."""
 
     def __post_init__(self) -> None:
         """Set `ip` if the address is numeric."""

@@ -1,8 +1,12 @@
 """Spring Cloud services that use peers instead of a Eureka server."""
 
+import json
+import signal
 from functools import partial
 
-from real.processes import Peers, RunningPeer, eventually, meanwhile
+import pytest
+from real.command_line import gossamer
+from real.processes import Peers, RunningPeer, eventually, meanwhile, throughout
 from vendors.eureka_programs import QUICK, Programs, Spring
 
 LIMIT = 60.0
@@ -50,3 +54,44 @@ def test_spring_services_find_each_other_through_peers(peers: Peers, programs: P
     orders.stop()
     assert owner(left, orders) is None
     eventually(lambda: not calls(stock, orders), LIMIT)
+
+
+def test_a_service_with_a_short_lease_stays_drained(peers, programs):
+    peer = peers.start("a")
+    short_lease = {**QUICK, "eureka.instance.lease-expiration-duration-in-seconds": 5}
+    orders = programs.service("orders", [f"http://{peer.http}/eureka"], short_lease)
+    orders.await_ready("/name")
+    [instance] = eventually(lambda: peer.lookup("orders"), LIMIT)
+    assert gossamer("drain", "orders", instance, http=peer.http).code == 0
+    throughout(lambda: owner(peer, orders) and not peer.lookup("orders"), 30)
+
+
+# With the default interval, the peer must be away for that long, or no fetch may see it gone.
+@pytest.mark.parametrize("fetch_interval", [2, 30])
+def test_health_stays_up_through_a_rolling_restart(peers, programs, tmp_path, fetch_interval):
+    def start(name, *flags, **addresses):
+        kept = "--data-dir", str(tmp_path / name), "--restart-grace", "30"
+        return peers.start(name, *kept, *flags, **addresses)
+
+    def is_healthy(service):
+        health = service.ask("/actuator/health/discoveryComposite/eureka")
+        return health and json.loads(health)["status"] == "UP" and service.ask("/actuator/health")
+
+    first = start("a")
+    second = start("b", "--join", first.gossip)
+    urls = [f"http://{peer.http}/eureka" for peer in (first, second)]
+    settings = {
+        "eureka.client.registry-fetch-interval-seconds": fetch_interval,
+        "management.endpoints.web.exposure.include": "health",
+        "management.endpoint.health.show-components": "always",
+    }
+    services = [programs.service("orders", servers, settings) for servers in (urls, urls[::-1])]
+    for service in services:
+        service.await_ready("/name")
+        eventually(partial(is_healthy, service), LIMIT, pause=0.5)
+    for peer in (first, second):
+        peer.signal(signal.SIGTERM)
+        peer.wait()
+        throughout(lambda: all(map(is_healthy, services)), fetch_interval + 7, pause=0.5)
+        start(peer.name, bind=peer.gossip, http=peer.http)
+        throughout(lambda: all(map(is_healthy, services)), fetch_interval + 2, pause=0.5)

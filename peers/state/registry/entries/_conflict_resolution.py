@@ -138,8 +138,11 @@ def handover_of(owner: Owner, record: Record, now: float) -> Handover | None:
     ip = numeric(record.address) or record.ip_at(owner.name)
     tail = read_tail(record.tail)
     is_failing = tail.failing_by == owner.name and tail.mark.is_failing
-    if is_failing or shares_fate(record.source, ip, owner.hosts):
+    if is_failing or record.source == "process":
         return None
+    if shares_fate(record.source, ip, owner.hosts):
+        # A peer that has stopped may only be restarting; a silent one has probably lost its host.
+        return "possible" if owner.has_stopped else None
     return "expected" if owner.has_stopped and owner.hosts and ip else "possible"
 
 

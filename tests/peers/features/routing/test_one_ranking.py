@@ -135,8 +135,11 @@ async def test_leases_on_other_hosts_outlast_their_peer(end, autojump_clock):
         await trio.sleep(1)
         async with open_interfaces(first) as clients:
             for name, ips in (await clients.offers("orders")).items():
-                may_be_cut_off = end == "falls silent" and name not in STATUS_ONLY
-                assert ips == set(CLIENTS[:1] if may_be_cut_off else CLIENTS), name
+                if end == "falls silent":  # the clients may be cut off with it
+                    expected = CLIENTS if name in STATUS_ONLY else CLIENTS[:1]
+                else:  # its host has outlived it
+                    expected = [*CLIENTS, HOSTS[2]] if name in STATUS_ONLY else CLIENTS
+                assert ips == set(expected), name
             for _ in range(3):
                 await trio.sleep(30)
                 first.heartbeat("orders", CLIENTS[0])
@@ -144,6 +147,23 @@ async def test_leases_on_other_hosts_outlast_their_peer(end, autojump_clock):
         del fetched["stamp"]
         stored = await request(first, "PUT", f"/v1/services/orders/instances/{CLIENTS[0]}", fetched)
         assert "handover" in fetched.keys() - stored.json.keys()
+
+
+@pytest.mark.parametrize("end", ["request_leave", "abort"])
+async def test_a_restart_never_shows_the_clients_of_its_host_as_down(end, autojump_clock):
+    async with open_town() as town:
+        peers = await town.start_many(2)
+        for peer, ip in zip(peers, HOSTS, strict=False):
+            await register(peer, ip)
+        await trio.sleep(2)
+        async with open_interfaces(peers[0]) as clients:
+            getattr(peers[1], end)()
+            for step in range(60):
+                if step == 36:
+                    await town.start(2)
+                await trio.sleep(0.25)
+                offers = await clients.offers("orders")
+                assert offers["eureka"] == offers["nacos"] == set(HOSTS[:2]), step
 
 
 async def test_a_suspect_peer_hides_only_the_leases_of_its_own_host(autojump_clock):

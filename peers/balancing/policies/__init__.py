@@ -28,6 +28,7 @@ from ._retries import (
     FAILURE_STATUSES as FAILURE_STATUSES,
     FailureKind as FailureKind,
     Itinerary as Itinerary,
+    decline_stands as decline_stands,
     kind_of_break as kind_of_break,
 )
 from ._silence import (

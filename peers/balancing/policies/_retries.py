@@ -4,10 +4,13 @@
 2. If the connection broke later, the instance may have processed the request. Only a request that
    changes nothing is sent again, and only while the service's retry budget lasts.
 3. A request that leaves a silent host (`_silence.py`) needs no budget: that host does no work.
-4. A read timeout and a failure status are never retried.
+4. A read timeout is never retried, nor is a status, except by rule 7.
 5. Each instance is tried once, and at most `retries` instances after the first.
 6. Leaving a silent host must not fail a call that waiting would have saved. So if the others
    refuse, the call gets that attempt back, once, and then waits.
+7. With one of the user's `retry_statuses`, an instance declines a request without processing it.
+   Any request whose body can be sent again then moves, while the budget lasts. The caller gets that
+   response unless a later attempt sends something, so it never hides a processed request.
 """
 
 from collections.abc import Callable
@@ -34,6 +37,10 @@ class FailureKind(Enum):
     """The connection broke, and the request may be repeated."""
     SILENT = auto()
     """The host was silent for the short limit, so that another instance should take over."""
+    DECLINED = auto()
+    """The instance responded that it has not processed the request, which may be repeated."""
+    QUEUED = auto()
+    """The client had no free connection in time; the instance is not to blame."""
     FINAL = auto()
     """The instance failed, and the request must not be repeated."""
     CALLER = auto()
@@ -43,6 +50,12 @@ class FailureKind(Enum):
 def kind_of_break(method: str | None, *, has_stream: bool) -> FailureKind:
     """Classify a connection that broke; a body from a file or generator can be sent only once."""
     return FailureKind.BROKEN if method in _SAFE and not has_stream else FailureKind.FINAL
+
+
+def decline_stands(failure: FailureKind, *, stood: bool) -> bool:
+    """Return whether a call that ends after this failure returns its latest declined response."""
+    sent_nothing = failure in (FailureKind.UNSENT, FailureKind.QUEUED)
+    return failure is FailureKind.DECLINED or (stood and sent_nothing)
 
 
 class Itinerary(Generic[T]):
@@ -75,8 +88,10 @@ class Itinerary(Generic[T]):
         `begin_attempt` adds a new instance to `tried`, or returns False if there is none.
         """
         is_late = seconds_left is not None and seconds_left <= 0
-        if is_late or failure in (FailureKind.FINAL, FailureKind.CALLER):
+        if is_late or failure in (FailureKind.FINAL, FailureKind.CALLER, FailureKind.QUEUED):
             return False
+        if failure is FailureKind.DECLINED:
+            return self.has_retries and take_from_budget() and begin_attempt()
         if failure is FailureKind.SILENT:
             self._left_early = self.tried[-1]
         if self.has_retries:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Hashable
 from contextvars import ContextVar
 from copy import copy
 from functools import lru_cache, partial
-from typing import Any, NamedTuple, Unpack
+from typing import Any, NamedTuple, Unpack, cast
 from urllib.request import getproxies
 
 from gossamer._libraries import needs_extra
@@ -28,7 +28,7 @@ from gossamer.peers.balancing.policies import (
     kind_of_break,
 )
 from gossamer.peers.inputs.descriptors import max_idle_connections
-from gossamer.peers.model import GossamerError, Instance
+from gossamer.peers.model import BadInput, GossamerError, Instance
 
 from .service_calls import (
     KEY_HEADER,
@@ -85,8 +85,14 @@ def connector(
     `gossamer.contrib.httpx.transport`, and so are the hosts that count as services.
     Without an instance, a request raises `aiohttp.ClientConnectorError`.
     `aiohttp.TCPConnector` gets `options`, and `gossamer.balance.Balancer` further arguments.
-    Raises `BadInput` that names the argument.
+    Raises `BadInput` that names the argument; a connector cannot offer `retry_statuses`.
     """
+    if cast(dict[str, object], balancing).pop("retry_statuses", None):
+        raise BadInput(
+            "retry_statuses",
+            "aiohttp's connector cannot send a request again, so it has no retry_statuses: use"
+            " gossamer.contrib.httpx.async_transport, or retry in a middleware of the session",
+        )
     services = ServiceCalls(
         peer,
         suffix=suffix,

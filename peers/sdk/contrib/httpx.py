@@ -1,6 +1,6 @@
 """Transports for httpx that call services by name: `http://orders/`."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Unpack
 
 from gossamer._libraries import needs_extra
@@ -33,6 +33,7 @@ def transport(
     *,
     suffix: str | None = None,
     retries: int = DEFAULT_RETRIES,
+    retry_statuses: Iterable[int] = (),
     is_failure: Callable[[int], bool] | None = None,
     silence_limits: SilenceOption = DEFAULT_SILENCE,
     inner: httpx.BaseTransport | None = None,
@@ -56,11 +57,19 @@ def transport(
       suffix: With `"mesh"`, only hosts such as `http://orders.mesh/` are services.
       retries: How many other instances to try if a connection fails, or breaks during a request
         that changes nothing.
+      retry_statuses: The statuses with which your servers decline a request without processing
+        it, such as `(429,)`. Any request whose body is no stream then moves to another instance,
+        within `retries` and the retry budget. If no later attempt sends anything, you get the
+        declined response.
       is_failure: Takes a status, and returns whether it counts against the instance; by default
         5xx and 429 do.
       silence_limits: Two limits for a host that acknowledges nothing, in whole seconds from 2.
         After the first, a connect or a safe request moves to another instance. After the second,
         any other request fails, unless it has a timeout. None turns off one of them, or both.
+        A waiting safe request sends a probe each second, and other connections without a timeout
+        one every 10 s. Under heavy packet loss, a slow `GET` may be repeated although its host is
+        alive; if all hosts are silent, a call fails a little sooner. aiohttp, and blocking clients
+        with TLS, may take a body that a limit ends for complete, if it has no length or chunks.
       inner: The transport that sends the requests, with your own certificates and limits. Closing
         this transport closes it too.
       trust_env: Whether to use the environment's certificates, and for other hosts its proxies.
@@ -78,7 +87,15 @@ def transport(
     Raises `BadInput` that names the argument.
     """
     return _SyncTransport(
-        peer, suffix, retries, is_failure, silence_limits, inner, trust_env, balancing
+        peer,
+        suffix,
+        retries,
+        retry_statuses,
+        is_failure,
+        silence_limits,
+        inner,
+        trust_env,
+        balancing,
     )
 
 
@@ -87,6 +104,7 @@ def async_transport(
     *,
     suffix: str | None = None,
     retries: int = DEFAULT_RETRIES,
+    retry_statuses: Iterable[int] = (),
     is_failure: Callable[[int], bool] | None = None,
     silence_limits: SilenceOption = DEFAULT_SILENCE,
     inner: httpx.AsyncBaseTransport | None = None,
@@ -102,5 +120,13 @@ def async_transport(
     of `transport`.
     """
     return _AsyncTransport(
-        peer, suffix, retries, is_failure, silence_limits, inner, trust_env, balancing
+        peer,
+        suffix,
+        retries,
+        retry_statuses,
+        is_failure,
+        silence_limits,
+        inner,
+        trust_env,
+        balancing,
     )

@@ -1,6 +1,6 @@
 """Transports for httpx2 that call services by name: `http://orders/`."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Unpack
 
 from gossamer._libraries import needs_extra
@@ -33,6 +33,7 @@ def transport(
     *,
     suffix: str | None = None,
     retries: int = DEFAULT_RETRIES,
+    retry_statuses: Iterable[int] = (),
     is_failure: Callable[[int], bool] | None = None,
     silence_limits: SilenceOption = DEFAULT_SILENCE,
     inner: httpx2.BaseTransport | None = None,
@@ -48,7 +49,15 @@ def transport(
     Without an instance, a request raises `httpx2.ConnectError`.
     """
     return _SyncTransport(
-        peer, suffix, retries, is_failure, silence_limits, inner, trust_env, balancing
+        peer,
+        suffix,
+        retries,
+        retry_statuses,
+        is_failure,
+        silence_limits,
+        inner,
+        trust_env,
+        balancing,
     )
 
 
@@ -57,6 +66,7 @@ def async_transport(
     *,
     suffix: str | None = None,
     retries: int = DEFAULT_RETRIES,
+    retry_statuses: Iterable[int] = (),
     is_failure: Callable[[int], bool] | None = None,
     silence_limits: SilenceOption = DEFAULT_SILENCE,
     inner: httpx2.AsyncBaseTransport | None = None,
@@ -72,5 +82,13 @@ def async_transport(
     `transport`.
     """
     return _AsyncTransport(
-        peer, suffix, retries, is_failure, silence_limits, inner, trust_env, balancing
+        peer,
+        suffix,
+        retries,
+        retry_statuses,
+        is_failure,
+        silence_limits,
+        inner,
+        trust_env,
+        balancing,
     )

@@ -4,7 +4,7 @@ This file imports neither, so a program needs only its own. The module for each 
 library's base classes to the classes here, and names it in `library`.
 """
 
-from collections.abc import AsyncIterator, Callable, Hashable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Hashable, Iterable, Iterator, Mapping
 from functools import cache, cached_property, lru_cache, partial
 from typing import Any
 from urllib.request import getproxies
@@ -15,8 +15,9 @@ from gossamer.peers.balancing.policies import FailureKind, kind_of_break, shorte
 from gossamer.peers.inputs.forks import when_forked
 from gossamer.peers.model import BadInput, GossamerError
 
+from .declined_bodies import AsyncKeptBody, KeptBody
 from .httpx_connections import forget_inherited
-from .httpx_pool import AsyncPool, SyncPool, transport_factory
+from .httpx_pool import AsyncPool, SyncPool, stream_class, transport_factory
 from .httpx_progress import Progress
 from .service_calls import KEY_HEADER, AnyPeer, Attempts, Balancing, Request, ServiceCalls
 from .silence import SILENT_HOST, SilenceOption
@@ -40,6 +41,7 @@ class _Transport:
         peer: AnyPeer,
         suffix: str | None,
         retries: int,
+        retry_statuses: Iterable[int],
         is_failure: Callable[[int], bool] | None,
         silence_limits: SilenceOption,
         inner: Any,
@@ -58,6 +60,7 @@ class _Transport:
             peer,
             suffix=suffix,
             retries=retries,
+            retry_statuses=retry_statuses,
             is_failure=is_failure,
             silence_limits=silence_limits,
             route=_route_of(inner, self._is_plain),
@@ -182,9 +185,17 @@ class _Transport:
         library = self.library
         if isinstance(error, library.ConnectError | library.ConnectTimeout):
             return FailureKind.UNSENT
+        if isinstance(error, library.PoolTimeout):
+            return FailureKind.QUEUED
         if isinstance(error, library.NetworkError | library.RemoteProtocolError):
             return self._kind_of_break(request)
         return _kind_in_body(library, error)
+
+    def _can_resend(self, request: Any) -> bool:
+        """Return whether the body is in memory, or is a form whose files the library rewinds."""
+        if type(request.stream).__name__ == "MultipartStream":
+            return all(_can_reread(getattr(field, "file", b"")) for field in request.stream.fields)
+        return isinstance(request.stream, self.library.ByteStream)
 
     def _kind_of_break(self, request: Any) -> FailureKind:
         has_stream = not isinstance(request.stream, self.library.ByteStream)
@@ -200,7 +211,6 @@ class _Body:
         self._stream = response.stream
         self._attempts = attempts
         attempts.receive_status(response.status_code)
-        response.extensions["instance"] = attempts.instance
         if response.is_closed:  # the inner transport has read it, so nobody closes this stream
             attempts.end()
 
@@ -251,6 +261,34 @@ class SyncTransport(_Transport):
         attempts = self._choose_instance(request)
         if attempts is None:
             return self._connections.handle_request(request, self._transport_for_host(request.url))
+        try:
+            return self._call_service(request, attempts)
+        except BaseException:
+            attempts.drop()  # if it was interrupted outside `_send`
+            raise
+
+    def _call_service(self, request: Any, attempts: Attempts) -> Any:
+        response = self._send(request, attempts)
+        while attempts.is_declined(response.status_code) and self._can_resend(request):
+            self._keep_body(response)
+            if not attempts.leave_declined(response.status_code):
+                return response
+            try:
+                response = self._send(request, attempts)
+            except self.library.TransportError:
+                if attempts.decline_stands:
+                    return response
+                raise
+        response.stream = self.Body(self.library, response, attempts)
+        return response
+
+    def _keep_body(self, response: Any) -> None:
+        if not response.is_closed:
+            source, kept = response.stream, stream_class(KeptBody, self.library.SyncByteStream)
+            response.stream = kept(source, self.library.TransportError)
+            response.stream.read_ahead(iter(source))
+
+    def _send(self, request: Any, attempts: Attempts) -> Any:
         while True:
             progress = Progress(request, attempts, self._kind_of_break(request))
             try:
@@ -260,7 +298,7 @@ class SyncTransport(_Transport):
                 if not self._retry(request, attempts, progress, error):
                     raise
             else:
-                response.stream = self.Body(self.library, response, attempts)
+                response.extensions["instance"] = attempts.instance
                 return response
 
     def close(self) -> None:
@@ -300,6 +338,37 @@ class AsyncTransport(_Transport):
         if attempts is None:
             inner = self._transport_for_host(request.url)
             return await self._connections.handle_async_request(request, inner)
+        try:
+            return await self._call_service(request, attempts)
+        except BaseException:
+            attempts.drop()  # if it was interrupted outside `_send`
+            raise
+
+    async def _call_service(self, request: Any, attempts: Attempts) -> Any:
+        response = await self._send(request, attempts)
+        while attempts.is_declined(response.status_code) and self._can_resend(request):
+            await self._keep_body(response)
+            if not attempts.leave_declined(response.status_code):
+                return response
+            try:
+                response = await self._send(request, attempts)
+            except self.library.TransportError:
+                if attempts.decline_stands:
+                    return response
+                raise
+        response.stream = self.Body(self.library, response, attempts)
+        return response
+
+    async def _keep_body(self, response: Any) -> None:
+        if not response.is_closed:
+            source, kept = (
+                response.stream,
+                stream_class(AsyncKeptBody, self.library.AsyncByteStream),
+            )
+            response.stream = kept(source, self.library.TransportError)
+            await response.stream.read_ahead(aiter(source))
+
+    async def _send(self, request: Any, attempts: Attempts) -> Any:
         while True:
             progress = Progress(request, attempts, self._kind_of_break(request))
             try:
@@ -310,7 +379,7 @@ class AsyncTransport(_Transport):
                 if not self._retry(request, attempts, progress, error):
                     raise
             else:
-                response.stream = self.Body(self.library, response, attempts)
+                response.extensions["instance"] = attempts.instance
                 return response
 
     async def aclose(self) -> None:
@@ -352,6 +421,10 @@ def _instance_host(url_class: Any, host: str, certified_name: str) -> _InstanceH
 def _url_class(theirs: type) -> Any:
     """Return a class of URLs in which `raw_host` and `port`, where it connects, can be set."""
     return type("URL", (theirs,), {"raw_host": b"", "port": None})
+
+
+def _can_reread(file: Any) -> bool:
+    return isinstance(file, bytes | str) or (hasattr(file, "seekable") and file.seekable())
 
 
 def _timeouts(request: Any, attempts: Attempts) -> Mapping[str, float | None]:

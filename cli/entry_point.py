@@ -262,10 +262,6 @@ def end(error: BaseException, typed: Sequence[str] = ()) -> int:
 
         traceback.print_exception(error)
     match error:
-        case click.UsageError(ctx=click.Context() as asked) if _is_help(error):
-            # A group was called without a command: show its help, with its line breaks.
-            click.echo(asked.get_help(), err=True)
-            return error.exit_code
         case click.ClickException():
             _say(sentence(error, typed))
             return error.exit_code
@@ -299,11 +295,6 @@ def _is_missing_name(error: BaseException) -> bool:
     if isinstance(error, AttributeError):
         return isinstance(error.obj, ModuleType)
     return isinstance(error, ImportError)
-
-
-# click has a class for this since 8.2.
-def _is_help(error: click.UsageError) -> bool:
-    return type(error).__name__ == "NoArgsIsHelpError"
 
 
 # trio wraps the exceptions of its tasks in groups.

@@ -122,6 +122,13 @@ class CommandGroup(click.Group):
     command_class = Command
     other_words: Mapping[str, str] = MappingProxyType({})
 
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Treat a missing command as wrong usage; click 8.1 would exit with 0."""
+        if not args and self.no_args_is_help and not ctx.resilient_parsing:
+            click.echo(ctx.get_help(), err=True)
+            ctx.exit(click.UsageError.exit_code)
+        return super().parse_args(ctx, args)
+
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Find a command by its name or an alias."""
         names = next((names for names in _ALIASES if cmd_name in names), ())

@@ -42,7 +42,9 @@ class Outcome:
 def gossamer(*arguments: str, http: str | None = None, **environment: str) -> Outcome:
     """Run a command inside this process; `http` is the address of its peer."""
     addressed = [*arguments, "--http", http] if http is not None else list(arguments)
-    ran = CliRunner().invoke(main, addressed, env={"GOSSAMER_HTTP": "", **environment})
+    runner = CliRunner()
+    runner.mix_stderr = False  # click 8.1 mixes it into stdout
+    ran = runner.invoke(main, addressed, env={"GOSSAMER_HTTP": "", **environment})
     return Outcome(ran.exit_code, ran.stdout, ran.stderr)
 
 

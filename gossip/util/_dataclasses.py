@@ -170,6 +170,7 @@ def _late_dataclass(
     assert (frozen, slots) == (True, True), "use dataclass for other classes"
 
     def make(kind: type[Made]) -> type[Made]:
+        kind.__doc__ = kind.__doc__ or kind.__name__  # as in `_make`; `python -OO` removes it
         made: Any = dataclass(slots=True, init=False, eq=False, repr=False, kw_only=kw_only)(kind)
         compared = _reader(each.name for each in fields(made) if each.compare)
         shown = [each.name for each in fields(made) if each.repr]

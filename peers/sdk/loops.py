@@ -6,6 +6,8 @@ from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any, TypeVar
 
+from gossamer.peers.inputs.trio_tasks import in_trio_task
+
 Result = TypeVar("Result")
 
 # In a thread of `in_thread`: the loop that awaits it.
@@ -53,8 +55,8 @@ async def _bounded_in_trio(run: Callable[[], Any], limit: float) -> object:
 
 def running_loop() -> Any:
     """Return the loop of asyncio or the token of trio, if this thread runs one; else None."""
-    if (trio := sys.modules.get("trio")) is not None and trio.lowlevel.in_trio_task():
-        return trio.lowlevel.current_trio_token()
+    if in_trio_task():
+        return sys.modules["trio"].lowlevel.current_trio_token()
     asyncio = sys.modules.get("asyncio")
     return None if asyncio is None else asyncio._get_running_loop()
 

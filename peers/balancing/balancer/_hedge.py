@@ -6,10 +6,10 @@ It needs an event loop, which can cancel a request; a thread that waits cannot b
 """
 
 import asyncio
-import sys
 from collections.abc import Awaitable, Callable
 from typing import Generic, TypeVar
 
+from gossamer.peers.inputs.trio_tasks import in_trio_task
 from gossamer.peers.model import Instance
 
 from ._call import Call, Recorder
@@ -41,7 +41,7 @@ class Hedge(Generic[T]):
         """Return the first answer; raise the last error if there is none."""
         if delay is None:
             await self._attempt()
-        elif _is_trio():
+        elif in_trio_task():
             await self._run_in_trio(delay)
         else:
             await self._run_in_asyncio(delay)
@@ -97,11 +97,3 @@ class Hedge(Generic[T]):
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-
-
-def _is_trio() -> bool:
-    if "trio" not in sys.modules:
-        return False
-    import trio
-
-    return trio.lowlevel.in_trio_task()

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 import trio
 
+from gossamer.peers.inputs.trio_tasks import in_trio_task
 from gossamer.peers.model import CheckTarget
 
 from ._base import CheckFailed, describe
@@ -49,7 +50,7 @@ class FunctionCheck:
         self._is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(
             getattr(function, "__call__", None)  # noqa: B004 - it may be an async method
         )
-        self._is_of_trio = trio.lowlevel.in_trio_task()
+        self._is_of_trio = in_trio_task()
         self._loop = None if self._is_of_trio else _asyncio_loop()
         self._call: _FunctionCall | None = None
 

@@ -1,9 +1,9 @@
-"""The share of good calls that fail without the mark `failing`, with 0.14.0, and now.
+"""The share of good calls that fail without the mark `failing`, and with it.
 
     python -m benchmarks marks [--seeds 3] [--only TEXT]
 
-The worlds run on a virtual clock, with the real rule, ranking and balancer; it needs the git
-history. A world has eight callers and eight good calls a second for each instance, and counts
+The worlds run on a virtual clock, with the real rule, ranking and balancer.
+A world has eight callers and eight good calls a second for each instance, and counts
 60 s from the fault, or 30 s from the first recovery. Marks reach the callers after 0.5 s.
 The last column has the most changes of one instance's record in one run.
 """
@@ -13,8 +13,7 @@ from dataclasses import replace
 from math import inf
 from typing import Any
 
-from campaigns.mark_worlds import BY_DNS, BY_NAME, FIRST_WITH_MARKS, Release, Scenario, World
-from releases.versions import importable_version
+from campaigns.mark_worlds import BY_DNS, BY_NAME, Release, Scenario, World
 
 from benchmarks.support.options import argument_parser
 from benchmarks.support.report import say
@@ -82,26 +81,23 @@ def main() -> None:
     parser.add_argument("--only", default="", help="the worlds whose name contains this text")
     options = parser.parse_args()
     logging.disable()  # each ejection is a warning
-    now, earlier = Release(), Release(importable_version(FIRST_WITH_MARKS))
+    release = Release()
 
     def compare(scenario: Scenario) -> list[list[World]]:
         return [
             [World(scenario, seed, release, has_marks=has_marks) for seed in range(options.seeds)]
-            for release, has_marks in ((now, False), (earlier, True), (now, True))
+            for has_marks in (False, True)
         ]
 
-    say("Failed good calls, in %: without marks / 0.14.0 / now\n")
-    say("| world | DNS, gateways | by name | writes |\n|---|---|---|---|")
+    say("Failed good calls, in %\n")
+    say("| world | DNS: no marks | with marks | by name: no marks | with marks | writes |")
+    say("|---|---|---|---|---|---|")
     for name, scenario in WORLDS.items():
         if options.only not in name:
             continue
         by_dns, by_name = (compare(replace(scenario, balancing=kind)) for kind in (BY_DNS, BY_NAME))
-        writes = [
-            max(max(run.writes.values(), default=0) for run in (*dns_runs, *named_runs))
-            for dns_runs, named_runs in zip(by_dns, by_name, strict=True)
-        ]
-        cells = map(failed_percent, by_dns), map(failed_percent, by_name), map(str, writes)
-        say(f"| {name} | {' | '.join(' / '.join(cell) for cell in cells)} |")
+        writes = max(max(run.writes.values(), default=0) for run in (*by_dns[1], *by_name[1]))
+        say(f"| {name} | {' | '.join(map(failed_percent, [*by_dns, *by_name]))} | {writes} |")
 
 
 if __name__ == "__main__":

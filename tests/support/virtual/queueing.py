@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from samples.balanced import Shown, instance
 
-from gossamer.peers.balancing.policies import FailureKind
+from gossamer.peers.balancing.policies import DEFAULT_RETRIES, FailureKind
 from gossamer.peers.sdk.contrib.service_calls import Attempts, Request, ServiceCalls
 from gossamer.simulations import VirtualClock
 
@@ -60,6 +60,7 @@ class Scenario(NamedTuple):
     """Calls that are open from start to end, and need no slot."""
     backoffs: tuple[float, ...] = ()
     """The seconds after which the program repeats a failed call, as an SDK does."""
+    retry_statuses: tuple[int, ...] = ()
 
 
 @dataclass
@@ -109,7 +110,13 @@ class Simulation:
         self._free_at = [[0.0] * server.slots for server in self._servers]
         peers = [_Peer(self._servers, self._clock, f"{seed} {n}") for n in range(callers)]
         self._clients = [
-            ServiceCalls(peer, suffix=None, retries=3, policy=policy)
+            ServiceCalls(
+                peer,
+                suffix=None,
+                retries=DEFAULT_RETRIES,
+                retry_statuses=scenario.retry_statuses,
+                policy=policy,
+            )
             for peer in peers
             if policy != CENTRAL
         ]
@@ -158,6 +165,8 @@ class Simulation:
     def _balance(self, key: int, work: float) -> _Response:
         attempts = self._begin(key)
         status = yield from self._serve(attempts.instance.port, work)
+        while attempts.is_declined(status) and attempts.leave_declined(status):
+            status = yield from self._serve(attempts.instance.port, work)
         if status is None:
             attempts.end(FailureKind.FINAL, timed_out=True)
         else:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 
 import click
@@ -14,6 +15,9 @@ from gossamer.cli.common.options import json_option, peer_options
 from gossamer.cli.common.output import Column, Row, note, print_json, say, show
 from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import Json, routes
+
+# In seconds: how long `remove` waits for the other members.
+_SPREAD_TIMEOUT = 5.0
 
 _force = click.option("--force", is_flag=True, help="Proceed even if some members are not ready.")
 
@@ -83,7 +87,7 @@ def keys() -> None:
 @keys.command("list", short_help="List the keys, and how many members use them.")
 @peer_options
 def list_keys(peer: PeerAt, as_json: bool) -> None:
-    """List the peer's keys, and how many members accept and use each."""
+    """List the keys that any live member accepts, and how many members accept and use each."""
     _answer(PeerClient(peer).ask(routes.ENCRYPTION_KEYS), as_json)
 
 
@@ -120,43 +124,87 @@ def use(key_id: int | str, force: bool, peer: PeerAt, as_json: bool) -> None:
 @_force
 @peer_options
 def remove(key_id: int | str, force: bool, peer: PeerAt, as_json: bool) -> None:
-    """Make the mesh reject key ID, or plaintext, once no member uses it."""
-    body = {"id": key_id, "force": force}
-    _answer(PeerClient(peer).ask(routes.REMOVE_ENCRYPTION_KEY, body), as_json)
+    """Make the mesh reject key ID, or plaintext, once no member uses it.
+
+    It waits a few seconds, then warns of members that still accept the key, and of key files that
+    could not be written.
+    """
+    client = PeerClient(peer)
+    report = client.ask(routes.REMOVE_ENCRYPTION_KEY, {"id": key_id, "force": force})
+    deadline = time.monotonic() + _SPREAD_TIMEOUT
+    while (holders := _live_holders(report, key_id)) and time.monotonic() < deadline:
+        time.sleep(0.2)
+        report = client.ask(routes.ENCRYPTION_KEYS)
+    _answer(report, as_json)
+    if holders:
+        label = "plain text" if key_id == "plain" else f"key {key_id}"
+        note(
+            f"Warning: {label} is still accepted by {_name_some(holders)}. If that lasts, remove it"
+            " from the key file there, and restart that peer."
+        )
 
 
-def _answer(found: Json, as_json: bool) -> None:
+def _live_holders(report: Json, key_id: int | str) -> list[str]:
+    return [
+        member["name"]
+        for member in report.get("members", ())
+        if member["status"] in ("alive", "suspect") and key_id in (member["accepts"] or ())
+    ]
+
+
+def _answer(report: Json, as_json: bool) -> None:
     if as_json:
-        print_json(found)
+        print_json(report)
         return
-    members = len(found.get("members", ())) + 1
-    rows = [{**row, "members": members, "own": row.get("in_use")} for row in found.get("keys", ())]
+    others = [member["name"] for member in report.get("members", ())]
+    rows = [
+        {**row, "others": others, "members": len(others) + 1, "is_here": field == "keys"}
+        for field in ("keys", "elsewhere")
+        for row in report.get(field, ())
+    ]
     show(_KEY, rows)
-    if found.get("plain"):
+    if report.get("plain") or _live_holders(report, "plain"):
         command = suggest("keys remove", "plain")
         note(f"The mesh still accepts plain text; disable that with '{command}'.")
+    if unsaved := report.get("unsaved"):
+        files = _name_some([f"{path} at {name}" for name, path in unsaved.items()])
+        note(f"Warning: a removal is not saved; before a restart, edit {files}.")
+
+
+def _name_some(names: list[str]) -> str:
+    more = f" and {len(names) - 5} more" if len(names) > 5 else ""
+    return f"{', '.join(names[:5])}{more}"
+
+
+def _here(row: Row) -> str:
+    if not row["is_here"]:
+        return "refused"
+    return "used" if row.get("in_use") else "accepted"
+
+
+def _holders(row: Row) -> list[str]:
+    return sorted(set(row["others"]) - set(row.get("lacking", ())))
 
 
 def _accepted_by(row: Row) -> str:
-    return f"{row['members'] - len(row.get('lacking', ()))}/{row['members']}"
+    return f"{len(_holders(row)) + row['is_here']}/{row['members']}"
 
 
 def _used_by(row: Row) -> str:
-    return f"{len(row.get('used_by', ())) + bool(row.get('own'))}/{row['members']}"
+    return f"{len(row.get('used_by', ())) + bool(row.get('in_use'))}/{row['members']}"
 
 
 def _remark(row: Row) -> str:
-    lacking = list(map(str, row.get("lacking", ())))
-    if not lacking:
-        return ""
-    more = f" and {len(lacking) - 5} more" if len(lacking) > 5 else ""
-    return f"not accepted by {', '.join(lacking[:5])}{more}"
+    if not row["is_here"]:
+        return f"accepted by {_name_some(_holders(row))}"
+    lacking = row.get("lacking")
+    return f"not accepted by {_name_some(lacking)}" if lacking else ""
 
 
 _KEY = (
     Column("KEY", lambda row: str(row.get("id"))),
     Column("FINGERPRINT", lambda row: str(row.get("fingerprint") or "")),
-    Column("HERE", lambda row: "used" if row.get("in_use") else "accepted"),
+    Column("HERE", _here),
     Column("ACCEPTED", _accepted_by, right=True),
     Column("USED", _used_by, right=True),
     Column("REMARK", _remark, ordinary="", below=True),

@@ -25,7 +25,7 @@ from .regions import age, problems as region_problems, round_trip
 # The fields that a terminal shows without `--all`. A pipe gets all fields.
 _FIRST = (
     "address", "http_address", "addresses", "cluster", "mesh", "region", "zone", "profile",
-    "version", "uptime", "members", "root", "seeds", "regions",
+    "version", "uptime", "members", "root", "seeds", "security", "regions",
 )  # fmt: skip
 # Fields that are present only if something is wrong.
 _TROUBLES = (
@@ -243,7 +243,7 @@ def _missing(part: Json) -> str:
 
 def _failing(component: Json) -> str:
     reason = render(read_parts(component, "reason"))
-    if component["name"] in ("reload", "restore", "installation"):
+    if component["name"] in ("reload", "restore", "installation", "key file", "certificate"):
         return reason
     now = "runs" if component["running"] else "does not run"
     times = number(component["failures"], "failure")

@@ -15,7 +15,7 @@ from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.completion import suggest_directories, suggest_files
 from gossamer.cli.common.failures import NegativeAnswer, UserError, tidy
 from gossamer.cli.common.options import json_option, peer_options
-from gossamer.cli.common.output import note, print_json, say
+from gossamer.cli.common.output import note, print_json, say, show_pairs
 from gossamer.peers.inputs import routes
 
 if TYPE_CHECKING:
@@ -45,11 +45,13 @@ def validate(file: str, data_dir: str | None, as_json: bool) -> None:
     import trio
 
     from gossamer.peers import ConfigError
+    from gossamer.peers.runtime.peer.validation import security_report
     from gossamer.peers.runtime.settings import export_warnings, overridden_values
 
     from .run import read_settings
 
     warnings: list[str] = []
+    security = None
     try:
         config, _ = read_settings(file, {"data_dir": data_dir})
     except ConfigError as error:
@@ -59,15 +61,21 @@ def validate(file: str, data_dir: str | None, as_json: bool) -> None:
         warnings += overridden_values(config, file, {"data_dir": data_dir})
         with _collecting(warnings):
             errors = [_with_line(error, file) for error in trio.run(_find_errors, config)]
+            with suppress(ConfigError):  # it is among the errors
+                security, expiring = trio.run(security_report, config)
+                warnings += expiring
     messages = list(dict.fromkeys(errors))
     if as_json:
-        print_json({"valid": not errors, "errors": messages, "warnings": warnings})
+        print_json(
+            {"valid": not errors, "errors": messages, "warnings": warnings, "security": security}
+        )
     else:
         for warning in warnings:
             note(f"Warning: {tidy(warning)}")
     _fail_with(messages)
     if not as_json:
         say(f"{file} and the files that it names are valid.")
+        show_pairs([("security", security or "unknown")])
 
 
 async def _find_errors(config: PeerConfig) -> list[ConfigError]:
@@ -149,7 +157,7 @@ def _fail_with(messages: Sequence[str]) -> None:
 def reload(peer: PeerAt, as_json: bool) -> None:
     """Make the peer reload its settings and files, as SIGHUP does, and report the result.
 
-    This applies the log level and format, and the service, token, certificate and bridge key files.
+    This applies the log level and format, and the service, token, certificate and key files.
     It needs the 'operate' scope.
 
     \b

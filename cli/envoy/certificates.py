@@ -11,26 +11,25 @@ import json
 import logging
 import ssl
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import NamedTuple
 
 import trio
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from gossamer.cli.envoy.parts import EXTENSIONS
+from gossamer.peers.system.files.certificates import expiry_notice, first_to_expire, show_time
 
 _log = logging.getLogger("gossamer.sidecar")
 
 _LOOK = 0.5  # seconds
 _FILE_BYTES = 1024 * 1024
 _RSA_BITS = 2048
-# Warn in this last share of a lifetime, by when an automatic renewal is overdue.
-_WARNING_SHARE, _MAX_WARNING = 0.2, timedelta(days=14)
 _PEM = serialization.Encoding.PEM
 
 
@@ -85,12 +84,10 @@ class Certificates:
 
     def expiry_warning(self, now: datetime) -> str | None:
         """Return a message if the chain has expired, or is about to."""
-        lifetime = self.expires_at - self._limiting.not_valid_before_utc
-        if self.expires_at - now > min(lifetime * _WARNING_SHARE, _MAX_WARNING):
+        if (notice := expiry_notice(self._limiting, now)) is None:
             return None
-        verb = "expired" if now > self.expires_at else "expires"
         subject = self._limiting.subject.rfc4514_string() or self._name
-        return f"the TLS chain in use {verb} at {_show(self.expires_at)}; renew {subject}"
+        return f"the TLS chain in use {notice}; renew {subject}"
 
     @property
     def has_expired(self) -> bool:
@@ -116,7 +113,9 @@ class Certificates:
                 # Who has seen the problem also sees its end.
                 level = logging.WARNING if self._said else logging.INFO
                 _log.log(
-                    level, "Envoy has the new certificates, valid until %s", _show(self.expires_at)
+                    level,
+                    "Envoy has the new certificates, valid until %s",
+                    show_time(self.expires_at),
                 )
         except (BadCertificate, OSError) as error:
             problems.append(f"Envoy keeps the certificates that it has: {error}")
@@ -146,7 +145,7 @@ class Certificates:
             ) from None
         self._write("authorities", "validation_context", trusted_ca=trusted)
         self._write("certificate", "tls_certificate", certificate_chain=own, private_key=key)
-        return _first_to_expire(chain, authorities)
+        return first_to_expire(chain, authorities)
 
     def _write(self, name: str, kind: str, **texts: str) -> None:
         secret = {
@@ -158,41 +157,6 @@ class Certificates:
         draft.touch(0o600)
         draft.write_text(json.dumps({"resources": [secret]}))
         draft.replace(self._folder / f"{name}.json")  # Envoy notices only a rename
-
-
-def _first_to_expire(
-    chain: list[x509.Certificate], authorities: list[x509.Certificate]
-) -> x509.Certificate:
-    """Return the certificate that limits the longest-lasting path from the leaf to a CA.
-
-    A bundle may have unrelated CAs, or both the old and the renewed form of one.
-    """
-
-    def expiry(certificate: x509.Certificate) -> datetime:
-        return certificate.not_valid_after_utc
-
-    # By the end of each path so far: its limiting certificate.
-    paths, unused = {chain[0]: chain[0]}, dict.fromkeys([*chain[1:], *authorities])
-    while paths:
-        end = max(paths, key=lambda end: expiry(paths[end]))
-        limiting = paths.pop(end)
-        issuers = [candidate for candidate in unused if _is_issued_by(end, candidate)]
-        if end in authorities:
-            # Verification goes on to the root, if the bundle has it.
-            issuers = [issuer for issuer in issuers if issuer in authorities]
-            if not issuers or end.issuer == end.subject:
-                return limiting
-        for issuer in issuers:
-            del unused[issuer]
-            paths[issuer] = min(limiting, issuer, key=expiry)
-    return min(chain, key=expiry)
-
-
-def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
-    with suppress(ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
-        certificate.verify_directly_issued_by(issuer)
-        return True
-    return False
 
 
 def _read_certificates(content: bytes, file: str) -> list[x509.Certificate]:
@@ -247,9 +211,11 @@ def _check_own(certificate: x509.Certificate, file: str, name: str, now: datetim
             f"{file} lacks DNS:{name} in its subjectAltName (it has {has}){advice}"
         )
     if now > certificate.not_valid_after_utc:
-        raise BadCertificate(f"{file} expired at {_show(certificate.not_valid_after_utc)}")
+        raise BadCertificate(f"{file} expired at {show_time(certificate.not_valid_after_utc)}")
     if now < certificate.not_valid_before_utc:
-        raise BadCertificate(f"{file} is not valid until {_show(certificate.not_valid_before_utc)}")
+        raise BadCertificate(
+            f"{file} is not valid until {show_time(certificate.not_valid_before_utc)}"
+        )
 
 
 def _shake_hands(own: str, trusted: str, folder: Path) -> None:
@@ -272,7 +238,3 @@ def _shake_hands(own: str, trusted: str, folder: Path) -> None:
     for end in ends * 3:
         with suppress(ssl.SSLWantReadError):
             end.do_handshake()
-
-
-def _show(moment: datetime) -> str:
-    return f"{moment:%Y-%m-%d %H:%M:%S} UTC"

@@ -270,6 +270,10 @@ class KeysJson(TypedDict):
     plain: bool
     keys: list[KeyJson]
     members: list[KeyHolderJson]
+    elsewhere: NotRequired[list[KeyJson]]
+    """Only if live members accept keys that this peer does not."""
+    unsaved: NotRequired[dict[str, str]]
+    """Only if key files of live members still have a removed key: their paths, by member."""
 
 
 class RivalJson(TypedDict):
@@ -403,6 +407,8 @@ class InfoJson(DoubtJson):
     """Only after the mesh's time was set back: until then a change can lose to an earlier one."""
     refused: NotRequired[list[str]]
     """Only if it has refused requests at the APIs of other systems in the last hour."""
+    security: NotRequired[str]
+    """For people: whether gossip is encrypted, what needs no token, and TLS with its end."""
     no_live_seed: NotRequired[bool]
     """Only while none of its seeds is a live member."""
     lost_services: list[LostServiceJson]

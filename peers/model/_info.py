@@ -178,6 +178,8 @@ class PeerInfo(dict[str, Any]):
     """Whether none of its seeds is a live member, so that a new peer with them cannot join."""
     other_mesh_addresses: tuple[str, ...] = ()
     """The addresses of the peers that `other_meshes` describes."""
+    security: str | None = None
+    """For people: whether gossip is encrypted, what needs no token, and TLS with its end."""
 
     def __post_init__(self) -> None:
         self.update(self.to_json())
@@ -225,6 +227,7 @@ class PeerInfo(dict[str, Any]):
                 from_document(SetAside, SetAsideJson, each) for each in shown["set_aside"]
             ),
             region=shown.get("region"),
+            security=shown.get("security"),
             regions=tuple(map(_read_region, shown.get("regions", ()))),
             other_meshes=tuple(shown.get("other_meshes", ())),
             lost_services=tuple(
@@ -321,6 +324,8 @@ class PeerInfo(dict[str, Any]):
             shown["deregistered_services"] = list(self.deregistered_services)
         if self.order_uncertain_until is not None:
             shown["order_uncertain_until"] = show_moment(self.order_uncertain_until)
+        if self.security is not None:
+            shown["security"] = self.security
         if self.no_live_seed:
             shown["no_live_seed"] = True
         for optional in ("refused", "other_meshes", "other_mesh_addresses"):

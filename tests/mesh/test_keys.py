@@ -603,7 +603,7 @@ def test_no_nonce_comes_twice_in_a_mesh_that_lives_and_restarts() -> None:
 # Full disks and invalid records
 
 
-def test_what_cannot_be_written_is_not_done(caplog: pytest.LogCaptureFixture) -> None:
+def test_without_a_disk_a_key_is_removed_but_not_used(caplog: pytest.LogCaptureFixture) -> None:
     """A peer that cannot write its key file keeps its key, so no other peer removes that key."""
     mesh, holders, peers = keyed_mesh(ring(ONE, TWO), peers=3)
     holders.full = {"p2"}
@@ -611,7 +611,7 @@ def test_what_cannot_be_written_is_not_done(caplog: pytest.LogCaptureFixture) ->
     mesh.run_for(3.0)
 
     assert [holders[peer].ring.use for peer in peers] == [2, 2, 1]
-    assert "could not apply the mesh's key rotation: no room is left on the disk" in caplog.text
+    assert "could not save the mesh's key rotation: no room is left on the disk" in caplog.text
     with pytest.raises(Conflict, match="key 1 is still needed by p2:"):
         holders.remove(peers[0], 1)
 
@@ -622,10 +622,11 @@ def test_what_cannot_be_written_is_not_done(caplog: pytest.LogCaptureFixture) ->
     holders.full = {"p2"}
     holders.remove(peers[0], 1)
     mesh.run_for(1.0)
-    assert holders.accepted(peers) == {(2,), (1, 2)}
+    assert holders.accepted(peers) == {(2,)}
+    assert holders.files["p2"] == ring(ONE, TWO, use=2)
     holders.full = set()
     holders.use(peers[2], 2)  # repeats the decision, and completes it
-    assert holders.accepted(peers) == {(2,)}
+    assert holders.files["p2"] == ring(TWO)
 
 
 @pytest.mark.parametrize("record", [b"", b"\x80", b"junk", bytes(3000)])

@@ -30,7 +30,7 @@ class KeyManagement(Protocol):
     """The encryption keys of the mesh, as operators manage them.
 
     Each change is written to the key file before it takes effect. It raises `ConfigError` for
-    `key_file`, and changes nothing, if the file cannot be written.
+    `key_file`, and changes nothing, if the file cannot be written; only `remove` applies even then.
     """
 
     def list(self) -> KeysJson:
@@ -62,7 +62,7 @@ class KeyManagement(Protocol):
     def remove(self, key: KeyName, *, force: bool = False) -> None:
         """Make the whole mesh no longer accept a key, or plain text.
 
-        Raises `BadInput` for `id` if this peer does not accept the key.
+        Raises `BadInput` for `id` if no live member accepts the key.
         Raises `Conflict` if this peer seals with the key, or if it is its last key.
         Raises `Conflict` also if this peer has not joined, or if a known member seals with the
         key; the error names such members. With `force` neither of these two is checked.

@@ -3,17 +3,20 @@
 import binascii
 import re
 import ssl
+import stat
 from base64 import b64decode
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from copy import copy
 from functools import partial
 from os import PathLike
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, NamedTuple, Self, cast
 from urllib.parse import unquote_to_bytes
 
 import trio
 
+from gossamer.peers.inputs.watched_files import WatchedFiles
 from gossamer.peers.model import ConfigError, Registration
 from gossamer.peers.model.api import Catalog, KeyValueAccess, Operator
 from gossamer.peers.runtime.settings import PeerConfig, exposed_apis
@@ -26,14 +29,23 @@ from gossamer.peers.system.http import (
     Scopes,
     shorten,
 )
+from gossamer.peers.system.log import logger
 
 from ._authorization import GuardedCatalog, GuardedKeyValues, GuardedOperator
-from ._token_file import WatchedFiles, read_certificates, read_tokens
+from ._token_file import Tokens, read_certificates, read_tokens
 
 if TYPE_CHECKING:
     from gossamer.peers.system.log.audit import AuditLog
 
+    from ._expiry import Expiry
+
 _PEM = re.compile(rb"-----BEGIN [A-Z0-9 ]*CERTIFICATE-----([^-]*)-----END")
+
+
+class _Tls(NamedTuple):
+    contexts: dict[str, ssl.SSLContext]
+    """By protocol."""
+    expiry: "Expiry"
 
 
 class Authenticator:
@@ -49,14 +61,13 @@ class Authenticator:
         self._token_parameter = token_parameter
         peer = str(config.name)
         self._caller = partial(Caller, peer=peer, audit=None if audit is None else audit.write)
-        self._tokens = None
+        watch = partial(WatchedFiles, invalid=ConfigError, clock=trio.current_time, peer=peer)
+        self._tokens: WatchedFiles[Tokens] | None = None
         if (tokens := _path(config.http_token_file)) is not None:
             exposed = bool(config.on and exposed_apis(config))
-            self._tokens = WatchedFiles(
-                [tokens], partial(read_tokens, tokens, exposes_handlers=exposed), peer=peer
-            )
+            self._tokens = watch([tokens], partial(read_tokens, tokens, exposes_handlers=exposed))
         self._needs_certificate = config.http_client_ca is not None
-        self._encryption = None
+        self._encryption: WatchedFiles[_Tls] | None = None
         self._authorities = frozenset[bytes]()
         self._connections: dict[trio.CancelScope, Callable[[], bool]] = {}
         certificate, key = _path(config.http_cert), _path(config.http_key)
@@ -64,7 +75,35 @@ class Authenticator:
             authority = _path(config.http_client_ca)
             read = partial(self._read_encryption, certificate, key, authority)
             files = [each for each in (certificate, key, authority) if each is not None]
-            self._encryption = WatchedFiles(files, read, peer=peer)
+            self._encryption = watch(files, read)
+            _warn_if_public(key, peer)
+
+    def with_token_parameter(self, name: str) -> Self:
+        """Return an authenticator with another `token_parameter`, which shares the loaded files."""
+        other = copy(self)
+        other._token_parameter = name
+        return other
+
+    @property
+    def expiry(self) -> "Expiry | None":
+        """When the certificates in use end; None without TLS."""
+        return None if self._encryption is None else self._encryption.content.expiry
+
+    def describe(self) -> str:
+        """Return what needs no token, and whether there is TLS."""
+        if self._tokens is None:
+            needs = "a client certificate" if self._needs_certificate else "no token"
+        elif scopes := self._tokens.content.anonymous_scopes():
+            needs = f"no token for {', '.join(scopes)}"
+        else:
+            needs = "a token or a client certificate" if self._needs_certificate else "a token"
+        return f"HTTP needs {needs}; {'no TLS' if self.expiry is None else self.expiry.describe()}"
+
+    def poll(self) -> None:
+        """Read the files that have changed."""
+        for watched in (self._tokens, self._encryption):
+            if watched is not None:
+                watched.poll()
 
     def identify(self, request: Request, client: RemoteEnd) -> Caller:
         """Return the caller of a request; raise 401 for an unknown token."""
@@ -102,7 +141,7 @@ class Authenticator:
 
     def encryption(self, protocol: str = "http/1.1") -> ssl.SSLContext | None:
         """Return how the next connection is encrypted, for gRPC with `h2`; None for plain text."""
-        return None if self._encryption is None else self._encryption.get()[protocol]
+        return None if self._encryption is None else self._encryption.get().contexts[protocol]
 
     @contextmanager
     def while_trusted(
@@ -135,9 +174,9 @@ class Authenticator:
             if watched is not None:
                 watched.reload()
 
-    def _read_encryption(
-        self, certificate: Path, key: Path, authority: Path | None
-    ) -> dict[str, ssl.SSLContext]:
+    def _read_encryption(self, certificate: Path, key: Path, authority: Path | None) -> _Tls:
+        from ._expiry import Expiry  # only a peer with TLS pays for the import of X.509
+
         protocols = ("http/1.1", "h2")
         contexts = {each: read_certificates(certificate, key, authority) for each in protocols}
         contexts["h2"].set_alpn_protocols(["h2"])
@@ -148,7 +187,15 @@ class Authenticator:
             for connection, is_certified in self._connections.items():
                 if is_certified():
                     connection.cancel()
-        return contexts
+        return _Tls(contexts, Expiry(certificate, authority))
+
+
+def _warn_if_public(key: Path, peer: str) -> None:
+    with suppress(OSError):  # it is being replaced
+        if key.stat().st_mode & stat.S_IROTH:
+            logger.warning(
+                "all users can read http_key %s: chmod o-r %s", key, key, extra={"peer": peer}
+            )
 
 
 def _read_authorities(path: Path | None) -> frozenset[bytes]:

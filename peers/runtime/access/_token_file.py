@@ -15,13 +15,10 @@ scopes = ["read"]
 import os
 import secrets
 import ssl
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator
 from glob import escape
 from hashlib import blake2b
 from pathlib import Path
-from typing import Generic, TypeVar
-
-import trio
 
 from gossamer.gossip import compose, frozen, the_setting
 from gossamer.peers.inputs import suggest
@@ -29,65 +26,6 @@ from gossamer.peers.model import BadInput, ConfigError, check_text, check_visibl
 from gossamer.peers.runtime.settings import place_of
 from gossamer.peers.system.files import SecretFiles
 from gossamer.peers.system.http import Scopes
-from gossamer.peers.system.log import logger
-
-# In seconds.
-_LOOK_AGAIN = 5.0
-
-Content = TypeVar("Content")
-
-
-class WatchedFiles(Generic[Content]):
-    """The content of some files, which follows their changes within seconds.
-
-    If a file is damaged, the log names it, and the content stays as it was.
-    """
-
-    def __init__(self, paths: Sequence[Path], read: Callable[[], Content], *, peer: str) -> None:
-        """Read the files; passes on the errors of `read`."""
-        self._paths = paths
-        self._read = read
-        self._peer = peer
-        self._state = self._look()
-        self._content = read()
-        self._look_at = trio.current_time() + _LOOK_AGAIN
-
-    def get(self) -> Content:
-        """Return the content, at most a few seconds old."""
-        now = trio.current_time()
-        if now >= self._look_at:
-            self._look_at = now + _LOOK_AGAIN
-            if self._look() != self._state:
-                self.reload()
-        return self._content
-
-    def reload(self) -> None:
-        """Read the files again, whether or not they seem to have changed."""
-        # Before reading, so that a change during the reading is noticed next time.
-        self._state = self._look()
-        names = " and ".join(str(path) for path in self._paths)
-        # Each state of the files has a limit of its own in the log, so that no change is held back.
-        topic = f"files {self._state}"
-        extra = {"peer": self._peer, "about": names, "topic": topic, "kind": topic}
-        try:
-            self._content = self._read()
-        except ConfigError as error:
-            logger.error("%s; the content that was read before stays in use", error, extra=extra)
-        else:
-            logger.info("read %s again", names, extra=extra)
-
-    def _look(self) -> list[tuple[int, ...] | None]:
-        return [_stamp(path) for path in self._paths]
-
-
-def _stamp(path: Path) -> tuple[int, ...] | None:
-    try:
-        found = path.stat()
-    except OSError:
-        return None
-    # The inode's time also changes with the owner and the mode.
-    return found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
-
 
 ANONYMOUS = "anonymous"
 # An override of a status names its author with as many characters.
@@ -146,6 +84,12 @@ class Tokens:
         self._by_certificate = {each.certificate: each for each in tokens if each.certificate}
         self.anonymous = next((each.scopes for each in tokens if each.name == ANONYMOUS), Scopes())
         """The scopes of callers without a token."""
+
+    def anonymous_scopes(self) -> list[str]:
+        """Return the scopes of callers without a token, except those that others include."""
+        scopes = self.anonymous.texts
+        included = {part for scope in scopes for part in _INCLUDES.get(scope, ())}
+        return [scope for scope in scopes if scope not in included]
 
     def find(self, secret: bytes, name: str | None = None) -> Token | None:
         """Return the token with this secret, and with this name if one is given."""

@@ -21,7 +21,9 @@ import os
 import re
 import secrets
 from difflib import get_close_matches
+from functools import partial
 from pathlib import Path
+from time import monotonic
 
 from gossamer.gossip import (
     PLAIN,
@@ -33,6 +35,7 @@ from gossamer.gossip import (
     decode,
     encode,
 )
+from gossamer.peers.inputs.watched_files import WatchedFiles
 from gossamer.peers.model import BadInput, ConfigError
 from gossamer.peers.system.files import SecretFiles, remove_leftovers, write_whole
 
@@ -63,12 +66,28 @@ class KeyFile:
     peer has added.
     """
 
-    def __init__(self, path: StrPath) -> None:
+    def __init__(self, path: StrPath, peer: str | None = None) -> None:
         # The path is absolute because the process may change its working directory.
         self.path = Path(path).absolute()
-        self.ring, self.decisions = _read(self.path)
+        self._watched = WatchedFiles(
+            [self.path], partial(_read, self.path), invalid=ConfigError, clock=monotonic, peer=peer
+        )
         # They have keys that may have been removed from the mesh since.
         remove_leftovers(Path(os.path.realpath(self.path)))
+
+    @property
+    def ring(self) -> KeyRing:
+        """The ring that was last read or written."""
+        return self._watched.content[0]
+
+    @property
+    def decisions(self) -> KeyDecisions:
+        """The decisions that were last read or written."""
+        return self._watched.content[1]
+
+    def read(self) -> KeyRing:
+        """Return the ring that the file has now, or else its last good one."""
+        return self._watched.poll()[0]
 
     def save(self, ring: KeyRing, decisions: KeyDecisions) -> None:
         """Write another ring and other decisions.
@@ -86,7 +105,7 @@ class KeyFile:
                 " add it at this peer too, from that file",
             )
         _write(self.path, ring, decisions, {key: table[key] for key in table.keys() - _KNOWN})
-        self.ring, self.decisions = ring, decisions
+        self._watched.content = ring, decisions
 
 
 def make_key(id: int) -> Key:

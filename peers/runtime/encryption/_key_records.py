@@ -4,7 +4,7 @@ A key record never contains a key. Otherwise an attacker who has broken one key 
 next ones.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import lru_cache
 
 from gossamer.gossip import (
@@ -13,19 +13,26 @@ from gossamer.gossip import (
     Malformed,
     Member,
     MemberForgotten,
+    MemberLeft,
     PartChanged,
     PartDropped,
     Quarantine,
+    Status,
     decode,
     encode,
     frozen,
+    key_label,
 )
+from gossamer.peers.model import is_generated_name
 from gossamer.peers.state.records import FORM, KEYS_RECORD, RecordUnknown
 
 from ._signed_key_orders import KeyDecisions, Named, named, parse_decisions
 
 # A full ring and all decisions take less than 2,000 bytes.
 _RECORD_LIMIT = 4096
+_PATH_LIMIT = 256
+# A sentence names at most so many members.
+_NAMED_AT_ONCE = 8
 
 
 @frozen
@@ -36,6 +43,8 @@ class KeyRecord:
     """The fingerprint of each accepted key, by id; `PLAIN` has an empty one."""
     use: int
     decisions: KeyDecisions
+    unsaved: str | None = None
+    """The path of the peer's key file, while that file has a removed key."""
 
     def accepts_key(self, key: Named) -> bool:
         """Whether the peer accepts a key."""
@@ -44,7 +53,9 @@ class KeyRecord:
     def encode(self) -> bytes:
         """Return the bytes of this record."""
         accepts = [item for pair in sorted(self.accepts.items()) for item in pair]
-        return encode([FORM, accepts, self.use, *self.decisions.parts()])
+        # A path need not be valid Unicode.
+        tail = [self.unsaved[-_PATH_LIMIT:].encode(errors="replace")] if self.unsaved else []
+        return encode([FORM, accepts, self.use, *self.decisions.parts(), *tail])
 
 
 def decode_key_record(data: bytes) -> KeyRecord:
@@ -64,7 +75,7 @@ def _decode(data: bytes) -> KeyRecord:
         case [int(form), *_] if form > FORM:
             raise RecordUnknown(f"a key record in the form {form}")
         # A later version may append items.
-        case [int(form), list(flat), int(use), used, removals, *_] if form == FORM:
+        case [int(form), list(flat), int(use), used, removals, *tail] if form == FORM:
             pass
         case _:
             raise Malformed("a key record is malformed")
@@ -73,7 +84,8 @@ def _decode(data: bytes) -> KeyRecord:
     accepts = dict(named(flat[i], flat[i + 1]) for i in range(0, len(flat), 2))
     if type(use) is not int or use not in accepts:
         raise Malformed("a key is used that is not accepted")
-    return KeyRecord(accepts, use, parse_decisions([used, removals]))
+    unsaved = tail[0].decode(errors="replace") if tail and type(tail[0]) is bytes else None
+    return KeyRecord(accepts, use, parse_decisions([used, removals]), unsaved)
 
 
 @frozen
@@ -95,6 +107,8 @@ class KeysOfOthers:
         self._quarantine = quarantine
         self._mesh = mesh
         self._last: dict[str, _Last] = {}
+        # The epoch of each listed member that an operator has removed with `forget`.
+        self._removed: dict[str, int] = {}
 
     @property
     def names(self) -> Iterable[str]:
@@ -126,7 +140,10 @@ class KeysOfOthers:
                 if last is not None and part is not None and last.epoch != part.epoch:
                     # A later life published the same bytes, so the registry did not call `apply`.
                     self._last[owner] = _Last(part.epoch, last.record)
+            case MemberLeft(member, by) if by and member.status is Status.LEFT:
+                self._removed[member.name] = member.epoch
             case MemberForgotten(name):
+                self._removed.pop(name, None)
                 self._last.pop(name, None)
             case PartDropped(owner) if owner not in self._mesh.members:
                 self._last.pop(owner, None)
@@ -134,12 +151,50 @@ class KeysOfOthers:
                 pass
 
     def known(self) -> Iterator[tuple[str, KeyRecord | None]]:
-        """Yield every other member, dead ones included, with the key record of its present life.
+        """Yield every other member that runs or may return, with the record of its present life.
 
         The record is None if the member has published none, or one that this peer cannot read.
         """
         for name, member in sorted(self._mesh.members.items()):
-            yield name, self._record_of(member)
+            if not self._is_gone_for_good(member):
+                yield name, self._record_of(member)
+
+    def living(self) -> Iterator[tuple[str, KeyRecord]]:
+        """Yield the live members that have announced their keys."""
+        for name, record in self.known():
+            if record is not None and self._mesh.members[name].status.living:
+                yield name, record
+
+    def accepted(self) -> list[Named]:
+        """Return the keys that any other live member accepts."""
+        return sorted({key for _, record in self.living() for key in record.accepts.items()})
+
+    def objection_to_use(self, key: Named) -> str | None:
+        """Return a sentence with the members that sealing with a key would lock out, if any."""
+        names = self._name_some(lambda record: not record.accepts_key(key))
+        return f"{key_label(key[0])} is not accepted yet by {names}" if names else None
+
+    def objection_to_removal(self, key_id: int) -> str | None:
+        """Return a sentence with the members that refusing a key would lock out, if any."""
+        names = self._name_some(lambda record: record.use == key_id)
+        return f"{key_label(key_id)} is still needed by {names}" if names else None
+
+    def _name_some(self, objects: Callable[[KeyRecord], bool]) -> str:
+        names = [
+            _describe(self._mesh.members[name], record)
+            for name, record in self.known()
+            if record is None or objects(record)
+        ]
+        if len(names) > _NAMED_AT_ONCE:
+            names[_NAMED_AT_ONCE:] = [f"{len(names) - _NAMED_AT_ONCE} more"]
+        return ", ".join(names)
+
+    def _is_gone_for_good(self, member: Member) -> bool:
+        if self._removed.get(member.name) == member.epoch:
+            return True
+        # A member that merely fell silent may still run behind a partition.
+        has_ended = member.status is Status.LEFT or member.definite
+        return has_ended and is_generated_name(member.name)
 
     def _record_of(self, member: Member) -> KeyRecord | None:
         part = self._mesh.parts.get(member.name)
@@ -157,3 +212,11 @@ class KeysOfOthers:
         except Exception as error:  # noqa: BLE001 - one record must not keep others from their keys
             self._quarantine.set_aside(error, "keys", member.name, KEYS_RECORD, part.version)
             return None
+
+
+def _describe(member: Member, said: KeyRecord | None) -> str:
+    status = member.status.label
+    remarks: list[str] = [status] if status != "alive" else []
+    if said is None:
+        remarks.append("has not announced its keys")
+    return f"{member.name} ({', '.join(remarks)})" if remarks else member.name

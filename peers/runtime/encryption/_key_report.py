@@ -1,24 +1,19 @@
 """Reports on keys, as JSON and in sentences. They never contain a key."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
-from gossamer.gossip import PLAIN, KeyRing, Member, show_value
+from gossamer.gossip import KEY_ID_MOST, PLAIN, Gossip, KeyRing, show_value
 from gossamer.peers.model import BadInput, ConfigError, KeyJson, KeyName, KeysInUse, KeysJson
 from gossamer.peers.model.api import KeyManagement
 
 from ._key_file import StrPath, read_key_file
-from ._key_records import KeyRecord
+from ._key_records import KeyRecord, KeysOfOthers
+from ._signed_key_orders import Named
 
 if TYPE_CHECKING:
     from ._key_rotation import Keys
-
-Known = Sequence[tuple[str, KeyRecord | None]]
-"""The other members, and the key record of each."""
-
-# A sentence names at most so many members.
-_NAMED_AT_ONCE = 8
 
 
 def summarize(ring: KeyRing) -> KeysInUse:
@@ -26,57 +21,42 @@ def summarize(ring: KeyRing) -> KeysInUse:
     return KeysInUse(_shown(ring.use), tuple(map(_shown, ring.accepted)))
 
 
-def report(
-    ring: KeyRing, file: str | None, known: Known, members: Mapping[str, Member]
-) -> KeysJson:
-    """Return which keys this peer accepts, and which members accept and use each of them."""
-    keys: list[KeyJson] = []
-    for key_id, fingerprint in ring.accepted.items():
-        lacking = [n for n, s in known if s is None or not s.accepts_key((key_id, fingerprint))]
-        using = [n for n, s in known if s is not None and s.use == key_id]
-        keys.append(
-            {
-                "id": _shown(key_id),
-                "fingerprint": fingerprint.hex() or None,
-                "in_use": key_id == ring.use,
-                "used_by": using,
-                "lacking": lacking,
-            }
-        )
-    return {
+def report(own: KeyRecord, file: str | None, others: KeysOfOthers, mesh: Gossip) -> KeysJson:
+    """Return the keys of the mesh, and which members accept and use each of them."""
+    known = list(others.known())
+
+    def row(key: Named) -> KeyJson:
+        key_id, fingerprint = key
+        holders = {name: record for name, record in known if record and record.accepts_key(key)}
+        return {
+            "id": _shown(key_id),
+            "fingerprint": fingerprint.hex() or None,
+            "in_use": own.accepts_key(key) and own.use == key_id,
+            "used_by": [name for name, record in holders.items() if record.use == key_id],
+            "lacking": [name for name, _ in known if name not in holders],
+        }
+
+    document: KeysJson = {
         "file": file,
-        "use": _shown(ring.use),
-        "plain": ring.plain,
-        "keys": keys,
+        "use": _shown(own.use),
+        "plain": PLAIN in own.accepts,
+        "keys": [row(key) for key in own.accepts.items()],
         "members": [
             {
                 "name": name,
-                "status": members[name].status.label,
+                "status": mesh.members[name].status.label,
                 "accepts": None if said is None else [_shown(each) for each in said.accepts],
                 "use": None if said is None else _shown(said.use),
             }
             for name, said in known
         ],
     }
-
-
-def name_some(of: Known, members: Mapping[str, Member]) -> str:
-    """Return the names of some of these members.
-
-    A remark follows a name if the member is not alive, or has no key record.
-    """
-    named = [_describe(members[name], said) for name, said in of[:_NAMED_AT_ONCE]]
-    if len(of) > _NAMED_AT_ONCE:
-        named.append(f"{len(of) - _NAMED_AT_ONCE} more")
-    return ", ".join(named)
-
-
-def _describe(member: Member, said: KeyRecord | None) -> str:
-    status = member.status.label
-    remarks: list[str] = [status] if status != "alive" else []
-    if said is None:
-        remarks.append("has not announced its keys")
-    return f"{member.name} ({', '.join(remarks)})" if remarks else member.name
+    if elsewhere := [key for key in others.accepted() if not own.accepts_key(key)]:
+        document["elsewhere"] = [row(key) for key in elsewhere[:KEY_ID_MOST]]
+    records = [(mesh.name, own), *others.living()]
+    if unsaved := {name: record.unsaved for name, record in records if record.unsaved}:
+        document["unsaved"] = unsaved
+    return document
 
 
 def _shown(key_id: int) -> KeyName:
@@ -91,7 +71,8 @@ class KeyActions(KeyManagement):
     """The keys of a running peer.
 
     Each action writes the key file before it takes effect.
-    It raises `ConfigError` for `key_file`, and changes nothing, if the file cannot be written.
+    It raises `ConfigError` for `key_file`, and changes nothing, if the file cannot be written;
+    only `remove` applies even then.
     """
 
     def __init__(self, keys: "Keys", acting: Callable[[], AbstractContextManager[float]]) -> None:

@@ -1,7 +1,7 @@
 """How a peer adds, uses and removes keys in step with the mesh.
 
 Keys never travel over the mesh: the operator copies each key to each host, and adds it there
-(`add`).
+(`add`, or an edit of the key file).
 An operator decides at one peer, for the whole mesh, to use a key or to remove one.
 The decision travels in the key record of each peer, and each peer carries it out as soon as it can.
 A member that is away receives the decision when it returns.
@@ -11,7 +11,8 @@ the operator uses force.
 No message from other peers makes a peer send or accept plain text again.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -32,118 +33,36 @@ from gossamer.gossip import (
     the_command,
     the_setting,
 )
-from gossamer.peers.model import BadInput, Conflict, GossamerError, KeysInUse, KeysJson
+from gossamer.peers.model import BadInput, Conflict, KeysInUse, KeysJson
 from gossamer.peers.state.records import KEYS_RECORD, RecordRefused
 from gossamer.peers.system.log import logger
 
+from ._held_ring import HeldRing
+from ._key_edits import follow_edit, why_restart
 from ._key_records import KeyRecord, KeysOfOthers, decode_key_record
-from ._key_report import name_some, report, summarize
+from ._key_report import report, summarize
 from ._signed_key_orders import PLAIN_NAMED, KeyDecision, KeyDecisions, KeyVerb, Named
 
 if TYPE_CHECKING:
     from gossamer.gossip.envelope.keyed_seal import KeyedSeal
 
 
-# The keys that this peer seals and opens with, and the mesh's decisions on keys.
-#
-# This peer writes both to disk before they take effect.
-# It carries out a decision as far as it has the keys for it.
-# It passes every decision on to others, even if it could not carry the decision out itself.
+_Change = Callable[[KeyRing], KeyRing]
 
 
-class HeldRing:
-    """The ring that the seal uses, and the decisions that this peer believes.
-
-    `save` writes both to disk; it raises `GossamerError` if it cannot.
-    """
-
-    def __init__(
-        self,
-        peer: str,
-        seal: "KeyedSeal",
-        decisions: KeyDecisions,
-        save: Callable[[KeyRing, KeyDecisions], None],
-    ) -> None:
-        self._extra = {"peer": peer}
-        self._seal = seal
-        self._save = save
-        self.decisions = decisions
-
-    @property
-    def ring(self) -> KeyRing:
-        """The keys that this peer accepts, and the key that it seals with."""
-        return self._seal.ring
-
-    def save_and_use(self, ring: KeyRing, decisions: KeyDecisions) -> None:
-        """Save another ring and decisions, then use them.
-
-        Raises `GossamerError`, and changes nothing, if they cannot be saved.
-        """
-        if (ring, decisions) != (self.ring, self.decisions):
-            self._save(ring, decisions)
-            self.decisions = decisions
-            if ring != self.ring:
-                self._seal.ring = ring
-
-    def carry_out(self, decisions: KeyDecisions) -> None:
-        """Apply the mesh's decisions to the ring, as far as this peer has the keys for them.
-
-        An error of `save` is logged: then the ring stays, and the decisions are kept in memory.
-        """
-        before, ring = self.ring, decided(self.ring, decisions)
-        try:
-            self.save_and_use(ring, decisions)
-        except GossamerError as error:
-            # This peer still passes the decisions on to others.
-            self.decisions = decisions
-            logger.error(
-                "this peer could not apply the mesh's key rotation: %s; fix that, then repeat the"
-                " command",
-                error,
-                extra=self._extra,
-            )
-            return
-        if ring != before:
-            used = key_label(ring.use)
-            accepted = ", ".join(key_label(each) for each in ring.accepted)
-            logger.info(
-                "key rotation: this peer now encrypts with %s and accepts %s",
-                used,
-                accepted,
-                extra=self._extra,
-            )
-
-
-def decided(ring: KeyRing, decisions: KeyDecisions) -> KeyRing:
-    """Return the ring after these decisions, as far as it has the keys for them.
-
-    Decisions never make a ring accept another key, and never make it send plain text.
-    """
-    gone = decisions.removed
-    use = decisions.use
-    if use is not None and use.key not in (PLAIN_NAMED, *gone):
-        key_id, fingerprint = use.key
-        if ring.accepted.get(key_id) == fingerprint:
-            ring = ring.using(key_id)
-    for key in gone:
-        if ring.accepted.get(key[0]) != key[1]:
-            continue
-        if ring.use == key[0] != PLAIN:
-            # One operator chose this key while another removed it. The key goes, because some
-            # peers have removed it already.
-            others = [each.id for each in ring.keys if (each.id, each.fingerprint) not in gone]
-            if not others:
-                continue
-            ring = ring.using(others[0])
-        if ring.use != key[0]:
-            ring = ring.without(key[0])
-    return ring
+@contextmanager
+def _as_conflict() -> Iterator[None]:
+    try:
+        yield
+    except ProtocolError as error:
+        raise Conflict(str(error), field="id") from None
 
 
 class Keys:
     """The keys of one peer.
 
     `save` writes a ring and decisions to disk; it raises `GossamerError` if it cannot.
+    `read` returns the ring on disk, if others can edit it.
     The peer seals nothing with a key before the key is on disk.
     """
 
@@ -157,13 +76,14 @@ class Keys:
         save: Callable[[KeyRing, KeyDecisions], None],
         now: float,
         file: str | None = None,
+        read: Callable[[], KeyRing] | None = None,
         quarantine: Quarantine = STRICT,
     ) -> None:
         self._gossip = gossip
         self._wall = wall
         self._file = file
         self._clock = HybridClock()
-        self._held = HeldRing(gossip.name, seal, decisions, save)
+        self._held = HeldRing(gossip.name, seal, decisions, save, read)
         self.heard = KeysOfOthers(gossip, quarantine)
         self._published: bytes | None = None
         self.refused = 0
@@ -187,11 +107,9 @@ class Keys:
         would have too many keys.
         """
         keys = tuple(keys)
-        try:
-            ring = self.ring.adding(keys)
-        except ProtocolError as error:
-            raise Conflict(str(error), field="id") from None
-        self._readmit(ring, [(key.id, key.fingerprint) for key in keys], now)
+        named = [(key.id, key.fingerprint) for key in keys]
+        with _as_conflict():
+            self._readmit(lambda ring: ring.adding(keys), named, now)
 
     def add_plain(self, now: float) -> None:
         """Make this peer also accept plain text; raises `Conflict` if it has handlers."""
@@ -204,7 +122,7 @@ class Keys:
                 ),
                 field="id",
             )
-        self._readmit(replace(self.ring, plain=True), [PLAIN_NAMED], now)
+        self._readmit(lambda ring: replace(ring, plain=True), [PLAIN_NAMED], now)
 
     def use(self, key_id: int, now: float, *, force: bool = False) -> None:
         """Make the whole mesh seal with a key; with `PLAIN`, only this peer sends plain text.
@@ -215,52 +133,70 @@ class Keys:
         """
         key = self._named(key_id, ": add it first")
         if not force:
-            self._check_joined()
-            self._refuse_for(
-                [
-                    (name, said)
-                    for name, said in self.heard.known()
-                    if said is None or not said.accepts_key(key)
-                ],
-                f"{key_label(key_id)} is not accepted yet by",
-                "add it there first",
-            )
-        ring = self.ring.using(key_id)
-        self._decide(ring, self._deciding(KeyVerb.USE, key, ring), now)
+            self._check(self.heard.objection_to_use(key), "add it there first")
+        secrets = [held for held in self.ring.keys if held.id == key_id]
+
+        def switch(ring: KeyRing) -> KeyRing:
+            # An edit that waits may have deleted the key from the file.
+            return replace(ring.adding(secrets), use=key_id, plain=ring.plain or key_id == PLAIN)
+
+        with _as_conflict():
+            self._decide(switch, self._deciding(KeyVerb.USE, key, switch(self.ring)), now)
 
     def remove(self, key_id: int, now: float, *, force: bool = False) -> None:
         """Make the whole mesh no longer accept a key, or plain text.
 
-        Raises `BadInput` if this peer does not accept the key.
+        Raises `BadInput` if no live member accepts the key.
         Raises `Conflict` if this peer seals with the key, or if it is its last key.
         Raises `Conflict` also if this peer has not joined, or if a known member seals with the
         key; `force` omits these two checks, and so leaves such members behind.
         """
-        key = self._named(key_id)
-        try:
+        keys = [key for key in self.heard.accepted() if key[0] == key_id]
+        if key_id in self.ring.accepted or not keys:
+            keys = [self._named(key_id)]
+        with _as_conflict():
             ring = self.ring.without(key_id)
-        except ProtocolError as error:
-            raise Conflict(str(error), field="id") from None
         if not force:
-            self._check_joined()
-            self._refuse_for(
-                [
-                    (name, said)
-                    for name, said in self.heard.known()
-                    if said is None or said.use == key_id
-                ],
-                f"{key_label(key_id)} is still needed by",
-                "wait until all use another key",
-            )
-        self._decide(ring, self._deciding(KeyVerb.REMOVE, key, ring), now)
+            self._check(self.heard.objection_to_removal(key_id), "wait until all use another key")
+        for key in keys:
+            self._held.carry_out(self._deciding(KeyVerb.REMOVE, key, ring))
+        self._tell(now)
+
+    # The key file
+
+    def is_file_in_effect(self) -> bool:
+        """Return whether the key file is unchanged, and has the running ring."""
+        before = self._held.stored
+        return before == self._held.reread() == self.ring
+
+    def follow_file(self, now: float) -> list[str]:
+        """Apply what is safe of the key file; return a sentence for each part that is not."""
+        held, before = self._held, self.ring
+        ring, objections = follow_edit(before, held.reread(), held.decisions.removed, self.heard)
+        held.use(ring)
+        if ring.accepted != before.accepted:
+            self._hear_again(now)
+        self._tell(now)
+        problems = [f"the edit of {self._file} waits: {objection}" for objection in objections]
+        if reason := self.why_restart():
+            problems.append(f"the edit of {self._file} needs a restart: {reason}")
+        if removed := ", ".join(map(key_label, held.unsaved_removals)):
+            problems.append(f"the mesh has removed {removed}: edit {self._file} before a restart")
+        return problems
+
+    def why_restart(self) -> str | None:
+        """Return the part of an edit that only a restart applies, if there is one."""
+        return why_restart(self.ring, self._held.stored, self._held.decisions.removed)
+
+    # Reports
 
     def summary(self) -> KeysInUse:
         """Return which keys this peer accepts, and which key it uses."""
         return summarize(self.ring)
 
     def report(self) -> KeysJson:
-        """Return which keys this peer accepts, and which members accept and use each of them."""
-        return report(self.ring, self._file, list(self.heard.known()), self._gossip.members)
+        """Return the keys of the mesh, and which members accept and use each of them."""
+        return report(self._own_record(), self._file, self.heard, self._gossip)
 
     # Input from the registry and from the core
 
@@ -306,7 +242,7 @@ class Keys:
             return True
         signer = self.ring.find(decision.signer[0])
         if signer is None or signer.fingerprint != decision.signer[1]:
-            return False  # `_readmit` reads the decision again when that key is added
+            return False  # `_hear_again` reads the decision again when that key is added
         if not decision.holds(self._gossip.config.cluster, signer):
             self.refused += 1
             return False
@@ -343,37 +279,36 @@ class Keys:
             )
         return key_id, accepted[key_id]
 
-    def _check_joined(self) -> None:
+    def _check(self, objection: str | None, remedy: str) -> None:
         if not self._gossip.joined:
             raise Conflict(
                 "this peer has not joined the mesh, so it does not know which members need a key:"
                 " let it join first, or force it (--force), which leaves members behind",
                 field="id",
             )
+        if objection:
+            raise Conflict(
+                f"{objection}: {remedy}, or force it (--force), which leaves them behind",
+                field="id",
+            )
 
-    def _refuse_for(
-        self, members: list[tuple[str, KeyRecord | None]], what: str, remedy: str
-    ) -> None:
-        if not members:
-            return
-        named = name_some(members, self._gossip.members)
-        raise Conflict(
-            f"{what} {named}: {remedy}, or force it (--force), which leaves them behind", field="id"
-        )
-
-    def _readmit(self, ring: KeyRing, keys: list[Named], now: float) -> None:
+    def _readmit(self, change: _Change, keys: list[Named], now: float) -> None:
+        ring = change(self.ring)
         decisions = self._held.decisions
         for key in keys:
             if key in decisions.removals:
                 decisions = decisions.merge(self._deciding(KeyVerb.ACCEPT, key, ring))
-        self._decide(ring, decisions, now)
+        self._decide(change, decisions, now)
+        self._hear_again(now)
+
+    def _hear_again(self, now: float) -> None:
+        """Check the decisions of all members, since a new key may prove some of them."""
         for _, record in list(self.heard.known()):
             if record is not None:
-                # This peer could not check some of these decisions without the new keys.
                 self._hear_decisions(record.decisions, now)
 
-    def _decide(self, ring: KeyRing, decisions: KeyDecisions, now: float) -> None:
-        self._held.save_and_use(ring, decisions)
+    def _decide(self, change: _Change, decisions: KeyDecisions, now: float) -> None:
+        self._held.save_and_use(change, decisions)
         self._held.carry_out(decisions)
         self._tell(now)
 
@@ -388,9 +323,12 @@ class Keys:
         decision = KeyDecision(self._stamp(), verb, key).signed(self._gossip.config.cluster, signer)
         return self._held.decisions.taking(decision)
 
+    def _own_record(self) -> KeyRecord:
+        unsaved = self._file if self._held.unsaved_removals else None
+        return KeyRecord(self.ring.accepted, self.ring.use, self._held.decisions, unsaved)
+
     def _tell(self, now: float) -> None:
-        ring = self.ring
-        record = KeyRecord(ring.accepted, ring.use, self._held.decisions).encode()
+        record = self._own_record().encode()
         if record != self._published:
             self._published = record
             try:

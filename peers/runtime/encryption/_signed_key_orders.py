@@ -20,6 +20,7 @@ from gossamer.gossip import (
     PROOF_SIZE,
     STAMP_LIMIT,
     Key,
+    KeyRing,
     Malformed,
     encode,
     frozen,
@@ -33,6 +34,11 @@ Named = tuple[int, bytes]
 """The id and the fingerprint of a key; `(0, b"")` stands for plain text."""
 
 PLAIN_NAMED: Named = (PLAIN, b"")
+
+
+def key_in_use(ring: KeyRing) -> Named:
+    """Return the key with which a ring seals."""
+    return ring.use, ring.accepted[ring.use]
 
 
 class KeyVerb(IntEnum):

@@ -132,7 +132,7 @@ async def build_peer(
     if config.key_file is not None:
         from gossamer.peers.runtime.encryption import KeyFile
 
-        key_file = KeyFile(config.key_file)
+        key_file = KeyFile(config.key_file, config.name)
     seal = None if key_file is None else _seal(config, key_file)
     bridge = None if config.bridge is None else _bridge_port(config)
     async with AsyncExitStack() as on_failure:
@@ -449,6 +449,7 @@ def _keys(
         file.decisions,
         wall=wall,
         save=file.save,
+        read=file.read,
         now=trio.current_time(),
         file=str(file.path),
         quarantine=quarantine,

@@ -41,7 +41,10 @@ if TYPE_CHECKING:
 def _access(peer: Peer, *, token_parameter: str = "") -> "Authenticator":
     from gossamer.peers.runtime.access import Authenticator
 
-    return Authenticator(peer.config, token_parameter=token_parameter, audit=peer._fronts.audit)
+    security = peer._security
+    if security.access is None:
+        security.access = Authenticator(peer.config, audit=peer._fronts.audit)
+    return security.access.with_token_parameter(token_parameter)
 
 
 def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":

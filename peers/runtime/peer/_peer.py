@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 import trio
@@ -33,6 +33,7 @@ from ._key_values import KeyValues
 from ._lazy_checks import LazyChecks
 from ._lifecycle import Lifecycle
 from ._read_api import Lookups
+from ._security import Security
 from ._source_link import PeerSourceLink
 from ._traffic_rules import TrafficRules
 from ._write_api import Actions
@@ -138,6 +139,9 @@ class Peer(Lookups, Actions, Broadcasting):
         self._seeds = seeds
         self._network = network  # for clients and web helpers in a test mesh
         self._keys = keys
+        self._security = Security(
+            config, keys, partial(life.acting, publishes=False), self.supervisor
+        )
         self._course = course
         self._counts = counts
         self._state, self._kv = state, state.kv
@@ -217,6 +221,7 @@ class Peer(Lookups, Actions, Broadcasting):
             seeds=self._seeds,
             addresses=self.addresses,
             keys=None if self._keys is None else self._keys.summary(),
+            security=self._security.describe(),
             reasons=self._reasons,
             leaving=not self.is_running,
             uptime=self._life.uptime,
@@ -303,6 +308,7 @@ class Peer(Lookups, Actions, Broadcasting):
         yield from self._lookup_metrics()
         yield from self._kv.start().metrics()
         yield from self._fronts.metrics()
+        yield from self._security.metrics()
         yield from self._checks.metrics()
         yield from self._broadcast_metrics()
         refused = 0 if self._keys is None else self._keys.refused
@@ -328,11 +334,12 @@ class Peer(Lookups, Actions, Broadcasting):
         return KeyValues(self._state, self._life, self._watches, lambda: self._reasons)
 
     def reload(self) -> None:
-        """Reload the files of services, tokens, certificates and bridge keys; reopen the audit log.
+        """Reload the files of services, tokens, certificates and keys; reopen the audit log.
 
         If a file is damaged, the log names it, and its earlier content stays valid.
         """
         self._fronts.reload()
+        self._security.poll()
         if self._life.bridge is not None:
             self._life.bridge.reload()
 

@@ -119,17 +119,14 @@ class Reloader:
         overridden, source = [], self._file_source()
         with suppress(ConfigError):  # `reread` has raised it too
             overridden = self.overridden(self._latest)
-        return overridden + ([] if source is None else source.ignored())
+        services = [] if source is None else source.ignored()
+        return [*overridden, *services, *self._peer._security.key_warnings.sentences]
 
     def _restart_required(self) -> list[str]:
         config, keys = self._peer.config, self._peer._keys
         names = set(_changed(config, self._latest)) - set(_LIVE_SETTINGS)
-        if keys is not None and config.key_file is not None:
-            from gossamer.peers.runtime.encryption import read_key_file
-
-            with suppress(ConfigError):  # validation reports it
-                if read_key_file(config.key_file) != keys.ring:
-                    names.add("key_file")
+        if keys is not None and keys.why_restart():
+            names.add("key_file")
         return sorted(names)
 
     def _report(self, restart: list[str], refused: list[str]) -> None:

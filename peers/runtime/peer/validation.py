@@ -6,15 +6,21 @@ Each check calls the code that reads the file at a start, so both give the same 
 import os
 from collections.abc import Callable
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import trio
 
+from gossamer.gossip import KeyRing
 from gossamer.peers.model import BadInput, BadText, ConfigError
 from gossamer.peers.runtime.network import read_seed_file
 from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
 
 from ._build import check_durable
 from ._fronts_and_sources import SOURCES, check_fronts
+from ._security import describe_security
+
+if TYPE_CHECKING:
+    from gossamer.peers.runtime.access import Authenticator
 
 _DISK_TIMEOUT = 5.0
 
@@ -53,11 +59,19 @@ async def service_errors(config: PeerConfig) -> list[ConfigError]:
     return [ConfigError("services", problem) for problem in problems]
 
 
-def _check_keys(config: PeerConfig) -> None:
-    if config.key_file is not None:
-        from gossamer.peers.runtime.encryption import read_key_file
+async def security_report(config: PeerConfig) -> tuple[str, list[str]]:
+    """Return the line `security`, and the warnings about certificates; raises `ConfigError`."""
+    access = _check_access(config)
+    warnings = [] if access is None or access.expiry is None else access.expiry.warnings()
+    return describe_security(config, _check_keys(config), access), warnings
 
-        read_key_file(config.key_file)
+
+def _check_keys(config: PeerConfig) -> KeyRing | None:
+    if config.key_file is None:
+        return None
+    from gossamer.peers.runtime.encryption import read_key_file
+
+    return read_key_file(config.key_file)
 
 
 def _check_bridge_keys(config: PeerConfig) -> None:
@@ -67,11 +81,12 @@ def _check_bridge_keys(config: PeerConfig) -> None:
         read_bridge_keys(config)
 
 
-def _check_access(config: PeerConfig) -> None:
-    if config.http_token_file is not None or config.http_cert is not None:
-        from gossamer.peers.runtime.access import Authenticator
+def _check_access(config: PeerConfig) -> "Authenticator | None":
+    if config.http_token_file is None and config.http_cert is None:
+        return None
+    from gossamer.peers.runtime.access import Authenticator
 
-        Authenticator(config)
+    return Authenticator(config)
 
 
 def _check_seed_files(config: PeerConfig) -> None:

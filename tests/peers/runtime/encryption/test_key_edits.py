@@ -1,0 +1,208 @@
+"""Whole peers follow their key files, and report the keys of the mesh."""
+
+import errno
+import logging
+from itertools import permutations
+from random import Random
+
+import pytest
+import trio
+from samples.keys import key, ring
+from virtual.whole_peers import alive, open_town, status, until, vanish
+
+from gossamer.gossip import PLAIN
+from gossamer.peers import ConfigError, Conflict, read_key_file, write_key_file
+from gossamer.peers.system.files import write_whole
+
+ONE, TWO, THREE = key(1), key(2), key(3)
+SECONDS = 10
+
+
+class Fleet:
+    """Peers with a key file each; they cannot write those in `read_only`."""
+
+    def __init__(self, town, folder):
+        self.town, self.folder = town, folder
+        self.peers, self.read_only = [], set()
+
+    async def start(self, keys, names=("p1", "p2", "p3"), read_only=()):
+        for number, name in enumerate(names, 1):
+            write_key_file(self.folder / name, keys)
+            self.peers.append(await self.town.start(number, name=name, key_file=self.folder / name))
+        self.read_only = set(read_only)
+        await until(lambda: all(alive(peer) == len(names) for peer in self.peers), 30)
+        await trio.sleep(3)
+        return self.peers
+
+    async def edit(self, keys, *peers):
+        for peer in peers or self.peers:
+            write_key_file(self.folder / "draft", keys)
+            (self.folder / "draft").replace(self.folder / peer.name)
+        await trio.sleep(SECONDS)
+
+
+@pytest.fixture
+async def fleet(tmp_path, monkeypatch):
+    def write(path, *arguments, **options):  # modes do not stop root
+        if path.name in fleet.read_only:
+            raise OSError(errno.EROFS, "Read-only file system")
+        write_whole(path, *arguments, **options)
+
+    monkeypatch.setattr("gossamer.peers.runtime.encryption._key_file.write_whole", write)
+    async with open_town() as town:
+        fleet = Fleet(town, tmp_path)
+        yield fleet
+
+
+def states(*peers):
+    """Return the distinct pairs of the key in use and the accepted keys."""
+    return {(peer.info().keys.use, peer.info().keys.accepts) for peer in peers}
+
+
+def problems(peer):
+    return " ".join(component.reason for component in peer.info().failing)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(4))
+async def test_no_edit_locks_out_a_member_or_brings_back_what_was_removed(
+    fleet, autojump_clock, seed
+):
+    rng = Random(seed)
+    peers = await fleet.start(ring(TWO, ONE, plain=True), read_only=["p3"])
+    peers[0].keys.remove(1)
+    peers[0].keys.remove("plain")
+    await trio.sleep(3)
+    for _ in range(15):
+        keys = rng.sample([ONE, TWO, key(3, rng.choice("ab")), key(4)], rng.randint(1, 4))
+        plain = rng.random() < 0.3
+        use = rng.choice([keys[0].id, PLAIN]) if plain else keys[0].id
+        await fleet.edit(ring(*keys, use=use, plain=plain), *rng.sample(peers, rng.randint(1, 3)))
+        for sender, receiver in permutations([peer.keys.list()["keys"] for peer in peers], 2):
+            (used,) = (row["fingerprint"] for row in sender if row["in_use"])
+            assert used in [row["fingerprint"] for row in receiver]
+            assert not {1, "plain"} & {row["id"] for row in receiver}
+    await fleet.edit(ring(key(5)))
+    assert states(*peers) == {(5, (5,))}
+    assert [(alive(peer), problems(peer)) for peer in peers] == [(3, "")] * 3
+
+
+async def test_an_edit_waits_for_a_member_behind_a_partition_and_is_shown(fleet, autojump_clock):
+    *peers, silent = await fleet.start(ring(ONE))
+    vanish(fleet.town.network, silent)
+    await until(lambda: status(peers[0], "p3") == "dead", 60)
+    await fleet.edit(ring(TWO))
+    assert states(*peers) == {(1, (1, 2))}
+    assert "key 2 is not accepted yet by p3 (dead)" in problems(peers[0])
+
+    peers[0].forget("p3")
+    await trio.sleep(SECONDS)
+    assert (states(*peers), problems(peers[0])) == ({(2, (2,))}, "")
+
+
+async def test_a_command_does_not_overwrite_an_edit_that_waits(fleet, autojump_clock):
+    peers = await fleet.start(ring(ONE, TWO))
+    await fleet.edit(ring(TWO), peers[1])
+    assert "key 1 is still needed by p1, p3" in problems(peers[1])
+    peers[0].keys.use(2)
+    await trio.sleep(SECONDS)
+    assert states(peers[1]) == {(2, (2,))}
+
+
+@pytest.mark.parametrize("text", [None, "", 'use = 1\n[keys]\n1 = "AAA'])
+async def test_a_bad_file_changes_nothing_and_is_logged_once(fleet, autojump_clock, caplog, text):
+    (peer,) = await fleet.start(ring(ONE), names=["p1"])
+    write_key_file(fleet.folder / "next", ring(TWO))
+    peer.keys.add(fleet.folder / "next")
+    caplog.clear()
+    if text is None:
+        (fleet.folder / "p1").unlink()
+    else:
+        (fleet.folder / "p1").write_text(text)
+    await trio.sleep(60)
+    assert states(peer) == {(1, (1, 2))}
+    (line,) = (record for record in caplog.records if record.levelno >= logging.WARNING)
+    assert "stays in use" in line.getMessage()
+    await fleet.edit(ring(TWO))
+    assert states(peer) == {(2, (2,))}
+
+
+@pytest.mark.parametrize("decider", [0, 2], ids=["at another peer", "at that peer"])
+@pytest.mark.parametrize("removed", [1, "plain"])
+async def test_an_unsaved_removal_applies_and_names_the_file(
+    fleet, autojump_clock, decider, removed
+):
+    before = ring(TWO, ONE) if removed == 1 else ring(TWO, plain=True)
+    peers = await fleet.start(before, read_only=["p3"])
+    peers[decider].keys.remove(removed)
+    await trio.sleep(SECONDS)
+    assert states(*peers) == {(2, (2,))}
+    assert str(fleet.folder / "p3") in problems(peers[2])
+    assert all(peer.keys.list()["unsaved"] == {"p3": str(fleet.folder / "p3")} for peer in peers)
+
+    await fleet.edit(ring(TWO), peers[2])
+    assert (problems(peers[2]), "unsaved" in peers[0].keys.list()) == ("", False)
+
+
+async def test_an_unsaved_use_applies_only_when_the_old_key_is_removed(fleet, autojump_clock):
+    peers = await fleet.start(ring(ONE, TWO, THREE), read_only=["p3"])
+    with pytest.raises(ConfigError, match="cannot be written"):
+        peers[2].keys.use(3)
+    peers[0].keys.use(3)
+    await trio.sleep(SECONDS)
+    assert states(peers[2]) == {(1, (1, 2, 3))}
+    peers[0].keys.remove(1, force=True)
+    await trio.sleep(SECONDS)
+    assert states(*peers) == {(3, (2, 3))}
+
+
+async def test_a_key_of_another_member_is_listed_and_can_be_removed(fleet, autojump_clock):
+    peers = await fleet.start(ring(ONE))
+    await fleet.edit(ring(ONE, TWO), peers[1])
+    peers[2].keys.add_plain()
+    await trio.sleep(3)
+    rows = peers[0].keys.list()["elsewhere"]
+    assert [(row["id"], row["lacking"]) for row in rows] == [("plain", ["p2"]), (2, ["p3"])]
+    peers[0].keys.remove(2)
+    peers[0].keys.remove("plain")
+    await trio.sleep(SECONDS)
+    assert states(*peers) == {(1, (1,))}
+    assert read_key_file(fleet.folder / "p2") == ring(ONE)
+
+
+async def test_an_old_decision_does_not_undo_an_edit(fleet, autojump_clock):
+    peers = await fleet.start(ring(ONE, TWO, THREE))
+    peers[0].keys.use(2)
+    await trio.sleep(3)
+    for path in (fleet.folder / peer.name for peer in peers):
+        path.write_text(path.read_text().replace("use = 2", "use = 3"))
+    await peers[2].leave()
+    peers[2] = await fleet.town.start(3, key_file=fleet.folder / "p3")
+    await trio.sleep(SECONDS)
+    peers[0].keys.remove(1)
+    await trio.sleep(SECONDS)
+    assert states(*peers) == {(3, (2, 3))}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("end", ["left", "killed", "silent"])
+@pytest.mark.parametrize("name", ["web-3", "vm-0d48af66"])
+async def test_only_members_that_may_return_block_a_rotation(fleet, autojump_clock, name, end):
+    *peers, ended = await fleet.start(ring(ONE), names=["p1", "p2", name])
+    if end == "left":
+        await ended.leave()
+    elif end == "killed":
+        ended.abort()
+    else:
+        vanish(fleet.town.network, ended)
+    await until(lambda: status(peers[0], name) in ("dead", "left"), 60)
+    await fleet.edit(ring(ONE, TWO))
+    if name == "web-3" or end == "silent":
+        with pytest.raises(Conflict, match=name):
+            peers[0].keys.use(2)
+        peers[1].forget(name)
+        await trio.sleep(2)
+    peers[0].keys.use(2)
+    await trio.sleep(2)
+    peers[0].keys.remove(1)
+    assert [member["name"] for member in peers[0].keys.list()["members"]] == ["p2"]

@@ -39,6 +39,15 @@ def can_vanish():
     return False
 
 
+def _read_body(reader, headers):
+    if "Transfer-Encoding" not in headers:
+        reader.read(int(headers.get("Content-Length", 0)))
+        return
+    while length := int(reader.readline(), 16):
+        reader.read(length + 2)
+    reader.readline()
+
+
 class Server:
     """Responds with its name. In the phase `holds`, a request waits for `resume`."""
 
@@ -115,10 +124,10 @@ class Server:
     def _serve(self, connection):
         with suppress(OSError, ValueError), connection, connection.makefile("rb") as reader:
             while line := reader.readline():
-                length = int(parse_headers(reader).get("Content-Length", 0))
+                headers = parse_headers(reader)
                 self.methods.append(line.split()[0].decode())
                 self._hold("upload")
-                reader.read(length)
+                _read_body(reader, headers)
                 self._hold("waiting")
                 head = f"HTTP/1.1 200 OK\r\nContent-Length: {len(self.name)}\r\n\r\n"
                 connection.sendall(head.encode())

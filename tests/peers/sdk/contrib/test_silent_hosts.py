@@ -196,17 +196,21 @@ def test_a_call_outlasts_a_pause_and_the_loss_of_its_instance_or_its_peer(run, p
 @beyond_long_limit
 def test_an_upload_waits_for_a_slow_reader(run, delay):
     def check(site, body):
-        is_large = body == "large"
-        content = upload if is_large else bytes(32_768)
-        if site.library == "aiohttp":  # it warns of large bytes
+        content = bytes(32_768) if body == "small" else upload
+        if body == "streamed":
+            content = stream() if hasattr(site.client, "portal") else iter([upload])
+        elif site.library == "aiohttp":  # it warns of large bytes
             content = io.BytesIO(content)
         call = site.start_held("upload", "POST", body=content)
         assert_waits(call, delay.seconds)
         site.first.resume.set()
         assert call.result(30) == b"first"
 
+    async def stream():
+        yield upload
+
     upload = bytes(12_000_000)
-    run(check, [("large",), ("small",)], **delay.options)
+    run(check, [("large",), ("small",), ("streamed",)], **delay.options)
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,7 @@
 """The tests that guard each promise to users, and a pytest plugin that keeps them in CI.
 
 - In CI, a guard that is skipped or marked `xfail` fails, unless the machine cannot run it.
-- A guard of lost writes is never retried: a loss that shows only sometimes is a bug too.
+- A guard of lost writes or swapped responses is never retried: a rare failure is a bug too.
 
 An entry is a file, a test, or one case of a test, relative to `tests/`.
 """
@@ -72,12 +72,13 @@ GUARDS = {
         "real/test_versions.py",
     ),
 }
-# Real-time tests that look for lost writes, and that `tiers.py` therefore does not retry.
-_LOST_WRITES = (
+# Real-time tests that look for lost writes or swapped responses; `tiers.py` does not retry them.
+_NEVER_RETRIED = (
     "lab/test_procedures.py",
     "lab/test_quorum.py",
     "peers/features/keys/test_compare_and_set.py",
     "peers/features/keys/test_group_commit.py",
+    "peers/sdk/contrib/test_used_clients.py",
     "promises/test_stored.py",
     "promises/test_stored_0_15.py",
     "promises/test_stored_3008464a.py",
@@ -89,7 +90,7 @@ _LOST_WRITES = (
     "real/test_rolling_upgrade.py",
     "real/test_upgrades.py",
 )
-ENTRIES = sorted({entry for guards in GUARDS.values() for entry in guards} | {*_LOST_WRITES})
+ENTRIES = sorted({entry for guards in GUARDS.values() for entry in guards} | {*_NEVER_RETRIED})
 
 
 def covers(entry: str, node_id: str) -> bool:
@@ -98,9 +99,9 @@ def covers(entry: str, node_id: str) -> bool:
     return name == entry or name.startswith((f"{entry}::", f"{entry}["))
 
 
-def looks_for_lost_writes(node_id: str) -> bool:
+def is_never_retried(node_id: str) -> bool:
     """Whether a failure of this test counts even if a retry would pass."""
-    return any(covers(entry, node_id) for entry in _LOST_WRITES)
+    return any(covers(entry, node_id) for entry in _NEVER_RETRIED)
 
 
 def _is_guard(node_id: str) -> bool:

@@ -10,7 +10,7 @@
 3. Peers in real time do not report that the machine is busy, unless the test is marked `lags`.
 4. In CI, a test in real time that fails is repeated once, and is named as flaky if it then passes.
    A test on a virtual clock is never repeated: if its result varies, that is a fault.
-   Neither is one that looks for lost writes; see `guarantees.py`.
+   Neither is one that looks for lost writes or swapped responses; see `guarantees.py`.
 5. CI skips the tests that are marked `outside_ci`. `make outside-ci` runs them, every night and in
    the release check.
 6. `--real-files` imports only the files that can have tests in real time, to start sooner.
@@ -31,7 +31,7 @@ from typing import Any
 
 import pytest
 import trio
-from guarantees import looks_for_lost_writes
+from guarantees import is_never_retried
 from virtual.whole_peers import schedule_by_seed
 
 from gossamer.peers.runtime.peer._loop_lag import TOLERANCE_VARIABLE
@@ -104,7 +104,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             continue
         if "outside_ci" in marks:
             item.add_marker(pytest.mark.skip("for `make outside-ci`"))
-        if marks & _REAL_TIME and not (is_virtual or looks_for_lost_writes(item.nodeid)):
+        if marks & _REAL_TIME and not (is_virtual or is_never_retried(item.nodeid)):
             item.add_marker(pytest.mark.flaky(reruns=1))
 
 

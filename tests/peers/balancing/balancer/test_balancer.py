@@ -205,6 +205,15 @@ def test_bad_arguments_are_named() -> None:
         Balancer(peer, "orders").call(exclude="orders-1")  # type: ignore[arg-type]
 
 
+def test_a_call_that_is_entered_and_dropped_has_ended():
+    balancer = Balancer(Shown(instance(1)), "orders")
+    call = balancer.call()
+    call.__enter__()
+    assert balancer.statistics()["outstanding"] == 1
+    del call
+    assert (balancer.statistics()["outstanding"], balancer.statistics()["failures"]) == (0, 0)
+
+
 def test_forked_workers_do_not_share_their_random_choices():
     rng = random.Random(1)
     balancer = Balancer(Shown(instance(1)), "orders", rng=rng)._shared(rules=None)

@@ -1,5 +1,6 @@
 """Clients reuse their connections to many instances, and bound their number."""
 
+import gc
 import resource
 import socket
 from concurrent.futures import ThreadPoolExecutor
@@ -7,6 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 pytest.importorskip("aiohttp")
+
+from functools import partial
 
 import aiohttp
 import anyio
@@ -20,7 +23,7 @@ from real.processes import eventually
 from real.silent_hosts import open_site
 
 from gossamer.balance import Balancer
-from gossamer.contrib.httpx import transport
+from gossamer.contrib.httpx import async_transport, transport
 from gossamer.peers.sdk.contrib import httpx_connections, httpx_pool, httpx_progress
 
 pytestmark = [pytest.mark.sockets, pytest.mark.extras]
@@ -166,6 +169,54 @@ def test_nor_is_it_one_in_a_balancers_call(peer):
     with pytest.raises(OSError, match="Too many"), balancer.call(), no_descriptors():
         socket.socket()
     assert balancer.statistics()["failures"] == 0
+
+
+@pytest.mark.parametrize("library", ["httpx", "httpx-asyncio", "httpx-trio"])
+def test_a_dropped_response_is_closed_without_another_call(library, peer, certificate):
+    with open_site(library, peer, certificate) as site:
+        session = site.client.session
+        request = session.build_request("GET", "http://orders/")  # it outlives the response
+        send = partial(session.send, request, stream=True)
+        assert (site.client.portal.call(send) if "-" in library else send()).is_success
+        eventually(lambda: gc.collect() >= 0 and count_open([site.first]) == 0, 30)
+        assert site.client.statistics()["outstanding"] == 0
+
+
+def test_a_body_outlives_its_response(peer, certificate):
+    with open_site("httpx2", peer, certificate) as site:
+        site.first.holds = "stream"
+        session = site.client.session
+        body = session.send(session.build_request("GET", "http://orders/"), stream=True).stream
+        gc.collect()
+        assert site.client.statistics()["outstanding"] == 1
+        site.first.resume.set()
+        assert b"".join(body) == b"first"
+
+
+def test_an_upgraded_connection_outlives_its_response(peer):
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        httpx.Client(transport=transport(peer), timeout=30) as client,
+        ThreadPoolExecutor(1) as thread,
+    ):
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}/"
+        request = client.build_request("GET", url, headers={"Upgrade": "websocket"})
+        upgrade = thread.submit(lambda: client.send(request, stream=True).extensions)
+        with listener.accept()[0] as connection:
+            connection.sendall(b"HTTP/1.1 101 OK\r\n\r\n")
+            stream = upgrade.result()["network_stream"]
+            gc.collect()
+            connection.sendall(b"frame")
+            assert stream.read(5, 30) == b"frame"
+
+
+def test_a_loop_closes_its_connections_at_its_end(peer, certificate):
+    with open_site("httpx", peer, certificate) as site, ThreadPoolExecutor(3) as threads:
+        by_name = async_transport(peer, namespace=site.namespace)
+        client = httpx.AsyncClient(transport=by_name, timeout=30)
+        responses = threads.map(anyio.run, [client.get] * 12, ["http://orders/"] * 12)
+        assert all(response.is_success for response in responses)
+        eventually(lambda: count_open([site.first, site.second]) == 0, 30)
 
 
 @pytest.mark.parametrize("library", sampled(LIBRARIES, in_ci=ONE_OF_EACH))

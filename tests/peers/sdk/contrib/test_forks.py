@@ -1,0 +1,130 @@
+"""Forks that `test_used_clients.py` cannot make: of uWSGI, under gevent, and in a running loop."""
+
+import pytest
+from real.forking import run_program
+from real.ports import free_address
+
+from gossamer import PeerConfig, run_in_thread
+from gossamer.peers import format_address
+
+pytestmark = [pytest.mark.processes, pytest.mark.extras]
+
+
+@pytest.fixture(scope="module")
+def http():
+    with run_in_thread(PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")) as peer:
+        yield format_address(peer.http_address)
+
+
+FIRST_USES = """
+import os, sys
+from real.forking import fork, make_hooks_skippable
+make_hooks_skippable()
+from gossamer.client import Client, attach
+
+peer, client = attach(sys.argv[1], first_wait=30), Client(sys.argv[1])
+peer.register("parent", port=1)
+client.kv.put("port", "0")
+watch = client.kv.watch("port")
+uses = [
+    lambda: peer.lookup("moves")[0].port == port,
+    lambda: peer.kv.get("port").text == str(port),
+    lambda: next(watch).text == str(port),
+    lambda: peer.close() is None,
+]
+for port, use in enumerate(uses, 1):
+    peer.lookup("moves"), peer.kv.get("port")
+    assert next(watch).text == str(port - 1)
+    reader, writer = os.pipe()
+    if (child := fork(has_hooks=False)) == 0:
+        os.read(reader, 1)
+        os._exit(not use())
+    peer.register("moves", id="1", port=port)
+    peer.kv.put("port", str(port))
+    os.write(writer, b".")
+    assert os.waitpid(child, 0)[1] == 0, port
+assert client.lookup("parent")
+"""
+
+
+def test_any_first_use_notices_a_fork_without_hooks(http):
+    assert run_program("-c", FIRST_USES, http) == ""
+
+
+UWSGI = """
+import os, signal, uwsgi
+
+def in_worker():
+    print("worker:", embedded.lookup("any").degraded, attached.kv.put("k", "v").text, flush=True)
+    os.kill(uwsgi.masterpid(), signal.SIGINT)
+
+uwsgi.post_fork_hook = in_worker
+from gossamer import PeerConfig, start_peer
+from gossamer.client import attach
+
+embedded, attached = start_peer(PeerConfig(bind="127.0.0.1:0")), attach({http!r})
+embedded.joined(30), attached.joined(30)
+application = print
+"""
+
+
+def test_uwsgi_tells_of_its_fork_before_the_programs_own_hook(http):
+    options = "--master", "--enable-threads", "--need-app", "--http-socket", free_address()
+    start = "import pyuwsgi; pyuwsgi.run()"
+    assert "worker: True v" in run_program("-c", start, *options, "--eval", UWSGI.format(http=http))
+
+
+UVLOOP = """
+import asyncio, gc, os, httpx, uvloop
+from gossamer import PeerConfig, start_peer
+from gossamer.contrib.httpx import async_transport
+
+async def respond(reader, writer):
+    while line := await reader.readline():
+        if line == b"\\r\\n":
+            await asyncio.sleep(0.01)
+            writer.write(b"HTTP/1.1 204 OK\\r\\n\\r\\n")
+
+async def main(peer):
+    server = await asyncio.start_server(respond, "127.0.0.1")
+    peer.register("orders", address="127.0.0.1", port=server.sockets[0].getsockname()[1])
+    for inner in (None, httpx.AsyncHTTPTransport()):
+        client = httpx.AsyncClient(transport=async_transport(peer, inner=inner), timeout=20)
+        for _ in range(2):
+            await client.post("http://orders/")
+            await asyncio.sleep(0.01)
+            if (child := os.fork()) == 0:
+                gc.collect()
+                os._exit(0)
+            os.waitpid(child, 0)
+        await client.aclose()
+
+uvloop.run(main(start_peer(PeerConfig(bind="127.0.0.1:0"))))
+"""
+
+
+def test_a_child_that_collects_garbage_leaves_uvloop_its_connections():
+    run_program("-c", UVLOOP)  # the parent would get a `ReadTimeout`
+
+
+GEVENT = """
+from gevent import monkey
+monkey.patch_all()
+import os, sys
+from gossamer.client import attach
+
+peer = attach(sys.argv[1])
+peer.register("green", port=1, check=lambda: True)
+watch = peer.broadcasts()
+child = os.fork()
+for number in range(10):
+    if not child:
+        peer.broadcast(f"n{number}", "text")
+    watch.wait(30)
+    assert watch.take().name == f"n{number}"
+os._exit(child and bool(os.waitpid(child, 0)[1]))
+"""
+
+
+def test_under_gevent_both_processes_get_all_broadcasts_and_print_nothing(http):
+    assert run_program("-W", "ignore", "-c", GEVENT, http) == ""

@@ -44,7 +44,7 @@ _PACKAGES = ("gossamer.peers", "gossamer.simulations")
 
 
 # Shells, the modules above and pytest use these modules; programs do not.
-_NOT_IMPORTED = {"gossamer.cli", "gossamer.gossip", "gossamer.pytest_plugin"}
+_NOT_IMPORTED = {"gossamer._libraries", "gossamer.cli", "gossamer.gossip", "gossamer.pytest_plugin"}
 
 
 def _modules() -> Iterator[str]:

@@ -14,7 +14,6 @@ from real.command_line import gossamer
 from gossamer import CheckFailed, CheckWarning, HttpCheck, PeerConfig, TcpCheck
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.exec import (
-    _envoy_admin,
     _envoy_check,
     _envoy_process,
     _proxy_ports,
@@ -25,6 +24,7 @@ from gossamer.cli.exec._envoy_process import RunningProxy
 from gossamer.cli.exec._specs import CommandSpec, ProxySpec
 from gossamer.peers.inputs import Credentials
 from gossamer.peers.model import TLS_MARK, CheckTarget
+from gossamer.peers.system import socket_table
 from gossamer.testing import make_instance
 
 pytestmark = pytest.mark.long
@@ -81,14 +81,15 @@ async def test_only_a_live_seed_delays_the_start(
 @pytest.mark.parametrize(
     "polls", ["idle idle", "call idle unsent idle idle", "call gone", "call " * 6]
 )
-async def test_a_drain_ends_after_two_idle_polls(polls, log, monkeypatch, autojump_clock):
+async def test_a_drain_ends_after_two_idle_polls(polls, log, monkeypatch, tmp_path, autojump_clock):
+    monkeypatch.setattr(socket_table, "Path", lambda *_: tmp_path / "table")
     pending = ["idle", *polls.split()]
 
     async def ask(_method, _path):
         state = pending.pop(0)
         # Port 80 has a closing connection or unsent bytes; port 81 is another program's.
-        rows = f"\n0: 0:0050 0:0 01 {1 + (state == 'unsent'):08}:0\n1: 0:0051 0:0 01 00000099:0"
-        monkeypatch.setattr(_envoy_admin, "Path", lambda *_: Mock(read_text=lambda: rows))
+        row = "\n0: 00000000:{:04X} 0:0 01 {:08X}:0 0:0 0 0 0 1".format
+        (tmp_path / "table").write_text(row(80, 1 + (state == "unsent")) + row(81, 99))
         gauges = b"http.admin.rq_active: 1\nhttp.in.cx_rx_bytes_buffered: 9\nhttp.in.rq_active: %d"
         return None if state == "gone" else gauges % (state == "call")
 

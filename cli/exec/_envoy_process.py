@@ -39,8 +39,8 @@ from gossamer.peers.model import TLS_MARK, format_address, is_loopback, is_wildc
 from gossamer.peers.runtime.health import GrpcCheck, HttpCheck, as_check
 
 from ._envoy_admin import EnvoyAdmin
-from ._envoy_check import ThroughEnvoy, TlsHealth, bind_source
-from ._proxy_ports import ListedPorts, find_port, open_named_ports, publish_ports
+from ._envoy_check import ThroughEnvoy, TlsHealth
+from ._proxy_ports import ListedPorts, ProxyPorts, publish_ports, reserve_ports
 from ._specs import CommandSpec, ProxySpec
 
 if TYPE_CHECKING:
@@ -120,14 +120,21 @@ class RunningProxy(NamedTuple):
 async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterator[RunningProxy]:
     """Run Envoy until the block ends; it finds the services of the namespace."""
     inbound: Address | None = None
-    to_program, named = None, []
     if spec.port is not None:
         host, port = spec.inbound or (peer.config.listens_at[0], 0)
-        host = _listening_host(host)
-        inbound = host, port or find_port(host, 0, "--inbound")
-        to_program = inbound, spec.port
-        avoided = [spec.outbound[1], *(each.at[1] for each in spec.upstreams)]
-        named = open_named_ports(inbound, spec.port, spec.named, spec.inbound_ports, avoided)
+        inbound = _listening_host(host), port
+    with reserve_ports(spec, inbound) as reserved:
+        spec = replace(spec, outbound=reserved.outbound)
+        async with _run_proxy(peer, spec, namespace, reserved) as proxy:
+            yield proxy
+
+
+@asynccontextmanager
+async def _run_proxy(
+    peer: Peer, spec: ProxySpec, namespace: str, reserved: ProxyPorts
+) -> AsyncIterator[RunningProxy]:
+    inbound, _, named, check_port = reserved
+    to_program = None if inbound is None or spec.port is None else (inbound, spec.port)
     node = describe_node(peer.name, peer.config.zone, namespace)
     # Its peer gives it routes to outside hosts before the join.
     node = {**node, "metadata": {**node.get("metadata", {}), "sidecar": True}}
@@ -163,28 +170,26 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
         )
     admin, file = EnvoyAdmin(spec.folder / "admin"), spec.folder / "envoy.json"
     try:
-        with bind_source(_listening_host("::"), 0) as kept:
-            check_port = kept.getsockname()[1]
-            document = supervised(
-                document, admin=admin.socket, check_port=check_port, access_log=spec.access_log
-            )
-            file.write_text(json.dumps(document))
-            async with trio.open_nursery() as nursery:
-                if spec.metrics is not None:
-                    from ._sidecar_metrics import serve_metrics
+        document = supervised(
+            document, admin=admin.socket, check_port=check_port, access_log=spec.access_log
+        )
+        file.write_text(json.dumps(document))
+        async with trio.open_nursery() as nursery:
+            if spec.metrics is not None:
+                from ._sidecar_metrics import serve_metrics
 
-                    await nursery.start(serve_metrics, peer, admin, spec.metrics, certificates)
-                if certificates is not None:
-                    nursery.start_soon(certificates.follow)
-                has_started = trio.Event()
-                nursery.start_soon(_keep_running, spec.program, file, has_started)
-                await _wait_for(spec.outbound)
-                has_started.set()
-                if spec.access_log not in (None, TERMINAL):
-                    nursery.start_soon(admin.follow_rotation, str(spec.access_log))
-                ports = listening_ports(document)
-                yield RunningProxy(spec, inbound, named, ports, check_port, admin, certificates)
-                nursery.cancel_scope.cancel()
+                await nursery.start(serve_metrics, peer, admin, spec.metrics, certificates)
+            if certificates is not None:
+                nursery.start_soon(certificates.follow)
+            has_started = trio.Event()
+            nursery.start_soon(_keep_running, spec.program, file, has_started)
+            await _wait_for(spec.outbound)
+            has_started.set()
+            if spec.access_log not in (None, TERMINAL):
+                nursery.start_soon(admin.follow_rotation, str(spec.access_log))
+            ports = listening_ports(document)
+            yield RunningProxy(spec, inbound, named, ports, check_port, admin, certificates)
+            nursery.cancel_scope.cancel()
     finally:
         shutil.rmtree(spec.folder, ignore_errors=True)
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import suppress
-from typing import Any
+import sys
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from typing import Any, NamedTuple
 
 import click
 import trio
@@ -28,6 +29,9 @@ from gossamer.peers.model import (
     format_address,
     show_program_ports,
 )
+
+from ._envoy_check import bind_source
+from ._specs import ProxySpec
 
 # In seconds, for a connection within this host.
 _CONNECT_MOST = 0.2
@@ -46,6 +50,53 @@ def find_port(host: str, port: int, flag: str) -> int:
         raise UserError(
             f"Envoy cannot listen on {where} ({why}); choose another address with {flag}."
         ) from None
+
+
+def _draw_port(host: str, flag: str, taken: set[int]) -> int:
+    """Return a free port that is not in `taken`, and add it there."""
+    port = find_port(host, 0, flag)
+    while port in taken:
+        port = find_port(host, 0, flag)
+    taken.add(port)
+    return port
+
+
+class ProxyPorts(NamedTuple):
+    """Where Envoy listens, and the port from which the health check connects."""
+
+    inbound: Address | None
+    outbound: Address
+    named: Sequence[NamedPort]
+    check: int
+
+
+@contextmanager
+def reserve_ports(spec: ProxySpec, inbound: Address | None) -> Iterator[ProxyPorts]:
+    """Choose distinct ports for those that are 0, and keep them until the block ends."""
+    addresses = inbound, spec.outbound, spec.metrics, *(upstream.at for upstream in spec.upstreams)
+    taken = {address[1] for address in addresses if address is not None}
+    taken |= {spec.port or 0, *spec.named.values(), *spec.inbound_ports.values()}
+
+    def choose(address: Address, flag: str) -> Address:
+        host, port = address
+        return host, port or _draw_port(host, flag, taken)
+
+    with ExitStack() as stack:
+        check = choose(("::" if socket.has_dualstack_ipv6() else "0.0.0.0", 0), "--inbound")
+        stack.enter_context(bind_source(*check))
+        outbound = choose(spec.outbound, "--outbound")
+        listeners, named = [outbound], []
+        if inbound is not None and spec.port is not None:
+            inbound = choose(inbound, "--inbound")
+            named = open_named_ports(inbound, spec.port, spec.named, spec.inbound_ports, taken)
+            listeners += [inbound, *(port.at for port in named)]
+        # Linux lets Envoy listen beside these sockets, but gives their ports to nobody who asks for
+        # a free one, such as another sidecar.
+        if sys.platform == "linux":
+            for address in listeners:
+                with suppress(OSError):  # Envoy reports a port that is in use
+                    stack.enter_context(bind_source(*address))
+        yield ProxyPorts(inbound, outbound, named, check[1])
 
 
 def check_further_ports(
@@ -107,10 +158,9 @@ def open_named_ports(
         flag = f"--inbound-port {name}=N"
         if fixed.get(name) in {port, *named.values()} and host in {"127.0.0.1", "0.0.0.0", "::"}:
             raise UserError(f"The program needs port {fixed[name]}; choose another with {flag}.")
-        number = find_port(host, fixed.get(name, 0), flag)
-        while name not in fixed and number in taken:
-            number = find_port(host, 0, flag)
-        taken.add(number)
+        number = (
+            find_port(host, fixed[name], flag) if name in fixed else _draw_port(host, flag, taken)
+        )
         found.append(NamedPort(name, own, (host, number)))
     return found
 

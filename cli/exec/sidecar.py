@@ -93,7 +93,7 @@ def sidecar(
     from ._proxy_ports import check_further_ports, find_port
     from ._specs import ProxySpec
 
-    host, port = read_address(outbound)
+    outbound_at = read_address(outbound)
     inbound_at = None if inbound is None else read_address(inbound)
     if inbound_at is not None:
         find_port(*inbound_at, "--inbound")
@@ -105,8 +105,7 @@ def sidecar(
         drain_timeout=given.pop("drain_timeout"),
         program=find_envoy(envoy),
         inbound=inbound_at,
-        # Two Envoys could share a port, and each would get calls of the other's command.
-        outbound=(host, find_port(host, port, "--outbound")),
+        outbound=outbound_at,
         port=own_port,
         named=given["ports"],
         inbound_ports=given.pop("inbound_ports"),
@@ -116,6 +115,8 @@ def sidecar(
         tls=take_tls_options(given),
         verified=read_verified(given.pop("verify_https"), given["namespace"]),
     )
+    # Two Envoys could share a port, and each would get calls of the other's command.
+    find_port(*outbound_at, "--outbound")
     others = {"--inbound": inbound_at, "--outbound": proxy.outbound, "--metrics": proxy.metrics}
     for flag in ("--inbound", "--outbound"):
         if (at := others[flag]) and proxy.metrics and at[1] == proxy.metrics[1] != 0:

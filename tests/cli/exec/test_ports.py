@@ -3,6 +3,7 @@
 import json
 import socket
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,8 @@ from real.command_line import gossamer
 from gossamer.cli.envoy.mutual_tls import MutualTls, with_mutual_tls
 from gossamer.cli.envoy.program_ports import NamedPort, program_section
 from gossamer.cli.exec import _proxy_ports
-from gossamer.cli.exec._proxy_ports import ListedPorts, publish_ports
+from gossamer.cli.exec._proxy_ports import ListedPorts, publish_ports, reserve_ports
+from gossamer.cli.exec._specs import ProxySpec
 
 AT = "10.0.0.1", 40_000
 
@@ -67,6 +69,25 @@ def test_a_sidecar_refuses_a_port_that_envoy_cannot_have(flags: str, said: str) 
         more = flags.format(taken.getsockname()[1]).split()
         refused = gossamer("sidecar", "orders", *given, *more, "--", "true")
     assert (refused.code, said in refused.err) == (2, True), refused.err
+
+
+@pytest.mark.sockets
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux keeps a port for Envoy")
+def test_the_sidecars_of_a_host_draw_no_port_twice_and_none_that_is_given() -> None:
+    """Among 600 independent draws, about 25 would be repeats."""
+    anywhere = "127.0.0.1", 0
+    given = {f"p{port}": port for port in range(30_000, 61_000, 31)}
+    spec = ProxySpec(
+        program=Path(), folder=Path(), inbound=None, outbound=anywhere, port=80,
+        named={"admin": 81}, inbound_ports=given,
+    )  # fmt: skip
+    drawn = []
+    with ExitStack() as stack:
+        for _ in range(150):
+            ports = stack.enter_context(reserve_ports(spec, anywhere))
+            drawn += [ports.check, ports.inbound[1], ports.outbound[1], ports.named[0].at[1]]
+        socket.create_server(ports.inbound).close()  # as Envoy does
+    assert len(set(drawn) - set(given.values())) == 600
 
 
 def test_only_ports_that_are_known_to_be_http_are_read_as_http() -> None:

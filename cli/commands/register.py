@@ -186,6 +186,7 @@ def register(
     )
     client = PeerClient(peer)
     found = _register(client, service, id, body, securing, stamp)
+    _warn_if_misplaced([found])
     if as_json:
         print_json(found)
     else:
@@ -205,18 +206,20 @@ def _register(
     stamp: str | None = None,
 ) -> Json:
     line = routes.register(service, id, securing)
-    instance = client.ask(line, body, stamp=None if id is None else stamp)
-    _warn_if_misplaced(service, instance)
-    return instance
+    return client.ask(line, body, stamp=None if id is None else stamp)
 
 
-def _warn_if_misplaced(service: str, instance: Json) -> None:
-    from gossamer.peers.system.local_ports import misplaced_warning
+def _warn_if_misplaced(instances: list[Json]) -> None:
+    from gossamer.peers.system.local_ports import ListenerTable, misplaced_warning
 
-    if port := instance.get("port"):
-        with suppress(OSError):
-            if warning := misplaced_warning(service, instance.get("address", ""), port):
-                note(f"Warning: {warning}.")
+    table = None
+    for instance in instances:
+        service, address = instance.get("service", ""), instance.get("address", "")
+        if port := instance.get("port"):
+            table = table or ListenerTable()
+            with suppress(OSError):
+                if warning := misplaced_warning(service, address, port, table):
+                    note(f"Warning: {warning}.")
 
 
 # Fields that a service file may set, and the options that exclude a file.
@@ -267,6 +270,7 @@ def register_file(
         # The namespace in the file wins over the command's own.
         within = client.within(each.namespace or client.namespace)
         found.append(_register(within, each.service, each.id, body, securing))
+    _warn_if_misplaced(found)
     _print_ids(found, as_json=as_json)
     if terminal() and not as_json:  # scripts apply a file again and again; the log tells them once
         note_shared_addresses(client, found)

@@ -32,13 +32,31 @@ def accepts(address: str, port: int, timeout: float = _CONNECT_TIMEOUT) -> bool:
     return True
 
 
-def is_open(address: str, port: int) -> bool:
-    """Return whether a port of this host is open; connect only if the table does not show that.
+class ListenerTable:
+    """A snapshot of this host's TCP listeners; taking one costs a millisecond or more.
 
-    The table shows neither NAT rules, nor whether a listener at `::` also accepts IPv4.
+    It shows neither NAT rules, nor whether a listener at `::` also accepts IPv4.
     """
-    listed = _listening_addresses(port) or ()
-    return address in listed or _wildcard(address) in listed or accepts(address, port)
+
+    def __init__(self) -> None:
+        self._bound: set[tuple[str, int]] = set()
+        self._ports: set[int] | None = None
+        with suppress(OSError):
+            self._bound = {(str(listener.address), listener.port) for listener in tcp_listeners()}
+            self._ports = {port for _, port in self._bound}
+
+    def shows_open(self, address: str, port: int) -> bool:
+        """Return whether a port has a listener at an address, or at the wildcard of its version."""
+        return (address, port) in self._bound or (_wildcard(address), port) in self._bound
+
+    def shows_unused(self, port: int) -> bool:
+        """Return whether a port is known to have no listener at any address."""
+        return self._ports is not None and port not in self._ports
+
+
+def is_open(address: str, port: int) -> bool:
+    """Return whether a port of this host is open; connect only if the table does not show that."""
+    return ListenerTable().shows_open(address, port) or accepts(address, port)
 
 
 def is_local(address: str) -> bool:
@@ -67,12 +85,15 @@ def in_other_version(address: str) -> list[str]:
     return [routed] if routed in others else []
 
 
-def misplaced_warning(service: str, address: str, port: int) -> str | None:
+def misplaced_warning(
+    service: str, address: str, port: int, table: ListenerTable | None = None
+) -> str | None:
     """Return a command's warning if a port accepts connections only elsewhere on this host."""
-    if _listening_addresses(port) == set():
+    table = table or ListenerTable()
+    if table.shows_open(address, port) or table.shows_unused(port):
         return None  # there is no server to look for, and listing the interfaces is slow
     is_own = _source_for(address) == address or is_local(address)
-    if not is_own or is_open(address, port):
+    if not is_own or accepts(address, port):
         return None
     interfaces = _interfaces()
     loopback = [other for other in interfaces if ip_address(other).is_loopback]
@@ -125,14 +146,6 @@ def _find_instead(address: str, others: list[str], probe: Callable[[str], bool])
         return None
     time.sleep(_SETTLE_TIME)
     return None if probe(address) else listener
-
-
-def _listening_addresses(port: int) -> set[str] | None:
-    """Return the addresses at which a port has a listener; None if the system does not say."""
-    try:
-        return {str(listener.address) for listener in tcp_listeners() if listener.port == port}
-    except OSError:
-        return None
 
 
 def _wildcard(address: str) -> str:

@@ -61,7 +61,8 @@ def test_a_service_with_a_short_lease_stays_drained(peers, programs):
     short_lease = {**QUICK, "eureka.instance.lease-expiration-duration-in-seconds": 5}
     orders = programs.service("orders", [f"http://{peer.http}/eureka"], short_lease)
     orders.await_ready("/name")
-    [instance] = eventually(lambda: peer.lookup("orders"), LIMIT)
+    eventually(lambda: peer.lookup("orders"), LIMIT)
+    [instance] = peer.lookup("orders")
     assert gossamer("drain", "orders", instance, http=peer.http).code == 0
     throughout(lambda: owner(peer, orders) and not peer.lookup("orders"), 30)
 

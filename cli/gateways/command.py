@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from gossamer._libraries import needs
 from gossamer.cli.common.click_classes import Command, CommandGroup
 from gossamer.cli.common.client import PeerAt
 from gossamer.cli.common.completion import suggest_files, suggest_services
@@ -91,8 +92,9 @@ def render(
     if str(out) == "-" and not once:
         raise click.UsageError("Only --once can write to stdout; name a file, or add --once.")
     try:
-        from ._template_renderer import RenderFailed, Template
-    except ImportError:
+        with needs("jinja2"):
+            from ._template_renderer import RenderFailed, Template
+    except ModuleNotFoundError:
         raise UserError("This needs Jinja: pip install 'gossamer[render]'.") from None
 
     import trio

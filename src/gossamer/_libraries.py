@@ -15,11 +15,29 @@ from contextlib import contextmanager
 FLOORS = {
     "aiohttp": "3.11.18",
     "cbor2": "6.3",
+    "click": "8.1.3",
+    "cryptography": "42",
+    "defusedxml": "0.7.1",
+    "distributed": "2024.12",
+    "dnspython": "2.6.1",
     "flask": "2.1.3",
+    "google-re2": "1.1.20240702",
+    "grpcio": "1.68",
+    "h11": "0.16",
+    "h2": "4.3",
     "httpx": "0.27",
-    "httpx2": "2.16",
+    "httpx2": "2.0",
+    "ifaddr": "0.2",
+    "jinja2": "3.1.4",
+    "matplotlib": "3.8",
+    "numpy": "1.26",
+    "prometheus-client": "0.20",
     "requests": "2.32.3",
+    "rich": "13",
+    "trio": "0.27",
     "urllib3": "2.0.7",
+    "xds-protos": "1.68",
+    "zeroconf": "0.149.16",
 }
 
 
@@ -32,7 +50,7 @@ def needs(*libraries: str) -> Iterator[None]:
     """Raise `OutdatedLibrary` for an error in the block, if one of these is below its floor."""
     try:
         yield
-    except OutdatedLibrary:
+    except (OutdatedLibrary, OSError):  # without descriptors, say, no version could be read
         raise
     except Exception as error:
         if advice := upgrade_advice(libraries):

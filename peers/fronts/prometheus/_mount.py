@@ -15,6 +15,7 @@ from typing import NamedTuple, Protocol, TypedDict, cast
 
 import trio
 
+from gossamer._libraries import needs
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     BadInput,
@@ -339,6 +340,7 @@ async def expose_metrics(catalog: Catalog, turn: trio.Lock, accepted: str) -> Re
 
 
 def _load() -> Expose:
-    from ._exposition import expose
+    with needs("prometheus-client"):
+        from ._exposition import expose
 
     return expose

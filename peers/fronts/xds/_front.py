@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from gossamer._libraries import needs
 from gossamer.peers.model import ConfigError
 from gossamer.peers.model.api import (
     Address,
@@ -105,7 +106,8 @@ class XdsFront:
 
 def _load() -> "type[Discovery]":
     try:
-        from ._push import Discovery
+        with needs("xds-protos"):
+            from ._push import Discovery
     except ModuleNotFoundError as error:
         if (error.name or "").partition(".")[0] not in {"envoy", "google"}:
             raise

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from gossamer._libraries import needs
 from gossamer.peers.model import (
     FAILOVER,
     RULE_KEYS,
@@ -353,7 +354,8 @@ def _features(request: Request) -> frozenset[str]:
 
 def _load() -> "type[Resources]":
     try:
-        from ._resources import Resources
+        with needs("xds-protos"):
+            from ._resources import Resources
     except ModuleNotFoundError:
         sentence = "This peer lacks a package for Envoy: pip install 'gossamer[xds]'."
         raise HttpError(501, sentence) from None

@@ -3,6 +3,7 @@
 import socket
 from collections.abc import Sequence
 
+from gossamer._libraries import needs
 from gossamer.gossip import Address
 
 # In seconds; by then the resolver has tried a second name server, if the host has one.
@@ -16,11 +17,12 @@ async def find_services(name: str) -> list[Address]:
     answers, else `EAI_NONAME`.
     """
     # The import takes 60 ms, and most peers have no such seed.
-    import dns.asyncbackend
-    import dns.asyncresolver
-    import dns.exception
-    import dns.rdatatype
-    import dns.resolver
+    with needs("dnspython"):
+        import dns.asyncbackend
+        import dns.asyncresolver
+        import dns.exception
+        import dns.rdatatype
+        import dns.resolver
 
     try:
         # A new one each time: the name servers of a host can change.
@@ -50,12 +52,13 @@ async def find_addresses(name: str, servers: Sequence[Address]) -> list[str]:
 
     The next server is asked only if one fails.
     """
-    import dns.asyncbackend
-    import dns.asyncresolver
-    import dns.exception
-    import dns.nameserver
-    import dns.rdatatype
-    import dns.resolver
+    with needs("dnspython"):
+        import dns.asyncbackend
+        import dns.asyncresolver
+        import dns.exception
+        import dns.nameserver
+        import dns.rdatatype
+        import dns.resolver
 
     resolver = dns.asyncresolver.Resolver(configure=False)
     resolver.nameservers = [dns.nameserver.Do53Nameserver(*each) for each in servers]

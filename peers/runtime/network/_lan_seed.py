@@ -12,6 +12,7 @@ from hashlib import sha256
 
 import trio
 
+from gossamer._libraries import needs
 from gossamer.gossip import Absence, Address, Resolved, family_of, is_loopback
 from gossamer.peers.model import is_wildcard, leads_elsewhere
 
@@ -50,7 +51,8 @@ class LanSeed:
         changed: Callable[[], None],
         isolated: Callable[[str], None],
     ) -> None:
-        from ._mdns import MdnsThread
+        with needs("zeroconf"):
+            from ._mdns import MdnsThread
 
         self._network = network
         self._bound = bound

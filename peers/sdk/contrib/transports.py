@@ -10,6 +10,7 @@ from typing import Any
 from urllib.request import getproxies
 from weakref import WeakKeyDictionary, ref
 
+from gossamer._libraries import needs
 from gossamer.peers.balancing.balancer import is_cancellation
 from gossamer.peers.balancing.policies import FailureKind, kind_of_break, shortest
 from gossamer.peers.inputs.forks import when_forked
@@ -139,6 +140,8 @@ class _Transport:
         """
         url = request.url
         scheme, host, port = attempts.target(url.scheme)
+        if scheme == "https":
+            _require_server_names(self.library.__name__)
         extensions = {
             "sni_hostname": url.host,
             **request.extensions,
@@ -425,6 +428,14 @@ def _url_class(theirs: type) -> Any:
 
 def _can_reread(file: Any) -> bool:
     return isinstance(file, bytes | str) or (hasattr(file, "seekable") and file.seekable())
+
+
+@cache
+def _require_server_names(library: str) -> None:
+    """Refuse an httpcore that ignores `sni_hostname`, and would verify the instance's address."""
+    if library == "httpx":
+        with needs("httpx"):
+            from httpcore import NetworkStream  # noqa: F401 - of 0.17.3, which has both
 
 
 def _timeouts(request: Any, attempts: Attempts) -> Mapping[str, float | None]:

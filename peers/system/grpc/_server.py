@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from gossamer._libraries import needs
 from gossamer.peers.model import ConfigError, is_wildcard
 from gossamer.peers.system.http import CHANGES, AccessControl, FairScheduler, HttpError
 from gossamer.peers.system.process import installation, open_listeners
@@ -76,7 +77,8 @@ class GrpcHost:
         """Import the library; raises `ConfigError` if it is missing."""
 
         def find() -> "type[GrpcioServer]":
-            from ._grpcio_thread import GrpcioServer
+            with needs("grpcio"):
+                from ._grpcio_thread import GrpcioServer
 
             return GrpcioServer
 

@@ -34,6 +34,7 @@ from typing import Any
 
 import trio
 
+from gossamer._libraries import needs
 from gossamer.gossip import BoundedMap, compose, move_parts, slotted
 
 from ._record_parts import keep_parts, sentence_of
@@ -141,7 +142,8 @@ class LineLimits:
         return left_out
 
 
-_limits = trio.lowlevel.RunVar[LineLimits]("gossamer_log_limits")
+with needs("trio"):  # generic since 0.23
+    _limits = trio.lowlevel.RunVar[LineLimits]("gossamer_log_limits")
 
 
 async def keep_log() -> None:

@@ -14,6 +14,7 @@ from importlib.machinery import ModuleSpec
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from gossamer._libraries import OutdatedLibrary
 from gossamer.peers.model import FailingComponent
 
 if TYPE_CHECKING:
@@ -64,7 +65,9 @@ class _Installation:
             raise error
 
     def explain(self, error: BaseException | None) -> str | None:
-        """Report an error that a restart would cure, and return a message; None for any other."""
+        """Return a message for an error that the installation has caused; None for any other."""
+        if isinstance(error, OutdatedLibrary):
+            return str(error)
         if not (self._is_guarded and isinstance(error, ImportError)):
             return None
         reason = (

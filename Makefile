@@ -34,8 +34,9 @@ More tests:
   behavior     the tests of earlier releases' public behavior, against this code
   long         only the tests of test-all on a virtual clock
   real         only the tests of test-all with real processes or sockets
-  lowest       some tests with the lowest supported dependency versions
-  newest       the smoke tests with the wheel on the newest Python (needs micromamba)
+  lowest       some tests with the lowest supported dependency versions, and with older ones
+  lowest-short the part of it that CI runs: calls by name, encryption, exit codes
+  newest       the smoke tests on the newest Python, and one without the GIL (needs micromamba)
   macos        the demo, the quick tests and the README in a model of macOS (as root)
   interop-own  our pages, helpers and files with real browsers, servers and gateways
   interop      that, and third-party programs: Eureka, Consul and Nacos clients, Envoy
@@ -173,11 +174,20 @@ LOWEST := tests/gossip/messages tests/gossip/envelope tests/peers/system/http \
 	tests/peers/runtime/encryption tests/peers/fronts/dns/test_answers.py \
 	tests/peers/sdk tests/peers/balancing/balancer tests/peers/runtime/health \
 	tests/peers/features/embedding/test_asyncio.py tests/peers/features/embedding/test_thread.py \
-	tests/cli/test_usage.py tests/cli/commands/test_lookup.py
+	tests/cli/test_usage.py tests/cli/commands/test_lookup.py tests/cli/gateways \
+	tests/peers/fronts/prometheus tests/peers/fronts/xds tests/peers/system/grpc
+# Of these, the tests that start processes run too.
+LOWEST_REAL := tests/libraries tests/simulations/sweep/test_cluster.py \
+	$(addprefix tests/peers/sdk/contrib/test_,used_clients.py forks.py silent_hosts.py)
+LOWEST_PYTEST := GOSSAMER_EXTRAS=1 $(VENV)-lowest/bin/pytest
 
-lowest: $(VENV)-lowest/.installed
-	GOSSAMER_EXTRAS=1 $(VENV)-lowest/bin/pytest -n auto $(BY_FILE) -m "not processes" \
-		$(or $(TESTS),$(LOWEST))
+lowest: $(VENV)-lowest/.installed-all
+	$(LOWEST_PYTEST) -n auto $(BY_FILE) -m "not processes" $(or $(TESTS),$(LOWEST))
+	$(if $(TESTS),,$(LOWEST_PYTEST) $(WAITING) $(LOWEST_REAL))
+
+.PHONY: lowest-short
+lowest-short: $(VENV)-lowest/.installed
+	$(LOWEST_PYTEST) -m "not outside_ci" tests/libraries/test_versions.py -k "floors or older"
 
 # Made anew each time, since conda-forge may have a later Python. The tests do not see src/.
 NEWEST := $(CURDIR)/build/newest
@@ -189,6 +199,9 @@ newest:
 	micromamba create --yes --quiet --prefix "$(NEWEST)/env" --override-channels --channel conda-forge python pip
 	"$(NEWEST)/env/bin/python" -m pip install --quiet --root-user-action ignore '.[test]'
 	env -u PYTHONPATH "$(NEWEST)/env/bin/pytest" -o pythonpath=tests/support -m smoke
+	micromamba create --yes --quiet --prefix "$(NEWEST)/free" --override-channels --channel conda-forge python-freethreading pip
+	"$(NEWEST)/free/bin/python" -m pip install --quiet --root-user-action ignore . hypothesis pytest pytest-trio
+	env -u PYTHONPATH "$(NEWEST)/free/bin/pytest" -o pythonpath=tests/support tests/libraries/test_versions.py -k without_the_gil
 
 # Each Python process of this environment loads the model. TESTS=... replaces the quick tests.
 MACOS := build/macos
@@ -284,15 +297,25 @@ $(VENV)/.installed-%: pyproject.toml | $(BIN)/python
 	@$(INSTALL) $(if $(LOCK),--constraint $(LOCK)) --editable '.[$*]'
 	@touch $(VENV)/.installed $@
 
+LOWEST_PIP := $(VENV)-lowest/bin/pip install --quiet --disable-pip-version-check --no-compile
+# Installs each row of older.txt that it reads, in a folder with the name of its first package.
+INSTALL_OLDER := cut -d '|' -f 1 | while read -r library others; do \
+	$(LOWEST_PIP) --no-deps --target "$(VENV)-lowest/older/$$library" $$library $$others || exit 1; done
+
 # An environment of its own, made anew, so that no later version stays from an earlier one.
 # Only with its extra does pip choose an anyio that supports the lowest trio.
-$(VENV)-lowest/.installed: pyproject.toml tests/floors.py | $(BIN)/python
+$(VENV)-lowest/.installed: pyproject.toml tests/floors.py tests/libraries/older.txt | $(BIN)/python
 	@echo "Installing gossamer with the lowest versions that it allows into $(VENV)-lowest ..."
 	@$(BIN)/python -m venv --clear $(VENV)-lowest
 	@$(BIN)/python tests/floors.py > $(VENV)-lowest/floors.txt
-	@$(VENV)-lowest/bin/pip install --quiet --disable-pip-version-check \
-		--constraint $(VENV)-lowest/floors.txt --editable '.[test,aiohttp,examples,httpx2,requests]' \
-		'anyio[trio]' opentelemetry-instrumentation-httpx
+	@$(LOWEST_PIP) --constraint $(VENV)-lowest/floors.txt --editable '.[test,aiohttp,requests]' 'anyio[trio]'
+	@grep '| CI$$' tests/libraries/older.txt | $(INSTALL_OLDER)
+	@touch $@
+
+$(VENV)-lowest/.installed-all: $(VENV)-lowest/.installed
+	@$(LOWEST_PIP) --constraint $(VENV)-lowest/floors.txt \
+		--editable '.[examples,httpx2,mdns,sim-dask,xds]' 'anyio[trio]' opentelemetry-instrumentation-httpx
+	@grep -v -e '^#' -e '| CI$$' tests/libraries/older.txt | $(INSTALL_OLDER)
 	@touch $@
 
 # A half-made environment is removed, so that the next attempt starts clean.

@@ -273,6 +273,7 @@ def test_the_total_timeout_ejects_a_hung_instance(peer, register, scheme):
     assert len(services[0].asked) == 15
 
 
+@pytest.mark.skipif(not hasattr(aiohttp, "ClientMiddlewareType"), reason="needs aiohttp 3.12")
 def test_a_retry_by_a_middleware_goes_to_another_instance(peer, register):
     async def retry(request, send):
         response = await send(request)

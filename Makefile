@@ -236,7 +236,6 @@ interop: $(VENV)/.installed-test-all
 
 interop-all: $(VENV)/.installed-test-all pyright
 	@$(MAKE) --no-print-directory -C tests/interop -j 3 all PYTHON="$(CURDIR)/$(BIN)/python"
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check gevent
 	GOSSAMER_INTEROP=1 $(BIN)/pytest -n 3 $(BY_FILE) tests/interop
 
 # The package of that name on PyPI fetches the program itself, and Node.js if there is none.

@@ -63,6 +63,7 @@ nav:
           - One API for all handles: guides/embed/handles.md
           - Call services by name: guides/embed/clients.md
           - Load balancing: guides/embed/balance.md
+          - Model servers and long calls: guides/embed/model-servers.md
           - Test your program: guides/embed/testing.md
       - Integrate:
           - DNS: guides/integrate/dns.md

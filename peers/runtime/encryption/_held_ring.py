@@ -87,9 +87,13 @@ class HeldRing:
         is_saved = decisions.use is not None and decisions.use.key == key_in_use(self.stored)
         self.use(_decided(self.ring, decisions, switches=is_new and is_saved))
 
+    def is_running(self, ring: KeyRing) -> bool:
+        """Return whether a ring equals the running one, apart from the order of its keys."""
+        return (ring.use, ring.accepted) == (self.ring.use, self.ring.accepted)
+
     def use(self, ring: KeyRing) -> None:
         """Change the running ring."""
-        if (ring.use, ring.accepted) != (self.ring.use, self.ring.accepted):
+        if not self.is_running(ring):
             self._seal.ring = ring
             # The log's limits would take lines that differ only in numbers for repetitions.
             extra = {**self._extra, "topic": _describe(ring)}

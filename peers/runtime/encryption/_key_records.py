@@ -24,6 +24,7 @@ from gossamer.gossip import (
     key_label,
 )
 from gossamer.peers.model import is_generated_name
+from gossamer.peers.model.keepers import server_of
 from gossamer.peers.state.records import FORM, KEYS_RECORD, RecordUnknown
 
 from ._signed_key_orders import KeyDecisions, Named, named, parse_decisions
@@ -194,7 +195,7 @@ class KeysOfOthers:
             return True
         # A member that merely fell silent may still run behind a partition.
         has_ended = member.status is Status.LEFT or member.definite
-        return has_ended and is_generated_name(member.name)
+        return has_ended and (is_generated_name(member.name) or server_of(member.name) is not None)
 
     def _record_of(self, member: Member) -> KeyRecord | None:
         part = self._mesh.parts.get(member.name)

@@ -167,7 +167,7 @@ class Keys:
     def is_file_in_effect(self) -> bool:
         """Return whether the key file is unchanged, and has the running ring."""
         before = self._held.stored
-        return before == self._held.reread() == self.ring
+        return before == self._held.reread() and self._held.is_running(before)
 
     def follow_file(self, now: float) -> list[str]:
         """Apply what is safe of the key file; return a sentence for each part that is not."""
@@ -217,15 +217,17 @@ class Keys:
             self.refused += 1
             raise RecordRefused(str(error)) from None
         self.heard.store_record(owner, record)
-        self._hear_decisions(record.decisions, now)
+        self._hear_decisions(record, now)
 
     def handle_all(self, events: Iterable[Event], _: float) -> None:
         """Handle events of the core that came together."""
         for event in events:
             self.heard.handle(event)
 
-    def _hear_decisions(self, told: KeyDecisions, now: float) -> None:
-        self._note_lacking(told.use)
+    def _hear_decisions(self, record: KeyRecord, now: float) -> None:
+        told = record.decisions
+        if told.use is not None and record.accepts_key(told.use.key):  # else an edit has dropped it
+            self._note_lacking(told.use)
         heard = told.those(self._believes)
         if not self._clock.observe(heard.latest, round(self._wall() * 1000)):
             self.refused += 1
@@ -248,13 +250,13 @@ class Keys:
             return False
         return True
 
-    def _note_lacking(self, use: KeyDecision | None) -> None:
+    def _note_lacking(self, use: KeyDecision) -> None:
         """Log which key the mesh uses, if this peer does not have it.
 
         This peer has not checked the decision, which may be forged; so it does nothing else.
         """
         known = self._held.decisions
-        if use is None or (known.use is not None and use.stamp <= known.use.stamp):
+        if known.use is not None and use.stamp <= known.use.stamp:
             return
         key_id, fingerprint = use.key
         if self.ring.accepted.get(key_id) == fingerprint or use.key in known.removed:
@@ -305,7 +307,7 @@ class Keys:
         """Check the decisions of all members, since a new key may prove some of them."""
         for _, record in list(self.heard.known()):
             if record is not None:
-                self._hear_decisions(record.decisions, now)
+                self._hear_decisions(record, now)
 
     def _decide(self, change: _Change, decisions: KeyDecisions, now: float) -> None:
         self._held.save_and_use(change, decisions)

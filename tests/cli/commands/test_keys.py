@@ -258,3 +258,16 @@ def test_a_terminal_shows_the_keys_as_a_table(starter: Peers, tmp_path: Path) ->
     assert "used" in shown
     assert "accepted" in shown
     assert "not accepted by k1" in shown
+
+
+@processes
+def test_a_key_that_only_others_accept_is_listed_and_removed(starter, tmp_path):
+    here, there = start_with(starter, copies(keygen(tmp_path / "mesh.key"), 2))
+    gossamer("keys", "add", keygen(tmp_path / "next.key", "--id", "2"), http=there.http)
+    eventually(lambda: listed(here).get("2") == ("refused", "1/2", "0/2"), 10)
+    assert "  accepted by k1" in gossamer("keys", "list", http=here.http).out
+
+    (tmp_path / "mesh.key.1").unlink()
+    removed = gossamer("keys", "remove", "2", http=here.http)
+    assert (removed.code, set(listed(there))) == (0, {"1"})
+    assert f"before a restart, edit {tmp_path}/mesh.key.1 at k1" in removed.err

@@ -170,7 +170,7 @@ async def test_a_key_of_another_member_is_listed_and_can_be_removed(fleet, autoj
     assert read_key_file(fleet.folder / "p2") == ring(ONE)
 
 
-async def test_an_old_decision_does_not_undo_an_edit(fleet, autojump_clock):
+async def test_an_old_decision_does_not_undo_an_edit(fleet, autojump_clock, caplog):
     peers = await fleet.start(ring(ONE, TWO, THREE))
     peers[0].keys.use(2)
     await trio.sleep(3)
@@ -183,10 +183,16 @@ async def test_an_old_decision_does_not_undo_an_edit(fleet, autojump_clock):
     await trio.sleep(SECONDS)
     assert states(*peers) == {(3, (2, 3))}
 
+    await fleet.edit(ring(THREE))
+    newcomer = await fleet.town.start(4, key_file=fleet.folder / "p3")
+    await trio.sleep(SECONDS)
+    assert states(*peers, newcomer) == {(3, (3,))}
+    assert "which this peer does not have" not in caplog.text
+
 
 @pytest.mark.long
 @pytest.mark.parametrize("end", ["left", "killed", "silent"])
-@pytest.mark.parametrize("name", ["web-3", "vm-0d48af66"])
+@pytest.mark.parametrize("name", ["web-3", "vm-0d48af66", "vm-keeper-orders-3fa9c2"])
 async def test_only_members_that_may_return_block_a_rotation(fleet, autojump_clock, name, end):
     *peers, ended = await fleet.start(ring(ONE), names=["p1", "p2", name])
     if end == "left":

@@ -92,8 +92,8 @@ groups:
         expr: gossamer_tls_expiring == 1
         labels: {severity: critical}
         annotations:
-          summary: "The TLS chain of the sidecar {{ $labels.instance }} has expired, or is about to."
-          action: Renew the certificate that the sidecar's log names; it may be an intermediate or the CA.
+          summary: "The TLS chain of {{ $labels.instance }} has expired, or is about to."
+          action: Renew the certificate that the log of that peer or sidecar names; it may be an intermediate or the CA.
 
       - alert: GossamerNotConverging
         expr: >-

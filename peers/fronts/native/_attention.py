@@ -69,7 +69,12 @@ _GRAVE = {
     "disk": "cannot write to its disk",
 }
 # The components whose problem is no failure, each with its title.
-_COMPONENTS = {"restore": "has data that its mesh lacks", "installation": "needs a restart"}
+_COMPONENTS = {
+    "restore": "has data that its mesh lacks",
+    "installation": "needs a restart",
+    "key file": "does not match its key file",
+    "certificate": "needs a new certificate",
+}
 _NO_LIVE_SEED = (
     "No seed is a live member, so a peer without a disk cannot join. Start a seed, or put a live"
     " member into the setting join and run 'gossamer join HOST'."

@@ -19,6 +19,7 @@ from gossamer.peers.api_client import (
     STREAM_TIMEOUT,
     ApiRequest,
     ConnectionSettings,
+    CredentialFiles,
     ErrorKind,
     EventStream,
     Reply,
@@ -55,6 +56,7 @@ _IN_NAMESPACES = ("/v1/services", "/v1/watch")
 _FULL_NAME = re.compile(r"/v1/(?:services/|watch\?service=)([^/?&]*)%2F")
 # OpenSSL's codes for a valid certificate of another host: wrong name, and wrong address.
 _OF_ANOTHER_HOST = (62, 64)
+_EXPIRED = 10
 # Errors that are a definite "no". An undecided compare-and-set is not: it may have been made.
 _NEGATIVE = {
     ErrorKind.NOT_FOUND,
@@ -76,6 +78,7 @@ class PeerClient:
         """With `notes_doubt`, it tells the user if an answer about keys is degraded."""
         self.server, self._access, self.namespace = peer.server, peer.access, peer.namespace
         self._peer = peer
+        self._credentials = CredentialFiles(peer.access)
         self._date = ""
         self._notes_doubt = notes_doubt
         self.authority = self.server.written
@@ -247,11 +250,14 @@ class PeerClient:
     def settings(self) -> ConnectionSettings:
         """Return how to connect; raises `UserError` for a TLS file."""
         try:
-            tls = self._access.tls() if self.server.scheme == "https" else None
+            if self.server.scheme == "https":
+                self._credentials.tls()
         except ValueError as error:
             raise UserError(f"{error}; see --cacert, --cert and --key.") from None
-        headers = {"Accept": "application/json", **self._access.headers()}
-        return ConnectionSettings(headers, tls, self.timeout, self._peer.tls_server_name)
+        headers = {"Accept": "application/json"}
+        return ConnectionSettings(
+            headers, self._credentials, self.timeout, self._peer.tls_server_name
+        )
 
     def _check_encryption(self, error: OSError) -> None:
         """Raise an error that explains a failure of TLS; return if the cause is another one."""
@@ -261,7 +267,9 @@ class PeerClient:
 
         if isinstance(error, SSLCertVerificationError):
             remedy = "give its CA certificate with --cacert FILE"
-            if error.verify_code in _OF_ANOTHER_HOST:
+            if error.verify_code == _EXPIRED:
+                remedy = "renew it or its issuer, or check the clock of this host"
+            elif error.verify_code in _OF_ANOTHER_HOST:
                 remedy = (
                     "use a name or address that the certificate contains, in --http or in"
                     " --tls-server-name"

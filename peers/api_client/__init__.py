@@ -6,6 +6,7 @@ The package is below the model, so that commands start quickly. The SDK turns it
 exceptions of the model, and the commands into messages and exit codes.
 """
 
+from ._credential_files import CredentialFiles as CredentialFiles
 from ._errors import (
     ErrorKind as ErrorKind,
     NoPeerReached as NoPeerReached,

@@ -2,12 +2,11 @@
 
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-from gossamer.peers.inputs import BadText, Credentials, at_home, clean_token, decode_text
+from gossamer.peers.inputs import Credentials, at_home, clean_token
 
-if TYPE_CHECKING:
-    import ssl
+from ._credential_files import CredentialFiles, read_token_file
 
 DEFAULT_HTTP = "127.0.0.1:8761"
 
@@ -16,10 +15,14 @@ class ConnectionSettings(NamedTuple):
     """How a program connects to its peers."""
 
     headers: dict[str, str]
-    tls: "ssl.SSLContext | None"
+    credentials: CredentialFiles | None
     timeout: float
     server_name: str | None = None
     """The name that the peer's certificate must have, if not the host of its address."""
+
+    def authorization(self) -> dict[str, str]:
+        """Return the header with the current token, if there is one."""
+        return {} if self.credentials is None else self.credentials.current().headers()
 
 
 def address_from_env() -> str:
@@ -34,28 +37,26 @@ def credentials_from_env(
     key: str | None = None,
 ) -> Credentials:
     """Return the credentials in these files, or else in the environment; raises `ValueError`."""
+    token_file = token_file or os.environ.get("GOSSAMER_TOKEN_FILE")
     return Credentials(
-        _read_token(token_file or os.environ.get("GOSSAMER_TOKEN_FILE")),
+        _read_token(token_file),
         cacert or os.environ.get("GOSSAMER_CACERT"),
         cert or os.environ.get("GOSSAMER_CERT"),
         key or os.environ.get("GOSSAMER_KEY"),
+        None if token_file is None else _path_to_follow(token_file),
     )
 
 
+def _path_to_follow(file: str) -> str | None:
+    path = at_home(Path(file)).absolute()
+    return str(path) if path.is_file() else None  # a pipe can be read only once
+
+
 def _read_token(file: str | None) -> str | None:
-    source, text = "GOSSAMER_TOKEN", os.environ.get("GOSSAMER_TOKEN")
-    if file is not None:
-        source = file
-        try:
-            text = decode_text(at_home(Path(file)).read_bytes())
-        except OSError as error:
-            raise ValueError(
-                f"The token file {file} cannot be read ({error.strerror}); give another file, or"
-                " put the token itself into GOSSAMER_TOKEN."
-            ) from None
-        except BadText as error:
-            raise ValueError(f"The token file {file} {error}.") from None
+    text = os.environ.get("GOSSAMER_TOKEN")
     try:
+        if file is not None:
+            return read_token_file(file)
         return None if text is None else clean_token(text)
     except ValueError as error:
-        raise ValueError(f"{source} {error}.") from None
+        raise ValueError(f"GOSSAMER_TOKEN {error}." if file is None else f"{error}.") from None

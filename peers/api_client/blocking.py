@@ -31,6 +31,7 @@ class Connection:
         self._received = bytearray()
         self.headers: dict[str, str] = {}
         self._status = 0
+        self._authorization: dict[str, str] = {}
         self.is_reusable = True
         host = server.host.encode("ascii" if server.host.isascii() else "idna")
         self._host = f"[{server.host}]" if ":" in server.host else host.decode()
@@ -41,9 +42,11 @@ class Connection:
         try:
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self.local_host: str = self.socket.getsockname()[0]
-            if server.scheme == "https" and access.tls is not None:
+            if server.scheme == "https" and access.credentials is not None:
                 name = access.server_name or server.host
-                self.socket = access.tls.wrap_socket(self.socket, server_hostname=name)
+                self.socket = access.credentials.tls().wrap_socket(
+                    self.socket, server_hostname=name
+                )
         except BaseException:
             self.socket.close()
             raise
@@ -52,13 +55,19 @@ class Connection:
         """Close it without a word, so that a process with a copy of the socket can go on."""
         self.socket.close()
 
+    def has_old_token(self) -> bool:
+        """Return whether the token has changed since the last request."""
+        return self._authorization != self._access.authorization()
+
     def send(self, request: ApiRequest[Any]) -> None:
         """Send a request."""
         body = request.body
+        self._authorization = self._access.authorization()
         headers = {
             "Host": self._host,
             "User-Agent": f"gossamer/{__version__}",
             **self._access.headers,
+            **self._authorization,
             **request.headers,
         }
         if isinstance(body, dict):

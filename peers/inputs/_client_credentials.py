@@ -24,6 +24,8 @@ class Credentials(NamedTuple):
     certificate: str | os.PathLike[str] | None = None
     """The client's certificate; it includes the private key unless `key` names it."""
     key: str | os.PathLike[str] | None = None
+    token_file: str | None = None
+    """The absolute path of the file that `token` came from."""
 
     def headers(self) -> dict[str, str]:
         """Return the headers for each request."""

@@ -70,7 +70,7 @@ class Attachment:
         self._leases: Leases | None = None
         self.leaving: threading.Thread | None = None
         self.arguments: dict[str, Any] = {}
-        """Those of `attach`."""
+        """Those of `attach`, except the token, which may change."""
         self._first_wait = first_wait
         self._has_awaited_peer = False
         self._link: PeerConnection | None = None

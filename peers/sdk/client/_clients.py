@@ -26,7 +26,7 @@ from weakref import WeakSet
 import httpx
 
 from gossamer.gossip import Backoff, set_module
-from gossamer.peers.api_client import ApiRequest, Failure, Reply
+from gossamer.peers.api_client import ApiRequest, CredentialFiles, Failure, Reply
 from gossamer.peers.balancing.policies import (
     Chooser,
     Policy,
@@ -66,7 +66,7 @@ from . import _broadcasts, _kv_requests as kv_requests, _requests as requests
 from ._attachment_state import seconds, too_few
 from ._environment import arguments_from_env
 from ._failover import PeerFailover
-from ._httpx_transport import failure_of, reply_of, request_of
+from ._httpx_transport import CurrentContext, authorize, failure_of, reply_of, request_of
 from ._watches import (
     AsyncClientBroadcastWatch,
     AsyncClientEventWatch,
@@ -265,7 +265,7 @@ class _Methods:
         `peers` is one address or several, as HOST:PORT or URL, and 127.0.0.1:8761 if you omit it.
         `token` is the program's token. `ca` is the file of the CA that signed the peers'
         certificates, if the system does not trust it; `certificate` and `key` are files with the
-        program's own. All files are in PEM.
+        program's own. All files are in PEM; new connections use their current content.
         `timeout` bounds each step of a request, in seconds.
         Raises `BadInput` that names the argument.
         """
@@ -277,8 +277,9 @@ class _Methods:
             )
         except ValueError as error:
             raise BadInput("token", f"token {error}") from None
+        self._credentials = CredentialFiles(access)
         self._http = self._open(
-            headers=access.headers(),
+            auth=None if token is None else partial(authorize, self._credentials),
             timeout=timeout,
             trust_env=False,  # a proxy may not reach the peers
             transport=self._new_pool(self._tls(access)),
@@ -287,7 +288,10 @@ class _Methods:
     @classmethod
     def from_env(cls, *, timeout: float = 10.0) -> Self:
         """Create a client from `GOSSAMER_HTTP` and the CLI's token and TLS variables."""
-        return cls(**arguments_from_env(), timeout=timeout)
+        arguments, token_file = arguments_from_env()
+        client = cls(**arguments, timeout=timeout)
+        client._credentials.follow_token(token_file)
+        return client
 
     @cached_property
     def _chooser(self) -> Chooser:
@@ -303,9 +307,10 @@ class _Methods:
         if all(each.scheme == "http" for each in self._peers.in_order()):
             return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # without the system's authorities
         try:
-            return access.tls()
+            context = self._credentials.tls()
         except ValueError as error:
             raise BadInput("ca", str(error)) from None
+        return CurrentContext(self._credentials) if access.ca or access.certificate else context
 
 
 def _poll_pauses(timeout: float) -> Iterator[float]:

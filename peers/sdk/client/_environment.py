@@ -8,13 +8,15 @@ from gossamer.peers.model import BadInput
 from ._failover import PeerFailover
 
 
-def arguments_from_env() -> dict[str, Any]:
-    """Return the peers and credentials; raises `BadInput` that names the variable or file."""
+def arguments_from_env() -> tuple[dict[str, Any], str | None]:
+    """Return the arguments and the token file; raises `BadInput` that names a variable or file."""
     peers = address_from_env()
     try:
         PeerFailover(peers)
-        return {"peers": peers, **credentials_from_env()._asdict()}
+        arguments = {"peers": peers, **credentials_from_env()._asdict()}
     except BadInput as error:
         raise BadInput("peers", f"GOSSAMER_HTTP: {error}") from None
     except ValueError as error:
         raise BadInput("token", str(error)) from None
+    token_file = arguments.pop("token_file")
+    return arguments, token_file

@@ -1,16 +1,41 @@
 """The httpx transport: translates requests, responses and errors for both clients."""
 
 import re
-from typing import Any
+import ssl
+from typing import Any, Self
 
 import httpx
 
-from gossamer.peers.api_client import ApiRequest, Failure, Reply, parse_document
+from gossamer.peers.api_client import ApiRequest, CredentialFiles, Failure, Reply, parse_document
 from gossamer.peers.inputs import Server, routes
 
 # In seconds: how long a response may take after the peer has waited.
 _AFTER_WAITING = 10.0
 _DOT_SEGMENT = re.compile("/%2E(?=/)")
+
+
+class CurrentContext(ssl.SSLContext):
+    """Gives each handshake the current files; a transport of httpx keeps its first context."""
+
+    def __new__(cls, _: CredentialFiles) -> Self:
+        return super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
+
+    def __init__(self, credentials: CredentialFiles) -> None:
+        self._credentials = credentials
+
+    def wrap_socket(self, *arguments: Any, **options: Any) -> ssl.SSLSocket:
+        """Begin TLS for a blocking client."""
+        return self._credentials.tls().wrap_socket(*arguments, **options)
+
+    def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
+        """Begin TLS for an async client."""
+        return self._credentials.tls().wrap_bio(*arguments, **options)
+
+
+def authorize(credentials: CredentialFiles, request: httpx.Request) -> httpx.Request:
+    """Add the current token to a request."""
+    request.headers.update(credentials.current().headers())
+    return request
 
 
 def request_of(request: ApiRequest[Any], server: Server) -> dict[str, Any]:
@@ -44,5 +69,12 @@ def failure_of(error: httpx.RequestError) -> Failure:
     """Return the failure for an error of httpx."""
     never_sent = httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout
     late = isinstance(error, httpx.TimeoutException)
-    why = "no response in time" if late else str(error) or "it closed the connection"
+    why = "no response in time" if late else str(error) or _silent_cause(error)
     return Failure(why, was_sent=not isinstance(error, never_sent))
+
+
+def _silent_cause(error: BaseException | None) -> str:
+    """Return the reason of an error without a message, in which trio wraps those of TLS."""
+    while error is not None and not isinstance(error, ssl.SSLCertVerificationError):
+        error = error.__cause__ or error.__context__
+    return "it closed the connection" if error is None else str(error)

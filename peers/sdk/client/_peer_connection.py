@@ -387,8 +387,7 @@ class PeerConnection:
         heard = monotonic()
         patience = self._patience + 2 * (heard - began)
         while not self._is_closed:
-            has_work = self._jobs or self._has_new_topics or self._may_return
-            if is_synced and has_work and not is_interrupted:
+            if is_synced and self._needs_new_request(connection) and not is_interrupted:
                 connection.socket.sendall(b"\r\n")
                 is_interrupted, heard = True, monotonic()
             left = heard + (patience if is_interrupted else ATTACH_SILENCE) - monotonic()
@@ -414,6 +413,11 @@ class PeerConnection:
             if batch or rest or not is_interrupted:
                 heard = monotonic()
         return True
+
+    def _needs_new_request(self, connection: Connection) -> bool:
+        has_work = self._jobs or self._has_new_topics or self._may_return
+        # The peer ends a stream when its token is revoked.
+        return bool(has_work) or connection.has_old_token()
 
     def _follow_request(self) -> ApiRequest[None]:
         if self._session is None:

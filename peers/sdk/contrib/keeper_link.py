@@ -215,9 +215,18 @@ class KeeperLink:
             self._hello = self._hello._replace(is_loaded=True)
             send(link, "loaded")
 
+    def _forward_token(self, link: socket.socket) -> None:
+        if self._hello.settings.get("token") and isinstance(self._peer, Attached):
+            token = self._peer._how_attached()[1]["token"]
+            if token != self._hello.settings["token"]:
+                settings = {**self._hello.settings, "token": token}
+                self._hello = self._hello._replace(settings=settings)
+                send(link, "settings", settings)  # an older keeper ignores it
+
     def _handle_next(self, link: socket.socket) -> str:
         """Handle the keeper's next message, and return its kind."""
         self._report_progress(link)
+        self._forward_token(link)
         link.settimeout(_TICK if self._hello.is_loaded else _LOADING_TICK)
         kind, value = receive(link)
         if kind == "welcome":

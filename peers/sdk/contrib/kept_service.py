@@ -225,6 +225,8 @@ class KeptService:
             worker.loaded_at, self._is_loaded = time.monotonic(), True
         elif kind == "attached":
             worker.awaits_peer = False
+        elif kind == "settings":
+            self._change_settings(worker, value)
         elif kind == "counts":
             with self._changed:
                 total = add_counts((worker.counts, value))
@@ -243,6 +245,13 @@ class KeptService:
                 worker.is_checking = False
                 self._results.append(value)
                 self._changed.notify_all()
+
+    def _change_settings(self, worker: Worker, settings: dict[str, Any]) -> None:
+        """Follow a worker's new token, unless a reload has brought other settings."""
+        if worker.hello.settings == self.hello.settings:
+            self.hello = self.hello._replace(settings=settings)
+            self.reconciler.update(*self._desired(), grace=self.hello.grace, is_reload=False)
+        worker.hello = worker.hello._replace(settings=settings)
 
     def _phase(self) -> Phase:
         """Advance the phase, and return it; the reconciler asks only while it has a peer."""

@@ -1,0 +1,80 @@
+"""The credentials of a long-running client, which follow their files."""
+
+from contextlib import suppress
+from pathlib import Path
+from time import monotonic
+from typing import TYPE_CHECKING
+
+from gossamer.peers.inputs import BadText, Credentials, at_home, clean_token, decode_text
+from gossamer.peers.inputs.watched_files import WatchedFiles
+
+if TYPE_CHECKING:
+    import ssl
+
+# No peer accepts a shorter token.
+_MIN_TOKEN_LENGTH = 16
+
+
+class CredentialFiles:
+    """The current token and TLS context of a client; threads may share it."""
+
+    def __init__(self, given: Credentials) -> None:
+        self._given = given
+        self._tls: WatchedFiles[ssl.SSLContext] | None = None
+        self._token: WatchedFiles[Credentials] | None = None
+        # Absolute, since the process may change its working directory.
+        self._tls_files = [
+            Path(at_home(path)).absolute() if path else None
+            for path in (given.ca, given.certificate, given.key)
+        ]
+        self.follow_token(given.token_file)
+
+    def follow_token(self, file: str | None) -> None:
+        """Take later tokens from this file."""
+        if file is not None:
+            self._token = WatchedFiles(
+                [Path(file)], lambda: self._read_token(file), invalid=ValueError, clock=monotonic
+            )
+
+    def current(self) -> Credentials:
+        """Return the credentials with the token for the next request."""
+        return self._given if self._token is None else self._token.get()
+
+    def tls(self) -> "ssl.SSLContext":
+        """Return the context for the next connection; raises `ValueError` if none was ever good."""
+        if self._tls is None:
+            paths = [path for path in self._tls_files if path and path.is_file()]
+            self._tls = WatchedFiles(paths, self._read_tls, invalid=ValueError, clock=monotonic)
+        return self._tls.poll()
+
+    def _read_tls(self) -> "ssl.SSLContext":
+        if self._tls is None:
+            return self._given.tls()  # its errors name the files as the user did
+        ca, certificate, key = self._tls_files
+        return Credentials(None, ca, certificate, key).tls()
+
+    def _read_token(self, file: str) -> Credentials:
+        if self._token is None:
+            with suppress(ValueError):
+                return self._given._replace(token=read_token_file(file))
+            return self._given
+        before, token = self._token.content.token or "", read_token_file(file)
+        looks_truncated = len(token) < _MIN_TOKEN_LENGTH or before.startswith(token)
+        if looks_truncated and len(token) < len(before):
+            raise ValueError(f"The token file {file} has only a part of a token")
+        return self._given._replace(token=token)
+
+
+def read_token_file(file: str) -> str:
+    """Return the token in a file; raises `ValueError` with a sentence that lacks its period."""
+    try:
+        return clean_token(decode_text(at_home(Path(file)).read_bytes()))
+    except OSError as error:
+        raise ValueError(
+            f"The token file {file} cannot be read ({error.strerror}); give another file, or"
+            " put the token itself into GOSSAMER_TOKEN"
+        ) from None
+    except BadText as error:
+        raise ValueError(f"The token file {file} {error}") from None
+    except ValueError as error:
+        raise ValueError(f"{file} {error}") from None

@@ -1,0 +1,120 @@
+"""Clients follow their credential files, and everyone is told of a certificate's end."""
+
+import asyncio
+import logging
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+import trio
+from real.command_line import gossamer
+from real.ports import free_address
+from real.processes import eventually, throughout
+from samples.certificates import identity
+
+from gossamer import GossamerError, PeerConfig, run_in_thread
+from gossamer.client import AsyncClient, AttachedPeer, Client
+
+pytestmark = [pytest.mark.sockets, pytest.mark.extras]
+
+OLD, NEW = "o" * 40, "n" * 40
+LIMIT = 30
+
+
+def write(name, content):
+    Path("draft").touch(0o600)
+    Path("draft").write_bytes(content)
+    Path("draft").replace(name)
+
+
+def allow(*tokens):
+    write("tokens.toml", f'[ops]\ntoken = {list(tokens)}\nscopes = ["all"]'.encode())
+
+
+def issue(ca_name, peer_seconds=86_400):
+    ca = identity(ca_name)
+    write("ca.pem", ca.public)
+    write("peer.pem", identity("127.0.0.1", ca, peer_seconds).pem)
+    write("client.pem", identity("orders", ca).pem)
+
+
+@pytest.fixture
+def config(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("gossamer.peers.inputs.watched_files.POLL_INTERVAL", 0.0)
+    address = free_address()
+    issue("first")
+    allow(OLD, NEW)
+    write("token", OLD.encode())
+    monkeypatch.setenv("GOSSAMER_HTTP", f"https://{address}")
+    monkeypatch.setenv("GOSSAMER_TOKEN_FILE", "token")
+    monkeypatch.setenv("GOSSAMER_CACERT", "ca.pem")
+    monkeypatch.setenv("GOSSAMER_CERT", "client.pem")
+    files = {"http_cert": "peer.pem", "http_key": "peer.pem", "http_client_ca": "ca.pem"}
+    return PeerConfig(bind="127.0.0.1:0", http=address, http_token_file="tokens.toml", **files)
+
+
+@pytest.fixture(params=["attach", "Client", "asyncio", "trio"])
+def connect(request):
+    """Return a function that makes a client, and returns one that sends a request with it."""
+
+    def connect():
+        if request.param in ("attach", "Client"):
+            kind = Client if request.param == "Client" else AttachedPeer
+            return stack.enter_context(kind.from_env()).info
+        client, runner = AsyncClient.from_env(), stack.enter_context(asyncio.Runner())
+        run = trio.run if request.param == "trio" else lambda method: runner.run(method())
+        stack.callback(run, client.aclose)
+        return lambda: run(client.info)
+
+    with ExitStack() as stack:
+        yield connect
+
+
+def succeeds(send):
+    try:
+        return send()
+    except GossamerError:
+        return False
+
+
+def test_a_client_takes_new_files_and_keeps_the_last_good_ones(config, connect, caplog):
+    with run_in_thread(config):
+        send = connect()
+        send()
+    issue("second")
+    allow(NEW)
+    write("token", NEW.encode())
+    with run_in_thread(config):
+        eventually(lambda: succeeds(send), LIMIT)
+        for damaged in (b"", b"abc", NEW[:20].encode(), b"two words"):
+            write("token", damaged)
+            send()
+            send()
+    Path("token").unlink()
+    write("client.pem", Path("client.pem").read_bytes()[:-100])
+    with run_in_thread(config):
+        eventually(lambda: succeeds(send), LIMIT)
+    assert caplog.text.count("stays in use") == 6
+
+
+def test_an_idle_program_stays_attached_when_its_old_token_is_revoked(config, caplog):
+    caplog.set_level(logging.INFO, "gossamer")
+    with run_in_thread(config) as peer, AttachedPeer.from_env(first_wait=LIMIT) as program:
+        program.lookup("orders")
+        write("token", NEW.encode())
+        eventually(lambda: "/token again" in caplog.text, LIMIT)
+        throughout(lambda: program.attached_to, 1)
+        allow(NEW)
+        peer.reload()
+        throughout(lambda: "lost its peer" not in caplog.text, 6)
+
+
+def test_the_error_says_that_the_certificate_has_expired(config, connect):
+    issue("first", peer_seconds=-60)
+    with run_in_thread(config) as peer:
+        with pytest.raises(GossamerError, match="certificate has expired"):
+            connect()()
+        result = gossamer("info", http=f"https://{peer.info().http_address}")
+    assert (result.code, "--cacert" in result.err) == (3, False)
+    assert "expired); renew" in result.err

@@ -68,7 +68,12 @@ def _install_hooks() -> None:
         os.register_at_fork(after_in_child=notice_fork)
     if (uwsgi := sys.modules.get("uwsgi")) is not None:
         previous = getattr(uwsgi, "post_fork_hook", lambda: None)
-        vars(uwsgi)["post_fork_hook"] = lambda: (notice_fork(), previous())
+
+        def hook() -> None:
+            notice_fork()
+            previous()
+
+        vars(uwsgi)["post_fork_hook"] = hook
 
 
 _install_hooks()

@@ -55,10 +55,10 @@ class Connections:
         for transport, (_, _, since) in idle.items():
             if now - since < _IDLE_SECONDS and len(self._idle) <= self._max_idle:
                 break
-            if self._idle.pop(transport, None):
+            if self._claim(transport):
                 self.discarded.append(transport)
         for transport, (hashed, its_origin, _) in reversed(idle.items()):
-            if hashed == wanted and its_origin == origin and self._idle.pop(transport, None):
+            if hashed == wanted and its_origin == origin and self._claim(transport):
                 return transport
         transport = self._new_transport()
         self._open.add(transport)
@@ -87,6 +87,10 @@ class Connections:
         """Close them, for an async client."""
         for resource in self._take_discarded():
             await resource.aclose()
+
+    def _claim(self, transport: Any) -> bool:
+        """Remove an idle transport; return False if another thread was faster."""
+        return self._idle.pop(transport, None) is not None
 
     # One at a time, so that after a cancellation the rest is still here.
     def _take_discarded(self) -> Iterator[Any]:

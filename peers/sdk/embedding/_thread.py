@@ -82,7 +82,8 @@ class PeerThread(Generic[Held]):
 
     def join(self) -> None:
         """Return when the thread itself has ended, which is right after `ended`."""
-        self._thread.join()
+        if os.getpid() == self._process:  # after uWSGI's fork, `threading` takes it for alive
+            self._thread.join()
 
     def _run(self) -> None:
         error: BaseException | None = None

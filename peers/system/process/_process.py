@@ -9,7 +9,8 @@ import gc
 import os
 import socket
 import sys
-from typing import TypeVar
+from contextlib import suppress
+from typing import Any, TypeVar
 
 import trio
 
@@ -60,3 +61,13 @@ def _close(opened: socket.socket | trio.socket.SocketType) -> None:
     descriptor = opened.detach()
     if descriptor >= 0:
         os.close(descriptor)
+
+
+# trio would give its next blocking call, such as a DNS query, to an idle thread of the parent. It
+# forgets these itself only in Python's hook, which uWSGI does not run. The attributes are private.
+def _forget_idle_threads(library: Any) -> None:
+    with suppress(AttributeError):
+        library._core._thread_cache.THREAD_CACHE._idle_workers.clear()
+
+
+when_forked(trio, _forget_idle_threads)

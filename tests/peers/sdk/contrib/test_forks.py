@@ -52,10 +52,13 @@ def test_any_first_use_notices_a_fork_without_hooks(http):
 
 
 UWSGI = """
-import os, signal, uwsgi
+import os, signal, trio, uwsgi
 
 def in_worker():
-    print("worker:", embedded.lookup("any").degraded, attached.kv.put("k", "v").text, flush=True)
+    is_marked = embedded.lookup("any").degraded
+    embedded.close()
+    trio.run(trio.to_thread.run_sync, int)
+    print("worker:", is_marked, attached.kv.put("k", "v").text, flush=True)
     os.kill(uwsgi.masterpid(), signal.SIGINT)
 
 uwsgi.post_fork_hook = in_worker
@@ -64,11 +67,12 @@ from gossamer.client import attach
 
 embedded, attached = start_peer(PeerConfig(bind="127.0.0.1:0")), attach({http!r})
 embedded.joined(30), attached.joined(30)
+trio.run(trio.to_thread.run_sync, int)
 application = print
 """
 
 
-def test_uwsgi_tells_of_its_fork_before_the_programs_own_hook(http):
+def test_a_worker_of_uwsgi_waits_for_no_thread_of_its_master(http):
     options = "--master", "--enable-threads", "--need-app", "--http-socket", free_address()
     start = "import pyuwsgi; pyuwsgi.run()"
     assert "worker: True v" in run_program("-c", start, *options, "--eval", UWSGI.format(http=http))

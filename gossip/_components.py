@@ -50,6 +50,7 @@ from gossamer.gossip.replication import (
 )
 from gossamer.gossip.sync import (
     AntiEntropy,
+    Arrivals,
     ContactPings,
     DeathConfirmations,
     Exchanges,
@@ -177,6 +178,7 @@ class Components:
             self.questions,
             FirstCopy(context),
             UnfinishedSnapshots(context),
+            Arrivals(context),
         )
         self.exchanges = Exchanges(context, sync_context, now)
         self.contacts = ContactPings(context, self.broadcaster, self.seeds)

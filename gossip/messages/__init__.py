@@ -110,6 +110,7 @@ from ._frames import (
     parse_frame as parse_frame,
 )
 from ._updates import (
+    DELTA_LIMIT as DELTA_LIMIT,
     DIRECT as DIRECT,
     PIECE_BYTES as PIECE_BYTES,
     Delta as Delta,

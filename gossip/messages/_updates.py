@@ -24,6 +24,7 @@ from gossamer.gossip.state import (
     MemberUpdate,
     Operation,
     OwnerState,
+    delta_size,
     operation_size,
     parse_member_update,
 )
@@ -64,6 +65,8 @@ class Delta:
     """From an exchange: the milliseconds since the process that wrote it is gone."""
     is_direct: bool = False
     """Whether its owner has sent it to all members."""
+    until: int | None = None
+    """From an exchange, if more pieces follow: the version at which they take effect together."""
 
     @property
     def head(self) -> tuple[int, int]:
@@ -142,7 +145,9 @@ def parse_delta(items: list[object]) -> Delta:
     # The version after these operations must fit into a head.
     since = whole(since, VERSION_LIMIT - len(operations))
     age, is_direct = _age(items[5:]), len(items) > 6 and items[6] is True
-    return Delta(owner_name(owner), whole(epoch, EPOCH_LIMIT), since, operations, age, is_direct)
+    until = items[7] if len(items) > 7 and type(items[7]) is int else None
+    name, epoch = owner_name(owner), whole(epoch, EPOCH_LIMIT)
+    return Delta(name, epoch, since, operations, age, is_direct, until)
 
 
 def owner_name(value: object) -> str:
@@ -167,6 +172,7 @@ def parse_operations(flat: list[object]) -> list[Operation]:
 # Entries: how parts travel in an exchange, as separate byte strings, each checked by itself.
 #
 #     [1, owner, epoch, since, [key, value, ...], age]            a delta, as in a datagram
+#     [1, ..., age or null, false, until]                         a piece; see sync/_long_deltas.py
 #     [3, owner, epoch, version, more, [key, value, ...], age]    a snapshot, or a piece of one
 #     [4, owner, epoch]                                           the part was dropped, as its owner
 #                                                                 is gone
@@ -182,6 +188,8 @@ DROPPED = 4
 
 # Size of a piece of a snapshot; well below a frame, so that many small parts share one.
 PIECE_BYTES = 48 * 1024
+# Operations of this size fit into one frame.
+DELTA_LIMIT = 768 * 1024
 
 
 @slotted
@@ -214,12 +222,12 @@ def encode_part(part: OwnerState, epoch: int, version: int, age: int | None = No
     """
     further = [] if age is None else [age]
     operations = part.delta_for(epoch, version)
-    if operations:
-        since = part.version - len(operations)
-        return [encode_delta(part.owner, part.epoch, since, list(operations), *further)]
-    if operations is not None:
+    if operations is None or delta_size(operations) > DELTA_LIMIT:
+        return list(encode_snapshot(part.owner, part.head, part.records.items(), age))
+    if not operations:
         return []
-    return list(encode_snapshot(part.owner, part.head, part.records.items(), age))
+    since = part.version - len(operations)
+    return [encode_delta(part.owner, part.epoch, since, list(operations), *further)]
 
 
 def encode_snapshot(

@@ -80,6 +80,9 @@ class LocalState(Component):
         self._kept: tuple[int, int] | None = None
         self._reported = (-1, -1)
         self._announced = 0
+        # The latest operations after that version. Rumors are merged one by one, so they need the
+        # replaced values, which the log lacks.
+        self._unannounced: list[Operation] = []
         # Whether others will replace their replica by the next announcement.
         self._replaces = False
         self._is_bulk = False
@@ -158,7 +161,8 @@ class LocalState(Component):
         self._store.drop(me.name)
         part = self._open()
         part.earlier, part.deletions = before.earlier, before.deletions
-        self._store.append(part, list(records.items()) or [("", None)])
+        self._unannounced.clear()
+        self._append(list(records.items()) or [("", None)])
         self._announced = 0
         self._replaces = True
         self._want_announcement(now)
@@ -194,10 +198,19 @@ class LocalState(Component):
         grown, limit = self.part.grown(operations), self.part.limit
         return Capacity(grown.records - limit.records, grown.size - limit.size)
 
-    def _write(self, operations: list[Operation], now: float) -> None:
+    def _append(self, operations: Sequence[Operation]) -> None:
         self._store.append(self.part, operations)
+        self._unannounced += operations
+        if not _are_rumors(operations, self._rumor_limit, at_once=False):
+            self._unannounced.clear()
+        del self._unannounced[:-_RUMORED]
+
+    def _write(self, operations: list[Operation], now: float) -> None:
+        self._append(operations)
         if self._is_between_meshes:
-            self.part.clear_log()  # it would replay the withdrawn records to the new mesh
+            # These would replay the withdrawn records to the new mesh.
+            self.part.clear_log()
+            self._unannounced.clear()
         self._digest.changed_at = now
         self._events.append(PartChanged(self._me.name, tuple(operations)))
         self._want_announcement(now)
@@ -221,11 +234,12 @@ class LocalState(Component):
         self._announced_at = now
         part, since = self.part, self._announced
         self._announced = part.version
-        operations = part.since(since)
+        operations, self._unannounced = self._unannounced, []
+        is_partial = since + len(operations) != part.version
         limit = self._rumor_limit - len(part.owner.encode()) - _DELTA_COST
         replaces, self._replaces = self._replaces, False
         is_bulk, self._is_bulk = self._is_bulk, False
-        if is_bulk or operations is None or not _are_rumors(operations, limit, at_once=replaces):
+        if is_bulk or is_partial or not _are_rumors(operations, limit, at_once=replaces):
             payload = encode_head(part.owner, part.epoch, part.version)
             self._broadcast(("head", part.owner), payload, now)
             return
@@ -291,7 +305,7 @@ class LocalState(Component):
             heard = inf if age is None else age / 1000
             self._events.append(PreviousLife(records, heard, self._kept is not None))
         if self.part.version == 0:
-            self._store.append(self.part, [("", None)])
+            self._append([("", None)])
         # Wait a moment, so that the records that the user takes over are in the same announcement.
         self._want_announcement(now, hold=True)
 

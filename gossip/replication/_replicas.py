@@ -13,7 +13,14 @@ from collections.abc import Iterable, Iterator, Mapping
 from gossamer.gossip.context import Component, Context, Outcome
 from gossamer.gossip.dissemination import REGISTRY, Broadcaster
 from gossamer.gossip.messages import Delta, Head, encode_dropped, encode_head, encode_part
-from gossamer.gossip.state import Operation, OwnerState, PartChanged, PartDropped, operation_size
+from gossamer.gossip.state import (
+    Operation,
+    OwnerState,
+    PartChanged,
+    PartDropped,
+    delta_size,
+    operation_size,
+)
 from gossamer.gossip.util import BoundedMap, Metric, measured
 
 from ._departures import Departures
@@ -258,7 +265,7 @@ class Replicas(Component):
         operations = part.delta_for(epoch, version) if epoch == part.epoch else None
         if operations is None:
             return part.size
-        return sum(operation_size(*operation) for operation in operations)
+        return delta_size(operations)
 
     def has_dropped(self, owner: str, epoch: int) -> bool:
         """Whether this peer has dropped that epoch of a part, and the owner is still absent."""

@@ -110,6 +110,7 @@ from ._owner_state import (
     OwnerState as OwnerState,
     OwnerStates as OwnerStates,
     bucket_of as bucket_of,
+    delta_size as delta_size,
     operation_size as operation_size,
 )
 from ._zones import Zones as Zones

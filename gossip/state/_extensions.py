@@ -54,6 +54,8 @@ class Capability(IntFlag):
     """The peer reads compressed frames, reports the progress of a stream, and resumes snapshots."""
     QUERIES = 128
     """The peer knows broadcasts, and the messages of queries."""
+    LONG_DELTAS = 256
+    """The peer joins the pieces of a delta in an exchange, and merges them as a whole."""
 
 
 class MemberFlags(IntFlag):

@@ -5,6 +5,7 @@ from ._anti_entropy import (
     AntiEntropy as AntiEntropy,
     ContactPings as ContactPings,
 )
+from ._arrivals import Arrivals as Arrivals
 from ._death_confirmations import DeathConfirmations as DeathConfirmations
 from ._fetches import Fetches as Fetches, MissingParts as MissingParts
 from ._first_copy import FirstCopy as FirstCopy

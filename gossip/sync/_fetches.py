@@ -4,10 +4,11 @@ A peer learns from rumors and in exchanges that a part is newer than its replica
 fetched the part a moment later.
 If that fails, it asks other members, with backoff: first those that announced the part,
 then its owner, and then random ones, because a single path may be faulty.
-If a part is missing for 30 s, this peer's answers are degraded, until the part has arrived or its
-owner is gone.
+If a change is missing for 30 s, this peer's answers are degraded, until the replica has caught up
+or its owner is gone.
 """
 
+from collections import deque
 from dataclasses import field
 
 from gossamer.gossip.context import Component, Context
@@ -16,6 +17,7 @@ from gossamer.gossip.replication import Replicas
 from gossamer.gossip.state import ConditionChanged, MissingChanged, MissingPart, Reason
 from gossamer.gossip.util import slotted
 
+from ._arrivals import STALLED_AFTER
 from ._open_exchanges import Exchanges
 from ._push_pull import SyncExchange
 
@@ -40,6 +42,9 @@ class Fetches(Component):
         super().__init__(context)
         self._exchanges = exchanges
         self._wanted: dict[str, _Wanted] = {}
+        # The sources of parts that other exchanges are bringing (_arrivals.py).
+        self._deferred: dict[str, None] = {}
+        self._is_retry_due = False
         context.signals.part_wanted.listen(self.want)
         exchanges.ended.listen(self._ended)
 
@@ -67,8 +72,11 @@ class Fetches(Component):
 
     def _ended(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         """Continue with the next parts when an exchange has ended."""
-        if exchange.purpose != "fetch":
-            return
+        if exchange.purpose == "fetch":
+            self._fetch_ended(exchange, reason, now)
+        self._fetch_deferred(now)
+
+    def _fetch_ended(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         source = exchange.expected
         wanted = self._wanted.get(source)
         if wanted is None:
@@ -95,17 +103,38 @@ class Fetches(Component):
         if row is None or not wanted.owners:
             del self._wanted[source]
             return
-        owners = list(wanted.owners)[:_FETCHED_AT_ONCE]
-        if self._exchanges.start_sync("fetch", row.address, now, row=row, owners=owners):
+        claimed = self._exchanges.arrivals.claimed(source, now)
+        owners = [owner for owner in wanted.owners if owner not in claimed][:_FETCHED_AT_ONCE]
+        if not owners:
+            self._defer(source, now)
+        elif self._exchanges.start_sync("fetch", row.address, now, row=row, owners=owners):
             wanted.under_way = True
             for owner in owners:
                 del wanted.owners[owner]
         else:
             del self._wanted[source]
 
+    def _defer(self, source: str, now: float) -> None:
+        """Fetch from a peer when another exchange has ended, or may have stalled."""
+        self._deferred[source] = None
+        if not self._is_retry_due:
+            self._is_retry_due = True
+            self._timers.at(now + STALLED_AFTER, self._retry)
+
+    def _retry(self, now: float) -> None:
+        self._is_retry_due = False
+        self._fetch_deferred(now)
+
+    def _fetch_deferred(self, now: float) -> None:
+        sources, self._deferred = self._deferred, {}
+        for source in sources:
+            self._fetch_from(source, now)
+
 
 MISSING_AFTER = 30.0
 """Seconds after which a part that cannot be fetched makes this peer's answers degraded."""
+# In seconds. A replica of a steady writer always lacks something; within this, it has caught up.
+_CAUGHT_UP = 5.0
 # Limit for the missing parts that are tracked; digests reveal the others.
 _LIMIT = 1024
 # Time between two checks, in seconds.
@@ -125,19 +154,26 @@ Head = tuple[int, int]
 class _LackedPart:
     """One missing part."""
 
-    lacked: Head
-    """The head that this peer has lacked since `since`."""
+    heads: deque[tuple[Head, float]]
+    """The latest missing heads, at most one for each check, and since when each is known."""
     newest: Head
     since: float
+    """Since when the oldest missing head is known; once overdue, it stays until caught up."""
     since_wall: int
     """`since` in Unix seconds."""
     next_at: float
     sources: dict[str, None] = field(default_factory=dict)
     asked: dict[str, None] = field(default_factory=dict)
     failures: int = 0
+    is_overdue: bool = False
     faulty: bool = False
     """Whether the path to the owner was faulty at the last check."""
     why: str = "no member was asked for them yet"
+
+    @property
+    def lacked(self) -> Head:
+        """The oldest of `heads`."""
+        return self.heads[0][0]
 
 
 class MissingParts(Component):
@@ -202,7 +238,8 @@ class MissingParts(Component):
                 return
             # The first attempt to fetch it is already running.
             wall = self._clock.wall(now) // 1000
-            part = self._parts[owner] = _LackedPart(head, head, now, wall, now + 2 * _CHECK_EVERY)
+            heads = deque([(head, now)], maxlen=int(MISSING_AFTER / _CHECK_EVERY) + 1)
+            part = self._parts[owner] = _LackedPart(heads, head, now, wall, now + 2 * _CHECK_EVERY)
         part.newest = max(part.newest, head)
         if len(part.sources) < _SOURCES_LIMIT:
             part.sources[source] = None
@@ -238,10 +275,7 @@ class MissingParts(Component):
             if not self._lives(owner) or not self._replicas.lacks(owner, *part.newest):
                 del self._parts[owner]
                 continue
-            if not self._replicas.lacks(owner, *part.lacked):
-                # The replica follows an owner that keeps changing its part.
-                part.lacked, part.failures = part.newest, 0
-                part.since, part.since_wall = now, self._clock.wall(now) // 1000
+            self._follow(owner, part, now)
             faulty = owner in self._paths.faults
             if part.faulty and not faulty:
                 part.next_at = now
@@ -255,6 +289,20 @@ class MissingParts(Component):
         if self._parts:
             self._is_checking = True
             self._timers.at(now + _CHECK_EVERY, self._check)
+
+    def _follow(self, owner: str, part: _LackedPart, now: float) -> None:
+        """Update how far a replica is behind an owner that keeps changing its part."""
+        heads = part.heads
+        if part.newest > heads[-1][0]:
+            heads.append((part.newest, now))
+        while not self._replicas.lacks(owner, *part.lacked):
+            heads.popleft()
+            part.failures = 0
+        known_at = heads[0][1]
+        if known_at > part.since and (not part.is_overdue or now - known_at <= _CAUGHT_UP):
+            part.since = known_at
+            part.since_wall = int(self._clock.wall(now) / 1000 - (now - known_at))
+        part.is_overdue = now - part.since >= MISSING_AFTER
 
     def _choose(self, owner: str, part: _LackedPart) -> str | None:
         """Return the member to ask next, preferably one that was not asked yet."""
@@ -272,9 +320,7 @@ class MissingParts(Component):
     def _report_overdue(self, now: float) -> None:
         """Report the parts that are missing for too long, if they have changed."""
         late = sorted(
-            (part.since_wall, owner)
-            for owner, part in self._parts.items()
-            if now - part.since >= MISSING_AFTER
+            (part.since_wall, owner) for owner, part in self._parts.items() if part.is_overdue
         )
         overdue = tuple(
             MissingPart(owner, since, self._why(owner)) for since, owner in late[:_SHOWN]
@@ -293,6 +339,8 @@ class MissingParts(Component):
         for each in self._exchanges.under_way.values():
             if each.brought and (owner in each.wanted or owner in (each.owners or ())):
                 return f"they are still arriving from {each.peer}"
+        if (sender := self._exchanges.arrivals.sender(owner)) is not None:
+            return f"they are still arriving from {sender}"
         fault = self._paths.faults.get(owner)
         if fault is not None:
             return f"{fault.path} between {self._speaker} and {owner}"

@@ -80,6 +80,7 @@ class Exchanges(Component):
         self.inbound_limits = InboundLimits(context, now)
         self.ended = Signal[[SyncExchange, str | None, float]]()
         self.first_copy = sync_context.first_copy
+        self.arrivals = sync_context.arrivals
         self._outbound: dict[Address, SyncExchange] = {}
         # The inbound exchanges with a slot, and the slow ones without.
         self._in_slots: dict[SyncExchange, None] = {}
@@ -134,6 +135,7 @@ class Exchanges(Component):
             owners=owners,
         )
         self._outbound[address] = exchange
+        self.arrivals.claim(exchange, exchange.expected, owners or ())
         self._calls.append(exchange)
         self._counters.add(f"exchanges_{purpose}")
         if len(slow) > _SLOW_LIMIT:
@@ -175,6 +177,7 @@ class Exchanges(Component):
         """Free the slot of an exchange, and announce its end."""
         self._free_slot(exchange)
         self._slow.pop(exchange, None)
+        self.arrivals.release(exchange)
         if self._outbound.get(exchange.address) is exchange:
             del self._outbound[exchange.address]
         is_fault = reason not in (None, _GAVE_WAY, Share.NOT_NEEDED.value, Share.NOT_THERE.value)

@@ -69,6 +69,7 @@ from gossamer.gossip.replication import LocalState, Replicas
 from gossamer.gossip.state import Address, Capability, Member, MemberUpdate, decode_member_update
 from gossamer.gossip.util import Malformed, blob, frozen
 
+from ._arrivals import Arrivals
 from ._first_copy import FirstCopy, Share
 from ._member_lists import MemberExchange
 from ._questions import Questions
@@ -102,6 +103,7 @@ class SyncContext:
     questions: Questions
     first_copy: FirstCopy
     unfinished: UnfinishedSnapshots
+    arrivals: Arrivals
 
 
 T = TypeVar("T")
@@ -280,6 +282,7 @@ class SyncExchange(Exchange):
 
     def _note_capabilities(self, update: MemberUpdate) -> None:
         self._is_capable = self._parts.resumes = Capability.TRANSFERS in update.about.capabilities
+        self._parts.joins_deltas = Capability.LONG_DELTAS in update.about.capabilities
         self._parts.peer = update.name
 
     def _reject(self, refusal: Refusal | Busy, now: float) -> None:
@@ -354,7 +357,7 @@ class SyncExchange(Exchange):
             # The part of this peer's earlier life cannot wait: as a member, this peer replaces it.
             self.owners, heads = [self._me.name], []
             self.state = ExchangeState.ASKED_BY_HEADS
-        elif self.owners is not None or self._heads.are_few:
+        elif self.owners is not None or self._may_send_heads():
             names = self.owners
             if self._newcomer and not self._sync_context.own.resumed and names is None:
                 # With this peer's own head, the responder would see a newer part here, and would
@@ -370,6 +373,12 @@ class SyncExchange(Exchange):
         code = _PURPOSES.index("repair" if self._first_copy.is_unfinished else self.purpose)
         self._parts.offer(self.owners)
         self._put(Ask(code, self._digest.value, self.owners, heads, fingerprints))
+
+    def _may_send_heads(self) -> bool:
+        """Whether to save a round trip; the other side then sends all newer parts unasked."""
+        if not self._heads.are_few:
+            return False
+        return not (self._first_copy.has_joined() and self._sync_context.arrivals.has_large_parts)
 
     def _on_ask(self, frame: Ask, now: float) -> None:
         update = decode_member_update(self._opener)
@@ -416,7 +425,21 @@ class SyncExchange(Exchange):
             self._compare(theirs, None, now)
             self._send_done()
         elif frame.fingerprints is not None:
-            self._put(self._heads.differing(frame.fingerprints))
+            self._send_heads(frame.fingerprints, purpose, now)
+
+    def _send_heads(self, fingerprints: bytes, purpose: Purpose, now: float) -> None:
+        """Send the heads that differ; the other side then sends its newer parts unasked."""
+        differing = self._heads.differing(fingerprints, self._left_out(purpose, now))
+        owners = map(str, differing.heads[::3])
+        others = (owner for owner in owners if owner != self._me.name)
+        self._sync_context.arrivals.claim_large(self, self._parts.peer, others)
+        self._put(differing)
+
+    def _left_out(self, purpose: Purpose, now: float) -> set[str]:
+        """Return the owners whose parts other exchanges are bringing."""
+        if purpose == "join":
+            return set()
+        return self._sync_context.arrivals.claimed(self._parts.peer, now)
 
     def _asks_little(self, heads: list[object] | None) -> bool:
         if not self.owners or heads is None or max(len(self.owners), len(heads) / 3) > _BRIEF_PARTS:
@@ -443,8 +466,11 @@ class SyncExchange(Exchange):
 
     def _compare(self, theirs: HeadTable, mask: int | None, now: float) -> None:
         """Request the parts that are newer there, and send those that are newer here."""
-        wants, gives = self._heads.compare(theirs, mask, self.owners)
+        wants, gives = self._heads.compare(
+            theirs, mask, self.owners, self._left_out(self.purpose, now)
+        )
         self._parts.want(wants, theirs)
+        self._sync_context.arrivals.claim_large(self, self._parts.peer, self.wanted)
         self._parts.give(gives, now)
 
     # The state itself
@@ -459,6 +485,8 @@ class SyncExchange(Exchange):
 
     def _on_want(self, frame: Want, now: float) -> None:
         wants = parse_heads(self._within_limit(frame.heads, 3))
+        for owner in wants:  # these go the other way
+            self._sync_context.arrivals.release(self, owner)
         self._parts.give([(owner, *wants[owner]) for owner in wants], now)
         self._on_answer()
 
@@ -470,8 +498,13 @@ class SyncExchange(Exchange):
 
     def _merge_entries(self, entries: list[object], now: float) -> None:
         assert self.peer is not None
+        arrivals = self._sync_context.arrivals
         for entry in entries:
-            self._parts.merge_entry(blob(entry, FRAME_LIMIT), self.peer, now)
+            owner = self._parts.merge_entry(blob(entry, FRAME_LIMIT), self.peer, now)
+            if owner is not None and self._parts.is_incomplete(owner):
+                arrivals.claim(self, self.peer, [owner])
+            elif owner is not None:
+                arrivals.release(self, owner)
 
     def _on_progress(self, _frame: Progress, _now: float) -> None:
         self._within_limit([])

@@ -5,15 +5,15 @@ their keys. So the last key says what a receiver has, and any member can send th
 
 The receiver keeps an unfinished snapshot for a while, and offers it in its next exchanges (RESUME).
 If the part has changed meanwhile, the sender takes the changes of the earlier keys from its log
-(RESUMED). If the log does not reach back that far, the snapshot begins again.
+(RESUMED). If the log does not reach back that far, or they exceed a frame, the snapshot restarts.
 In any case a snapshot takes effect as a whole, with its last piece.
 """
 
 from collections.abc import Mapping
 
 from gossamer.gossip.context import Component, Context
-from gossamer.gossip.messages import Resume, Resumed, SnapshotPiece
-from gossamer.gossip.state import PART_BYTES, PART_RECORDS, OwnerState, operation_size
+from gossamer.gossip.messages import DELTA_LIMIT, Delta, Resume, Resumed, SnapshotPiece
+from gossamer.gossip.state import PART_BYTES, PART_RECORDS, OwnerState, delta_size, operation_size
 from gossamer.gossip.util import BoundedMap, Malformed, frozen
 
 UNFINISHED_LIMIT = 3
@@ -24,10 +24,11 @@ _KEPT_FOR = 600.0
 
 @frozen
 class Unfinished:
-    """The first records of a snapshot, and the frame that offers them."""
+    """The first records of a snapshot, or pieces of a delta, and the frame that offers them."""
 
     offer: Resume
     records: Mapping[str, bytes]
+    pieces: tuple[Delta, ...] = ()
 
 
 class UnfinishedSnapshots(Component):
@@ -55,8 +56,9 @@ def rest_of(part: OwnerState, offer: Resume | None) -> tuple[Resumed | None, lis
         changes = part.since(offer.version)
         if changes is not None:
             earlier = [each for each in dict(changes).items() if each[0] <= offer.key]
-            later = sorted(key for key in part.records if key > offer.key)
-            return Resumed(part.owner, part.version, earlier), later
+            if delta_size(earlier) <= DELTA_LIMIT:
+                later = sorted(key for key in part.records if key > offer.key)
+                return Resumed(part.owner, part.version, earlier), later
     return None, sorted(part.records)
 
 
@@ -70,6 +72,11 @@ class SnapshotAssembler:
         self._whose: tuple[str, int, int] | None = None
         self._records: dict[str, bytes] = {}
         self._size = 0
+
+    @property
+    def owner(self) -> str | None:
+        """The owner of the incomplete snapshot, if there is one."""
+        return None if self._whose is None else self._whose[0]
 
     @property
     def unfinished(self) -> Unfinished | None:

@@ -10,13 +10,14 @@ The smallest parts are sent first, so that an interrupted stream has transferred
 possible.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import chain, groupby
 from operator import itemgetter
 from typing import cast
 
 from gossamer.gossip.context import Context
 from gossamer.gossip.messages import (
+    DELTA_LIMIT,
     FINGERPRINT_SIZE,
     PIECE_BYTES,
     Delta,
@@ -37,10 +38,14 @@ from gossamer.gossip.state import (
     BUCKETS,
     EPOCH_LIMIT,
     VERSION_LIMIT,
+    Operation,
+    OwnerState,
     bucket_of,
+    delta_size,
 )
 from gossamer.gossip.util import Malformed, Unknown, whole
 
+from ._long_deltas import DeltaAssembler, encode_pieces, resume_from
 from ._member_lists import batches
 from ._snapshots import (
     UNFINISHED_LIMIT,
@@ -82,27 +87,33 @@ class HeadComparison:
         """The fingerprints of all buckets, one after another."""
         return b"".join(value.to_bytes(FINGERPRINT_SIZE) for value in self._store.buckets)
 
-    def differing(self, theirs: bytes) -> Heads:
+    def differing(self, theirs: bytes, claimed: Iterable[str] = ()) -> Heads:
         """Return the heads of the owners in the buckets whose fingerprints differ.
 
-        Buckets whose heads do not fit into one frame are left for another exchange.
+        The buckets of `claimed`, and those that exceed one frame, are left for another exchange.
         """
         mask = 0
         for number, value in enumerate(self._store.buckets):
             first = FINGERPRINT_SIZE * number
             if value.to_bytes(FINGERPRINT_SIZE) != theirs[first : first + FINGERPRINT_SIZE]:
                 mask |= 1 << number
+        for owner in claimed:
+            mask &= ~(1 << bucket_of(owner))
         mask, names = self._within_a_frame(mask)
         return Heads(mask.to_bytes(BUCKETS // 8), self._replicas.heads(names))
 
     def compare(
-        self, theirs: HeadTable, mask: int | None, scope: Iterable[str] | None
+        self,
+        theirs: HeadTable,
+        mask: int | None,
+        scope: Iterable[str] | None,
+        claimed: Container[str] = (),
     ) -> tuple[list[object], list[Give]]:
         """Return the parts that are newer there, and those that are newer here.
 
         The first list is flat: owner, epoch, version, ... of the copies here.
         `theirs` has the heads of the owners in the buckets of `mask` and in `scope`; None means
-        all.
+        all. The parts of `claimed` arrive in other exchanges.
         """
         replicas, store = self._replicas, self._store
         wants: list[object] = []
@@ -114,7 +125,7 @@ class HeadComparison:
                 wants += (owner, 0, 0)  # the part of an earlier life of this peer
             elif replicas.has_dropped(owner, epoch) or held > (epoch, version):
                 gives.append((owner, epoch, version))
-            elif replicas.known_head(owner) < (epoch, version):
+            elif replicas.known_head(owner) < (epoch, version) and owner not in claimed:
                 wants += (owner, *held)
         gives.extend(
             (owner, 0, 0)
@@ -199,6 +210,9 @@ class PartExchange:
         """The name of the other side."""
         self.resumes = False
         """Whether the other side can resume snapshots."""
+        self.joins_deltas = False
+        """Whether the other side can join the pieces of a delta."""
+        self._deltas = DeltaAssembler(context.store)
         self._assembly = SnapshotAssembler()
         self._offers: dict[str, Unfinished] = {}
         self._their_offers: dict[str, Resume] = {}
@@ -234,22 +248,31 @@ class PartExchange:
         """Yield the entries of one part, as it is when the first of them is needed."""
         owner, epoch, version = give
         part = self._store.get(owner)
-        if (
-            not self.resumes
-            or part is None
-            or part.size <= PIECE_BYTES
-            or (epoch == part.epoch and part.delta_for(epoch, version) is not None)
-        ):
+        if not self.resumes or part is None or part.size <= PIECE_BYTES:
             yield from self._replicas.entries(*give, now)
             return
-        resumed, keys = rest_of(part, self._their_offers.get(owner))
+        age = self._replicas.departures.age(part, now)
+        operations = self._delta(part, version) if epoch == part.epoch else None
+        if operations is None:
+            yield from self._snapshot(part, age)
+        elif self.joins_deltas:
+            yield from encode_pieces(owner, part.head, operations, age)
+        else:
+            yield from self._replicas.entries(*give, now)
+
+    def _delta(self, part: OwnerState, version: int) -> tuple[Operation, ...] | None:
+        """Return the operations after `version`, or None if the other side needs a snapshot."""
+        since = resume_from(part, version, self._their_offers.get(part.owner))
+        operations = part.delta_for(part.epoch, since)
+        if operations is None or self.joins_deltas or delta_size(operations) <= DELTA_LIMIT:
+            return operations
+        return None
+
+    def _snapshot(self, part: OwnerState, age: int | None) -> Iterator[bytes | Resumed]:
+        resumed, keys = rest_of(part, self._their_offers.get(part.owner))
         records = zip(keys, [part.records[key] for key in keys], strict=True)
-        pieces = encode_snapshot(
-            owner, part.head, records, self._replicas.departures.age(part, now)
-        )
-        if resumed is not None:
-            yield resumed
-        yield from pieces
+        pieces = encode_snapshot(part.owner, part.head, records, age)
+        return pieces if resumed is None else chain([resumed], pieces)
 
     def offer(self, owners: list[str] | None) -> None:
         """Offer the unfinished snapshots of these owners; None means all."""
@@ -271,41 +294,57 @@ class PartExchange:
         self._assembly.resume(unfinished, frame)
 
     def close(self, now: float) -> None:
-        """Keep a snapshot that has not arrived completely."""
-        if self.resumes and (unfinished := self._assembly.unfinished) is not None:
+        """Keep a snapshot or a delta that has not arrived completely."""
+        unfinished = self._assembly.unfinished or self._deltas.unfinished
+        if self.resumes and unfinished is not None:
             self._unfinished.keep(unfinished, now)
 
-    def merge_entry(self, payload: bytes, sender: str, now: float) -> None:
+    def is_incomplete(self, owner: str) -> bool:
+        """Whether more pieces of an owner's part are to come."""
+        return owner in (self._assembly.owner, self._deltas.owner)
+
+    def merge_entry(self, payload: bytes, sender: str, now: float) -> str | None:
         """Merge one entry, and pass a change on as a rumor while the limit allows it.
 
-        Raises `Malformed` for a snapshot that is too large; any other bad entry is only counted.
+        Returns the entry's owner, or None if it was ignored.
+        Raises `Malformed` for a part that is too large; any other bad entry is only counted.
         """
         if not self.accepts:
-            return
+            return None
         try:
             entry = decode_entry(payload)
         except Unknown:
             self._counters.add("unknown")
-            return
+            return None
         except Malformed:
             self._counters.add("refused_entry")
-            return
+            return None
         replicas = self._replicas
         match entry:
             case Dropped(owner, epoch):
                 replicas.drop_gone(owner, epoch, now)
             case Delta(owner=owner):
-                if replicas.merge_delta(entry, now):
-                    self._pass_on(owner, payload, sender, now)
+                delta = self._join(entry)
+                if delta is not None and replicas.merge_delta(delta, now):
+                    self._pass_on(owner, payload if delta == entry else None, sender, now)
             case SnapshotPiece(owner=owner):
                 records = self._assembly.add(entry)
                 if records is None:
-                    return
+                    return owner
                 self._unfinished.kept.pop(owner, None)
                 if replicas.merge_snapshot(
                     owner, entry.epoch, entry.version, records, now, age=entry.age
                 ):
                     self._pass_on(owner, None, sender, now)
+        return entry.owner
+
+    def _join(self, piece: Delta) -> Delta | None:
+        """Return the whole delta, if this is its last piece."""
+        offered = self._offers.pop(piece.owner, None)
+        if offered is not None and offered.pieces:
+            self._unfinished.kept.pop(piece.owner, None)
+            self._deltas.resume(offered)
+        return self._deltas.add(piece)
 
     def _pass_on(self, owner: str, entry: bytes | None, sender: str, now: float) -> None:
         """Make a rumor of a part that two sides of a partition have just exchanged."""

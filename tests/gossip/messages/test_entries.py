@@ -173,7 +173,7 @@ def test_an_entry_is_read_by_the_items_that_are_known(further: list[object]) -> 
     """Items that a later version adds to a known kind of entry are ignored."""
     operations: list[Operation] = [("k", b"v")]
     for items, expected in (
-        ([1, "o", 5, 0, ["k", b"v"], 7], Delta("o", 5, 0, operations, age=7)),
+        ([1, "o", 5, 0, ["k", b"v"], 7, False, 9], Delta("o", 5, 0, operations, age=7, until=9)),
         ([3, "o", 5, 1, 0, ["k", b"v"], 7], SnapshotPiece("o", 5, 1, False, {"k": b"v"}, age=7)),
         ([4, "o", 5], Dropped("o", 5)),
     ):

@@ -330,7 +330,7 @@ def test_an_update_is_read_by_the_items_that_are_known(
 ):
     """Items that a later version adds to deltas and heads are ignored."""
     delta, head = encode_delta(owner, epoch, number, operations), encode_head(owner, epoch, number)
-    optional = (7, is_direct)  # the age, and the last known item of a delta
+    optional = (7, is_direct, None)  # the age, and the last known items of a delta
     for items, expected in (
         ([*array(decode(delta)), *optional], Delta(owner, epoch, number, operations, *optional)),
         (array(decode(head)), Head(owner, epoch, number)),

@@ -1,4 +1,3 @@
-from itertools import islice
 from math import inf
 from random import Random
 
@@ -7,8 +6,6 @@ from hypothesis import given, strategies as st
 
 from gossamer.gossip.state import PART_BYTES, PART_RECORDS, Operation, OwnerState, operation_size
 from gossamer.gossip.state._owner_state import (
-    LOG_BYTES,
-    LOG_BYTES_OVER,
     LOG_OPERATIONS,
     OwnerStates,
     part_fingerprint,
@@ -193,65 +190,40 @@ def test_the_log_holds_512_operations() -> None:
     assert (len(kept), kept[0], kept[-1]) == (512, ("k1", b""), ("k", b"last"))
 
 
-def test_the_log_holds_768_kib() -> None:
-    """The log may be filled to its last byte; one byte more drops the oldest operation."""
-    half = LOG_BYTES // 2 - operation_size("k", b"")
-    assert LOG_BYTES == 768 * 1024
-    assert part_of([("j", bytes(half)), ("k", bytes(half))]).floor == 0
-    assert part_of([("j", bytes(half)), ("k", bytes(half + 1))]).floor == 1
+def test_a_longer_log_takes_at_most_half_of_the_size_of_its_part() -> None:
+    part = part_of([("large", bytes(1_000_000))])
+    for number in range(20_000):
+        part.append([(f"{number % 10:036}", b"")])
+
+    assert part.version - part.floor == part.size // 2 // (36 + 64)
 
 
-def test_the_log_holds_160_kib_that_no_record_has_any_more() -> None:
-    """Without this limit, values that come and go would fill the log of each owner."""
-    size = LOG_BYTES_OVER - operation_size("k", b"")
-    assert LOG_BYTES_OVER == 160 * 1024
-    for end in (None, b""):
-        assert part_of([("k", bytes(size)), ("k", end)]).floor == 0
-        assert part_of([("k", bytes(size + 1)), ("k", end)]).floor == 1
+def test_a_delta_has_no_replaced_values() -> None:
+    part = part_of([("a", b"1"), ("gone", b"2"), ("a", b"3"), ("gone", None)])
 
-
-def test_an_operation_larger_than_the_log_leaves_it_empty() -> None:
-    """An operation larger than the log is applied, but can only be sent as part of a snapshot."""
-    part = part_of([("a", b"1"), ("b", bytes(LOG_BYTES)), ("c", b"2")])
-
-    assert list(part.records) == ["a", "b", "c"]
-    assert part.floor == 2
-    assert part.since(2) == (("c", b"2"),)
+    assert part.since(0) == (("a", None), ("gone", None), ("a", b"3"), ("gone", None))
 
 
 def test_a_delta_that_is_larger_than_the_part_is_not_sent() -> None:
-    """If a delta would be larger than the whole part, the part is sent instead.
-
-    So a large value that is written repeatedly is sent once.
-    """
-    part = part_of([("a", b"1"), *[("large", bytes(10_000))] * 4])
-    assert part.delta_for(5, 4) == (("large", bytes(10_000)),)
+    part = part_of([("a", b"1"), *[("k" * 100, b"2")] * 200])
+    assert part.delta_for(5, 200) == (("k" * 100, b"2"),)
     assert part.delta_for(5, 1) is None
-    part.append([("other", bytes(30_000))])
-    assert part.delta_for(5, 4) is not None
+    part = part_of([("a", bytes(30_000)), *[("k" * 100, b"2")] * 200])
+    assert part.delta_for(5, 1) is not None
 
 
-@given(st.lists(st.tuples(st.sampled_from("ab"), st.integers(0, 20_000)), max_size=100))
-def test_the_log_is_the_longest_suffix_within_its_bounds(sizes: list[tuple[str, int]]) -> None:
-    """The log keeps as many operations as fit, however they were grouped."""
-    operations: list[Operation] = [
-        (f"{key}{number}", bytes(size)) for number, (key, size) in enumerate(sizes)
-    ]
-    room, count = LOG_BYTES, 0
-    for key, value in islice(reversed(operations), LOG_OPERATIONS):
-        room -= operation_size(key, value)
-        if room < 0:
-            break
-        count += 1
-
-    together = part_of(operations)
-    one_by_one = OwnerState("o", 5)
-    for operation in operations:
-        one_by_one.append([operation])
-
-    for part in (together, one_by_one):
-        assert part.floor == len(operations) - count
-        assert part.since(part.floor) == tuple(operations[len(operations) - count :])
+@given(_histories, st.randoms(use_true_random=False))
+def test_replicas_that_update_each_other_equal_their_owner(
+    history: list[Operation], rng: Random
+) -> None:
+    """A delta may come from a replica, and overlap with what its receiver has."""
+    parts = [OwnerState("o", 5) for _ in range(4)]
+    for operation in history:
+        parts[0].append([operation])
+        sender, receiver = rng.choice(parts), rng.choice(parts[1:])
+        since = rng.randint(0, min(sender.version, receiver.version))
+        receiver.merge(since, sender.since(since))
+        assert state(receiver) == state(part_of(history[: receiver.version]))
 
 
 @given(_operations)
@@ -319,8 +291,7 @@ def test_many_replicas_share_the_room_for_logs(owners: int, records: int, kept: 
 
     store.merge(part, 0, operations)
 
-    assert part.since(1000 - kept) == tuple(operations[-kept:])
-    assert part.since(999 - kept) is None
+    assert part.floor == 1000 - kept
 
 
 def test_an_owner_keeps_its_whole_log_among_many() -> None:

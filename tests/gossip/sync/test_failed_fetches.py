@@ -135,6 +135,21 @@ def test_a_part_that_goes_on_changing_is_not_missing_while_it_is_followed() -> N
         assert not bench.events(ConditionChanged)
 
 
+@pytest.mark.parametrize(("takes", "is_marked"), [(10, False), (20, True), (40, True)])
+def test_a_replica_that_is_30_s_behind_is_marked_until_it_has_caught_up(takes, is_marked) -> None:
+    """Each snapshot is `takes` seconds old when it arrives, and twice that before the next."""
+    bench, marked = _Lacking(), []
+    for second in range(2, 140):
+        bench.hear("o", updates=[encode_head("o", EPOCH, second)])
+        age = takes if second < 130 else 1
+        if second % age == 0:
+            bench.inside.replicas.merge_snapshot("o", EPOCH, second - age, {}, bench.now)
+        bench.run(1.0)
+        marked.append(bool(bench.core.missing))
+    assert set(marked[32:128]) == {is_marked}
+    assert not any(marked[:28] + marked[130:])
+
+
 def test_a_part_that_is_refused_for_its_size_is_missing() -> None:
     """If a part would exceed its limit of records, answers name its owner as missing."""
     bench = _Lacking("full")

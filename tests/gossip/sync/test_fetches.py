@@ -37,3 +37,32 @@ def test_what_comes_while_fetching_is_fetched_next() -> None:
     converse(call, other.accept(bench.core.address, NOW), bench.now)
     [call] = bench.calls("fetch")
     assert call.owners == ["o1", "o2"]  # type: ignore[attr-defined]
+
+
+def fetching_from_a() -> Bench:
+    bench = Bench(probe_interval=1000.0, probe_timeout=500.0)
+    bench.meet("a", "b")
+    bench.hear("a", updates=[encode_head("o", EPOCH, 1)])
+    return bench
+
+
+def test_a_part_is_fetched_from_one_peer_at_a_time() -> None:
+    bench = fetching_from_a()
+    bench.hear("b", updates=[encode_head("o", EPOCH, 2)])
+    [call] = bench.calls("fetch")
+    converse(call, gossip("a").accept(bench.core.address, NOW), bench.now)
+    assert [call.address for call in bench.calls("fetch")] == [address_of("b")]
+
+
+def test_a_stalled_fetch_delays_the_next_by_three_seconds() -> None:
+    bench = fetching_from_a()
+    bench.hear("b", updates=[encode_head("o", EPOCH, 2)])
+    bench.run(3.1)
+    assert [call.address for call in bench.calls("fetch")] == [address_of("a"), address_of("b")]
+
+
+def test_a_near_peer_does_not_wait_for_a_far_one() -> None:
+    bench = fetching_from_a()
+    bench.core.members["a"].rtt, bench.core.members["b"].rtt = 0.1, 0.001
+    bench.hear("b", updates=[encode_head("o", EPOCH, 2)])
+    assert [call.address for call in bench.calls("fetch")] == [address_of("a"), address_of("b")]

@@ -21,9 +21,11 @@ from virtual.cores import (
     open_exchange,
 )
 
-from gossamer.gossip import FRAME_LIMIT, Exchange, Gossip, PreviousLife, encode
-from gossamer.gossip.messages import Ask, Open, Packed, Progress
+from gossamer.gossip import FRAME_LIMIT, Exchange, Gossip, Malformed, PreviousLife, encode
+from gossamer.gossip.messages import Ask, Delta, Open, Packed, Progress
+from gossamer.gossip.state import OwnerStates
 from gossamer.gossip.sync import SyncExchange, explain
+from gossamer.gossip.sync._long_deltas import DeltaAssembler
 from gossamer.peers.runtime.network import _frames
 
 COPY = 400_000
@@ -188,10 +190,89 @@ def test_a_part_begins_again_if_the_log_does_not_reach_back() -> None:
     owner, other = filled(), gossip("other")
     broken(other, owner, 4)
     owner.withdraw("k00", NOW)
-    for number in range(600):
+    for number in range(4000):
         owner.publish("busy", b"%d" % number, NOW)
     exchange(other, owner, NOW)
     assert held(other) == held(owner)
+
+
+def rewrite(owner: Gossip, rng: random.Random, count: int) -> None:
+    for number in rng.sample(range(100), count):
+        owner.publish(f"k{number:02}", rng.randbytes(20_000), NOW)
+
+
+def test_a_long_backlog_travels_once_and_takes_effect_as_a_whole() -> None:
+    owner, other, rng = filled(size=2_000_000), gossip("other"), random.Random(1)
+    exchange(other, owner, NOW)
+    before, bytes_before = held(other), received(other)
+    owner.publish("brief", b"1", NOW)
+    for _ in range(3):
+        for number in range(60):
+            owner.publish(f"k{number:02}", rng.randbytes(20_000), NOW)
+    owner.withdraw("brief", NOW)
+    for _ in range(3):
+        broken(other, owner, 5)
+        assert held(other) == before
+    exchange(other, owner, NOW)
+    assert held(other) == held(owner)
+    assert received(other) - bytes_before < 1.05 * 60 * 20_000
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(4))
+def test_equal_versions_have_equal_records_however_streams_break(seed: int) -> None:
+    rng = random.Random(seed)
+    owner, replicas = filled(size=2_000_000), [gossip(f"r{number}") for number in range(3)]
+    for replica in replicas:
+        exchange(replica, owner, NOW)
+    own = owner.parts["owner"]
+    versions = {own.version: dict(own.records)}
+    for _ in range(60):
+        rewrite(owner, rng, rng.randrange(12))
+        owner.withdraw(f"k{rng.randrange(100):02}", NOW)
+        versions[own.version] = dict(own.records)
+        broken(*rng.sample([owner, *replicas], 2), rng.choice([1, 2, 4, 100]))
+        for part in (replica.parts["owner"] for replica in replicas):
+            assert part.records == versions[part.version]
+    for replica in replicas:
+        exchange(replica, owner, NOW)
+        assert held(replica) == held(owner)
+
+
+def test_a_delta_is_not_completed_by_a_member_that_is_behind_its_first_sender() -> None:
+    owner, behind, other = filled(size=2_000_000), gossip("behind"), gossip("other")
+    exchange(other, owner, NOW)
+    exchange(behind, owner, NOW)
+    owner.publish("twice", b"first", NOW)
+    rewrite(owner, random.Random(1), 30)
+    exchange(behind, owner, NOW)
+    owner.publish("twice", b"second", NOW)
+    broken(other, owner, 2)
+    for _ in range(2):
+        exchange(other, behind, NOW)
+    assert held(other) == held(behind)
+
+
+@pytest.mark.parametrize(("changes", "records"), [(30, 30), (60, 100)])
+def test_an_older_peer_gets_one_delta_or_a_snapshot(changes: int, records: int) -> None:
+    owner = filled(size=2_000_000)
+    rewrite(owner, random.Random(1), changes)
+    called = owner.accept(address_of("older"), NOW)
+    me, heads = about("older", tail=encode([255])), ["owner", EPOCH, 100]
+    for message in ([Open.KIND, me.encode()], [Ask.KIND, 3, bytes(16), ["owner"], heads, None]):
+        called.receive(SEAL.seal(encode(message), EPOCH), NOW)
+    assert called.sent // 20_000 == records
+    assert (max(map(len, called.outbox)) > 500_000) == (changes == records)
+
+
+@pytest.mark.parametrize(
+    ("count", "value"), [(10, bytes(60_000)), (100_000, None)], ids=["bytes", "operations"]
+)
+def test_an_endless_delta_is_refused(count: int, value: bytes | None) -> None:
+    operations, assembler = [("k", value)] * count, DeltaAssembler(OwnerStates())
+    pieces = (Delta("o", EPOCH, n * count, operations, until=1 << 40) for n in range(60))
+    with pytest.raises(Malformed, match="too large"):
+        list(map(assembler.add, pieces))
 
 
 def test_a_broken_stream_is_named_as_the_cause() -> None:

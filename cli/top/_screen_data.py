@@ -23,7 +23,7 @@ _EVENTS = 200
 _ROWS = 1000
 # The rates on the screen, and the counters of which they are the growth.
 RATES = {
-    "changes": ("records",),
+    "changes": ("operations_written", "operations_received"),
     "lookups": ("lookups_known", "lookups_unknown"),
     "datagrams": ("datagrams_sent", "datagrams_received"),
 }
@@ -127,6 +127,7 @@ class MeshView:
             self.rates = {
                 name: max(0, sum(counters[key] - before.get(key, 0) for key in keys)) / passed
                 for name, keys in RATES.items()
+                if all(key in counters for key in keys)  # older peers do not count operations
             }
         self._counters = now, counters
 

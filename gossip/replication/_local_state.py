@@ -207,6 +207,7 @@ class LocalState(Component):
 
     def _write(self, operations: list[Operation], now: float) -> None:
         self._append(operations)
+        self._counters.add("operations_written", len(operations))
         if self._is_between_meshes:
             # These would replay the withdrawn records to the new mesh.
             self.part.clear_log()

@@ -172,6 +172,11 @@ class Replicas(Component):
             self._decline(owner, (epoch, version), now)
             return False
         part = store.open(owner, epoch)
+        # In a first copy only the records count, not the history that led to them.
+        is_first = current is None or current.epoch != epoch
+        self._counters.add(
+            "operations_received", len(records) if is_first else version - part.version
+        )
         changes = store.replace(part, epoch, version, records)
         self._changed(part, changes, age, now)
         self._caught_up(owner, now)
@@ -302,6 +307,7 @@ class Replicas(Component):
             part = store.open(delta.owner, delta.epoch)
             gone = store.replace(part, delta.epoch, 0, records)
             added = store.merge(part, 0, delta.operations) or ()
+            self._counters.add("operations_received", len(added))
             self._changed(part, _latest((*gone, *added)), delta.age, now)
             return Outcome.CHANGED
         if not part.admits(delta.operations):
@@ -315,6 +321,7 @@ class Replicas(Component):
             return None
         if not fresh:
             return Outcome.UNCHANGED
+        self._counters.add("operations_received", len(fresh))
         self._changed(part, _latest(fresh), delta.age, now)
         return Outcome.CHANGED
 

@@ -284,6 +284,14 @@ PROTOCOL: tuple[Statistic, ...] = (
         "Syncs that a limit cut short; a later sync continues them.",
     ),
     counter(
+        "operations_written", "operations",
+        "Records that this peer has written or removed.",
+    ),
+    counter(
+        "operations_received", "operations",
+        "Writes and removals of records by other peers that have reached this peer.",
+    ),
+    counter(
         "gaps", "gaps",
         "Deltas that did not follow this peer's version, so that it fetched the rest.",
     ),

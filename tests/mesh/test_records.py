@@ -310,3 +310,17 @@ def test_records_of_the_gone_do_not_circulate() -> None:
         assert all(set(peer.gossip.parts) == {peer.name} for peer in stay)
         assert mesh.converged(stay)
         mesh.run_for(3.0)
+
+
+@pytest.mark.parametrize("writes", [10, 100, 1000], ids=["rumors", "delta", "snapshot"])
+def test_each_operation_counts_once_at_each_peer(writes: int) -> None:
+    mesh = _mesh(3, 1)
+    mesh["p0"].publish("hot", b"")
+    mesh.run_until(mesh.converged, 5.0)
+    for number in range(writes):
+        mesh["p0"].publish("hot", b"%d" % number)
+    mesh["p0"].withdraw("hot")
+    mesh.run_for(3.0)
+    counters = [peer.gossip.statistics() for peer in mesh]
+    assert [counts["operations_written"] for counts in counters] == [writes + 2, 0, 0]
+    assert [counts["operations_received"] for counts in counters] == [0, writes + 2, writes + 2]

@@ -66,6 +66,19 @@ def test_long_lists_are_fetched_again_only_when_a_member_changes(monkeypatch) ->
     assert asked.count(routes.MEMBERS) == 2
 
 
+@pytest.mark.parametrize(
+    ("names", "rates"),
+    [(("operations_written", "operations_received"), {"changes": 50}), (("records",), {})],
+    ids=["counted", "older peer"],
+)
+def test_the_rate_of_changes_counts_operations(monkeypatch, names, rates) -> None:
+    view = MeshView(PeerClient(read_peer("127.0.0.1:1", {})))
+    for second in (1, 3):
+        monkeypatch.setattr("gossamer.cli.top._screen_data.monotonic", lambda at=second: at)
+        view._measure(dict.fromkeys(names, 25 * second))
+    assert view.rates == rates
+
+
 @pytest.fixture
 def mesh() -> MeshView:
     """Return the view of a mesh with 30 members and 40 services."""

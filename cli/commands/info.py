@@ -43,6 +43,7 @@ _SHOWN_APART = (
     "deregistered_services",
     "drains",
     "no_live_seed",
+    "compare_and_set",
     "other_mesh_addresses",
 )
 
@@ -66,6 +67,8 @@ class _Findings(NamedTuple):
     """For the first sentence."""
     troubles: list[tuple[str, str]]
     """The details, each with its label."""
+    notes: list[tuple[str, str]]
+    """The same for what may need no action."""
 
 
 def show_info(
@@ -80,8 +83,9 @@ def show_info(
     _print_summary(document, findings)
     drains = [_drain(drain) for drain in document.get("drains", ())]
     details = _details(document, every=every)
-    width = max((len(name) for name, _ in (*findings.troubles, *drains, *details)), default=0)
-    for pairs, style in ((findings.troubles, "red"), (drains, "magenta"), (details, "")):
+    styled = {"red": findings.troubles, "yellow": findings.notes, "magenta": drains, "": details}
+    width = max((len(name) for pairs in styled.values() for name, _ in pairs), default=0)
+    for style, pairs in styled.items():
         show_pairs(pairs, style, width)
     if counters:
         # Terminals omit the counters that are zero, which are most of a hundred.
@@ -108,6 +112,14 @@ def _diagnose(client: PeerClient, document: Json) -> _Findings:
         clauses.append("no seed is a live member")
         remedy = f"put a live member into --join, and run: {suggest('join', 'HOST')}"
         troubles.append(("no live seed", f"peers without a disk cannot join; {remedy}"))
+    notes: list[tuple[str, str]] = []
+    if blockage := document.get("compare_and_set"):
+        clauses.append(f"compare-and-set is {blockage}")
+        advice = (
+            "most members that count are dead; only if they are gone for good, and never during"
+            f" a partition, run: {suggest('forget', dead=True)}"
+        )
+        (troubles if blockage == "refused" else notes).append(("compare-and-set", advice))
     for region in document.get("regions", ()):
         label = f"region {region['name']}"
         troubles += [(label, text) for text in region_problems(region)]
@@ -117,7 +129,7 @@ def _diagnose(client: PeerClient, document: Json) -> _Findings:
             has_unnamed = True
     if has_unnamed:
         clauses.append("there are other problems" if clauses else "there are problems")
-    return _Findings(clauses, troubles)
+    return _Findings(clauses, troubles, notes)
 
 
 def other_meshes(document: Json) -> list[str]:

@@ -410,6 +410,7 @@ class InfoJson(DoubtJson):
     security: NotRequired[str]
     """For people: whether gossip is encrypted, what needs no token, and TLS with its end."""
     no_live_seed: NotRequired[bool]
+    compare_and_set: NotRequired[Literal["blocked", "refused"]]
     """Only while none of its seeds is a live member."""
     lost_services: list[LostServiceJson]
     unreachable_services: list[str]

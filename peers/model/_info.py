@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import field
-from typing import TYPE_CHECKING, Annotated, Any, Self, TypedDict
+from typing import TYPE_CHECKING, Annotated, Any, Literal, Self, TypedDict
 
 from gossamer.gossip import (
     HoldsParts,
@@ -180,6 +180,8 @@ class PeerInfo(dict[str, Any]):
     """The addresses of the peers that `other_meshes` describes."""
     security: str | None = None
     """For people: whether gossip is encrypted, what needs no token, and TLS with its end."""
+    compare_and_set: Literal["blocked", "refused"] | None = None
+    """`blocked` while dead members' votes prevent it; `refused` once that has failed a write."""
 
     def __post_init__(self) -> None:
         self.update(self.to_json())
@@ -237,6 +239,7 @@ class PeerInfo(dict[str, Any]):
             unreachable_services=tuple(shown.get("unreachable_services", ())),
             deregistered_services=tuple(shown.get("deregistered_services", ())),
             order_uncertain_until=None if uncertain is None else read_moment(uncertain),
+            compare_and_set=shown.get("compare_and_set"),
             no_live_seed=shown.get("no_live_seed", False),
             drains=tuple(map(Drain.from_json, shown.get("drains", ()))),
             other_mesh_addresses=tuple(shown.get("other_mesh_addresses", ())),
@@ -324,10 +327,9 @@ class PeerInfo(dict[str, Any]):
             shown["deregistered_services"] = list(self.deregistered_services)
         if self.order_uncertain_until is not None:
             shown["order_uncertain_until"] = show_moment(self.order_uncertain_until)
-        if self.security is not None:
-            shown["security"] = self.security
-        if self.no_live_seed:
-            shown["no_live_seed"] = True
+        for scalar in ("security", "compare_and_set", "no_live_seed"):
+            if value := getattr(self, scalar):
+                shown[scalar] = value
         for optional in ("refused", "other_meshes", "other_mesh_addresses"):
             if texts := getattr(self, optional):
                 shown[optional] = list(texts)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from math import inf
-from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Generic, Literal, Protocol, TypeVar
 
 from gossamer.gossip import Event, Follower, Gossip, PreviousLife, Quarantine, Reason
 from gossamer.peers.state.kv import KeyValueStore
@@ -109,6 +109,15 @@ class LazyStore(Lazy[KeyValueStore]):
         if self._cas is None:
             self._cas = self._make_cas()
         return self._cas
+
+    def cas_blockage(self) -> Literal["blocked", "refused"] | None:
+        """Return `PeerInfo.compare_and_set`."""
+        quorum = self._gossip.quorum
+        if not (self._gossip.joined and quorum.is_outvoted_since(inf)):
+            return None
+        # A refusal from before these deaths had another cause.
+        has_refused = self._cas is not None and quorum.is_outvoted_since(self._cas.refused_at)
+        return "refused" if has_refused else "blocked"
 
     @property
     def has_own(self) -> bool:

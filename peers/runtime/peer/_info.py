@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from gossamer.gossip import (
     Address,
@@ -216,6 +216,7 @@ def report(
     uptime: float,
     now: float,
     set_aside: Sequence[SetAside],
+    compare_and_set: Literal["blocked", "refused"] | None,
     nearly_full: tuple[str, ...],
     refused: tuple[str, ...],
     failing: tuple[FailingComponent, ...],
@@ -271,6 +272,7 @@ def report(
         deregistered_services=registry.lost_services.deregistered_unseen(now),
         unreachable_services=registry.unreachable_services(),
         drains=registry.drains.current(),
+        compare_and_set=compare_and_set,
         nearly_full=nearly_full,
         refused=refused,
         failing=failing,

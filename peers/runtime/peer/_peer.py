@@ -227,6 +227,7 @@ class Peer(Lookups, Actions, Broadcasting):
             uptime=self._life.uptime,
             now=self._life.now,
             set_aside=self._life.quarantine.listed,
+            compare_and_set=self._kv.cas_blockage(),
             nearly_full=self._kv.start().nearly_full,
             failing=self.supervisor.failing,
             refused=self.supervisor.refusals.recent(),

@@ -113,6 +113,8 @@ class CompareAndSet:
         self._turns: dict[str, _Turn] = {}
         self._open = 0
         self._now = 0.0
+        self.refused_at = -inf
+        """When a request last ended undecided."""
         self.deadline = inf
         """The time at which `tick` must be called next."""
 
@@ -206,6 +208,8 @@ class CompareAndSet:
             self._queues[key] = queue  # at the end, so that a busy key lets others have a turn
         self._open -= 1
         request.error = error
+        if isinstance(error, Unavailable):
+            self.refused_at = self._now
         request.finished()
 
     # The steps of one request

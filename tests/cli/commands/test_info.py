@@ -109,3 +109,11 @@ def test_a_mesh_without_a_live_seed_is_not_well(answers):
     sentence, line, *_ = gossamer("info").out.splitlines()
     assert sentence.endswith("; no seed is a live member.")
     assert line.endswith("gossamer join HOST")
+
+
+@pytest.mark.parametrize("blockage", ["blocked", "refused"])
+def test_a_mesh_that_blocks_compare_and_set_is_not_well(answers, blockage):
+    answers["/v1/info"] = {**INFO, "compare_and_set": blockage}
+    sentence, line, *_ = gossamer("info").out.splitlines()
+    assert sentence.endswith(f"; compare-and-set is {blockage}.")
+    assert line.endswith("never during a partition, run: gossamer forget --dead")

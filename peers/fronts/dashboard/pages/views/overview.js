@@ -108,7 +108,7 @@ function verdict(info, services, problems, count) {
   const fail = failing === 1 ? "1 instance fails" : `${figure(failing)} instances of ${counted(lacking, "service")} fail`;
   const detail = lacking ? `${said} ${fail}.` : said;
   if (info.maintenance) return { ...LEVELS.planned, title: `${info.name} is out of service for maintenance`, detail };
-  return { ...WELL, title: lacking ? "All services are available" : "All is well", detail };
+  return { ...WELL, title: lacking || info.compare_and_set ? "All services are available" : "All is well", detail };
 }
 
 /** A large number that leads to its list; `notes` are `[count, words, kind]`, and `calm` stands in for none. */

@@ -50,6 +50,8 @@ def theory_warning(scenario: Scenario, config: GossipConfig) -> str:
     if scenario.regions:
         return "Theory ignores regions, and predicts nothing here"
     ignored = _ignored_by_both(scenario, config)
+    if scenario.costs is not None:
+        ignored.append("CPU time (changes can be 2 to 3 times slower, or more under load)")
     has_faults = any(not isinstance(event.action, CrashAction) for event in scenario.events)
     if has_faults or scenario.network.loss:
         ignored.append("loss and all faults but crashes (changes can take arbitrarily longer)")
@@ -63,8 +65,6 @@ def _ignored_by_both(scenario: Scenario, config: GossipConfig) -> list[str]:
         ignored.append("zones (changes can be 3 times faster)")
     if config.evidence and any(_kills_process(event.action) for event in scenario.events):
         ignored.append("death on evidence (a killed process can be detected 50 times sooner)")
-    if scenario.costs is not None:
-        ignored.append("CPU time (changes can be 2 to 3 times slower, or more under load)")
     return ignored
 
 

@@ -127,6 +127,7 @@ def _beyond_changes(scenario: Scenario) -> list[str]:
             f"from {_FEWEST_CHANGES_PEERS} peers": scenario.peers >= _FEWEST_CHANGES_PEERS,
             f"up to {largest:,} peers": scenario.peers <= largest,
             f"up to {_CHANGE_RATE:g} change a second": _change_rate(scenario) <= _CHANGE_RATE,
+            "with the built-in CPU costs or none": scenario.costs in (None, Costs.builtin()),
             "without zones": len(scenario.zones) < 2,
             "with the profile lan": scenario.profile == "lan",
         }

@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 from gossamer.gossip import GossipConfig
 from gossamer.gossip.dissemination import MEMBERSHIP, REGISTRY, suits_direct_delivery
 from gossamer.simulations import RETRANSMIT, RETRANSMIT_LIMIT
+from gossamer.simulations.mesh import Costs
 from gossamer.simulations.scenario import Latency, NetworkSettings
 
 # A rumor's tree (gossip/dissemination/_tree_broadcast.py), for all peers together.
@@ -140,6 +141,7 @@ _UNSETTLED = 8
 _LEGS = 4
 # After this many probe intervals, a peer without the change counts as unreachable.
 _ANTI_ENTROPY_PERIODS = 64
+_FREE = Costs()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -161,6 +163,12 @@ class RumorRule:
     """The share of rumors that the origin sends to all; rounds stand in for their repeats."""
     has_anti_entropy: bool = True
     """Whether peers without the update can find that out by the digests on acks."""
+    costs: Costs = _FREE
+
+    def cpu_delays(self, sends: NDArray[np.bool_]) -> Seconds:
+        """Return the CPU time on each hop; a row has one peer's sends, which leave in turn."""
+        turns = np.cumsum(sends, axis=-1, dtype=np.float64)
+        return turns * self.costs.sent + self.costs.wake + self.costs.received
 
     @property
     def later(self) -> int:
@@ -192,9 +200,12 @@ class RumorRule:
         return self.rate * self.gather >= _BURST
 
 
-def registry_rule(config: GossipConfig, n: int, rate: float) -> RumorRule:
+def registry_rule(
+    config: GossipConfig, n: int, rate: float, costs: Costs | None = None
+) -> RumorRule:
     """Return the rule for a change of the registry among `n` peers."""
     rule = _rule(config, REGISTRY.sends(config, n, False), rate, True)
+    rule = replace(rule, costs=costs or _FREE)
     occasional = exp(-rate * config.gossip_interval)
     return replace(rule, direct=occasional) if suits_direct_delivery(config, n) else rule
 
@@ -292,6 +303,8 @@ def spread(
         _relax(times, blocks, np.flatnonzero(np.isfinite(times)), fresh=1)
     if rule.has_anti_entropy and len(blocks) > 1:
         _run_anti_entropy(rng, rule, journey, times, blocks, reached)
+    # A peer forwards an update before it applies it, so this delays no other peer.
+    times += counts * rule.costs.sent + rule.costs.change
     informed = np.isfinite(times)
     return Wave(times, float(counts[informed].mean()), float(remaining[informed].mean()))
 
@@ -323,7 +336,7 @@ def _eager_sends(
         children = tree_children(n, origin, int(rng.integers(0, 1 << 32)), rule.arity)
         counts = (children >= 0).sum(axis=1)
         targets = np.where(children < 0, places, children)
-    after = journey.draw(rng, places, targets)
+    after = journey.draw(rng, places, targets) + rule.cpu_delays(targets != places)
     after[targets == places] = inf
     if waits and rule.busy > 0:
         busy = rng.random(n) < rule.busy
@@ -366,7 +379,7 @@ def _round(
     distances = np.broadcast_to(rng.integers(1, n, (1, rule.nodes)), (n, rule.nodes))
     pinged = rng.integers(1, n, (n, extra))
     targets = (places + np.concatenate((distances, pinged), axis=1)) % n
-    after = journey.draw(rng, places, targets)
+    after = journey.draw(rng, places, targets) + rule.cpu_delays(targets != places)
     sends = after[:, : rule.nodes]
     sends += waits[:, None] + turn * rule.round_interval
     sends[turn * rule.nodes + np.arange(rule.nodes) >= remaining[:, None]] = inf

@@ -168,7 +168,7 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
     cut = situation.cut
     workload = scenario.workload
     rate = workload.registrations + workload.changes + workload.deregistrations
-    rule = registry_rule(config, scenario.peers, rate)
+    rule = registry_rule(config, scenario.peers, rate, scenario.costs)
     found: list[tuple[float, CrashTimes]] = []
     crashes = int(np.isfinite(situation.crashed_at).sum())
     changes, totals, interrupted = ChangeTimes(), _Totals(), ""
@@ -245,7 +245,7 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
         ),
         version=__version__,
         left_out=scenario.left_out,
-        cost_table=scenario.costs.name if scenario.costs and cut else "none",
+        cost_table=scenario.costs.name if scenario.costs else "none",
         model_warning=fast_model_warning(scenario, config, unread),
         theory_warning=theory_warning(scenario, config),
         extrapolated=extrapolated(scenario, config, cut, crashes),

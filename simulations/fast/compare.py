@@ -2,13 +2,14 @@
 
     python -m gossamer.simulations.fast.compare [PEERS ...]
 
+Both have the CPU costs and cores that `gossamer simulate` has by default.
 The lines below the table list each figure with a difference of more than 10 %.
 Nearly all of the time is for the faithful meshes.
 """
 
 import sys
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from math import ceil
 from random import Random
 
@@ -16,7 +17,8 @@ import numpy as np
 
 from gossamer.gossip import Event, GossipConfig, MemberFailed, MemberSuspected, PartChanged
 from gossamer.simulations import ConstantLatency, Loss, Mesh, SimulatedPeer, UniformLatency
-from gossamer.simulations.scenario import Latency, NetworkSettings
+from gossamer.simulations.mesh import Costs
+from gossamer.simulations.scenario import DEFAULT_CORES, Latency, NetworkSettings
 
 from ._detection import detect
 from ._rumor_spread import LatencyModel, registry_rule, spread
@@ -45,6 +47,7 @@ class Case:
     network: NetworkSettings = _NEAR
     changes: int = 8
     seeds: tuple[int, ...] = (1, 2, 3)
+    costs: Costs = field(default_factory=Costs.builtin)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,7 +96,7 @@ def faithful_spread(case: Case) -> list[list[float]]:
 
 def fast_spread(case: Case, *, repeats: int = 1) -> list[list[float]]:
     """Return the same as `faithful_spread`, from the fast model."""
-    rule = registry_rule(GossipConfig(name="p0"), case.peers, 0.0)
+    rule = registry_rule(GossipConfig(name="p0"), case.peers, 0.0, case.costs)
     journey = LatencyModel(case.network, None, [])
     found = []
     for seed in case.seeds:
@@ -162,9 +165,9 @@ def _listener(
 ) -> Callable[[float, SimulatedPeer, Event], None]:
     """Return a watcher that stores the times of these events, except for an owner's own part."""
 
-    def watch(now: float, peer: SimulatedPeer, event: Event) -> None:
+    def watch(_now: float, peer: SimulatedPeer, event: Event) -> None:
         if isinstance(event, kind) and getattr(event, "owner", None) != peer.name:
-            times.append(now)
+            peer.when_done(lambda: times.append(peer.now))
 
     return watch
 
@@ -177,6 +180,7 @@ def _mesh(case: Case, seed: int) -> Mesh:
     rule = ConstantLatency(low) if latency.kind == "constant" else UniformLatency(low, high)
     mesh = Mesh(seed, latency=rule, trace=False, keep_history=False)
     mesh.settle(case.peers)
+    mesh.charge(case.costs, DEFAULT_CORES)
     if case.network.loss:
         mesh.fabric.add(Loss(case.network.loss))
     mesh.run_for(1.5)

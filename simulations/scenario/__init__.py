@@ -64,6 +64,7 @@ from ._model import (
 )
 from ._parameters import REGISTRY as REGISTRY
 from ._read import (
+    DEFAULT_CORES as DEFAULT_CORES,
     ScenarioDescription as ScenarioDescription,
     builtin_names as builtin_names,
     describe as describe,

@@ -38,6 +38,7 @@ class EventLog:
     - `change_end`, it is no longer tracked: `peer`, `change`, `delay`, and `outcome` (`arrived`,
       `superseded`, `lost` since its owner stopped, `open`).
     - `call`, a call began: `peer`, `service`, and `outcome` (`first`, `retried`, `unreached`).
+      It has its duration in `seconds`, unless it was certain to succeed within one second.
       After a failure or a stall, also `instance` and `reason` (`unlisted`, `cut`, `dead`,
       `timeout`, `error`). A caller on another host than its peer's has `host`, if that has a name.
     - `instance`, one of a `[[service]]` started or stopped: `peer`, `service`, `instance`, `host`,

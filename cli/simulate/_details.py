@@ -264,7 +264,7 @@ def _alarms(found: FalseAccusations) -> list[tuple[str, str]]:
     own = found.suspicions - by_partition[0], found.deaths - by_partition[1]
     return [
         ("false positives", f"{_some_alarms(*counts)}{where}")
-        for counts, where in ((own, ""), (by_partition, " that began in a partition"))
+        for counts, where in ((own, ""), (by_partition, " that began in a partition or pause"))
         if any(counts)
     ]
 

@@ -178,7 +178,7 @@ class Calls:
             client.skipped.append((now, lookup))
             if lookup.reasons:
                 log.history.doubted.append(now)
-            log.add(now, FIRST, now)
+            log.add(now, FIRST, now, is_timed=False)
             self._outlooks.call_succeeded(caller)
             world.called(caller.peer, caller.service, caller.peer)
             return
@@ -220,19 +220,20 @@ class Calls:
             rows.setdefault((caller.service, self._world.zone(caller.place)), []).append(history)
         return [summarize_outlooks(*row, rows[row], zero, self._world.now) for row in rows]
 
-    def outcomes(self) -> Iterator[tuple[float, int, Caller, Trouble | None]]:
-        """Yield the start, outcome, caller and trouble of each finished call, in order."""
+    def outcomes(self) -> Iterator[tuple[float, float, int, Caller, Trouble | None]]:
+        """Yield the start, duration, outcome, caller and trouble of finished calls, in order."""
 
-        def calls_of(log: CallLog) -> Iterator[tuple[float, int, Caller, Trouble | None]]:
+        def calls_of(log: CallLog) -> Iterator[tuple[float, float, int, Caller, Trouble | None]]:
             troubles = {trouble.began: trouble for trouble in log.troubled}
-            for began, outcome in sorted(zip(log.began, log.outcomes, strict=True)):
-                yield began, outcome, log.caller, troubles.get(began)
+            for call in sorted(zip(log.began, log.seconds, log.outcomes, strict=True)):
+                yield *call, log.caller, troubles.get(call[0])
 
         yield from merge(*map(calls_of, self._logs.values()), key=itemgetter(0))
 
     def _succeeds_anywhere(self, caller: Caller, client: _Client) -> bool:
         """Return whether the choice among reachable instances neither matters nor teaches."""
-        is_in_time = self._slowest_call < min(caller.plan.timeout, caller.plan.deadline or inf)
+        limit = min(SHORTEST_OUTAGE, caller.plan.timeout, caller.plan.deadline or inf)
+        is_in_time = self._slowest_call < limit
         is_calm = not self._world.impairments and not client.pool.failures
         return is_in_time and is_calm and (caller.is_direct or self._world.reach.whole)
 

@@ -18,6 +18,8 @@ class AccusationCounter:
     A partition can cause a suspicion that spreads, or becomes a death, only after the partition.
     These count as well, and also separately: an accusation was caused by a partition if the first
     accuser could not reach the member at that time.
+    Each death of a running member is in one class: false, of a paused member, or of one that was
+    cut off. An accusation that outlasts its pause or partition keeps its class.
     `touched` has the peers that an event ever paused, slowed, held or disturbed.
     """
 
@@ -34,9 +36,13 @@ class AccusationCounter:
         self._deaths_at_healthy = 0
         self._suspicions_by_partition = 0
         self._deaths_by_partition = 0
+        self._deaths_of_paused = 0
+        self._deaths_of_cut_off = 0
         # A bit for each observer at which a partition caused the accusation of an incarnation. The
         # member refutes it with a new incarnation, so later accusations are not excused.
         self._caused_by_partition: dict[tuple[int, Incarnation], int] = {}
+        # Those of these bits for which the member was only paused.
+        self._caused_by_pause: dict[tuple[int, Incarnation], int] = {}
 
     def suspected(
         self, observer: int, subject: int, accuser: int, incarnation: Incarnation = (0, 0)
@@ -53,7 +59,13 @@ class AccusationCounter:
     ) -> None:
         """Count a death at `observer`, which `accuser` reported."""
         by_partition = self._note_cause(observer, subject, accuser, incarnation)
-        if self._present[subject] and self._reach.linked(observer, subject):
+        if not self._present[subject]:
+            return
+        if by_partition:
+            by_pause = self._caused_by_pause[subject, incarnation] >> observer & 1
+            self._deaths_of_paused += by_pause
+            self._deaths_of_cut_off += not by_pause
+        if self._reach.linked(observer, subject):
             self._deaths += 1
             self._deaths_by_partition += by_partition
             if not self._touched[subject]:
@@ -63,12 +75,24 @@ class AccusationCounter:
     def _note_cause(
         self, observer: int, subject: int, accuser: int, incarnation: Incarnation
     ) -> bool:
-        """Record and return whether a partition caused an accusation."""
+        """Record and return whether a partition or a pause caused an accusation."""
         excused = self._caused_by_partition.get((subject, incarnation), 0)
         by_partition = not self._reach.linked(observer, subject) or bool(excused >> accuser & 1)
         if by_partition:
             self._caused_by_partition[subject, incarnation] = excused | 1 << observer
+            self._note_pause(observer, subject, accuser, incarnation)
         return by_partition
+
+    def _note_pause(
+        self, observer: int, subject: int, accuser: int, incarnation: Incarnation
+    ) -> None:
+        observers = self._caused_by_pause.get((subject, incarnation), 0)
+        if self._reach.linked(observer, subject):
+            by_pause = bool(observers >> accuser & 1)
+        else:
+            by_pause = self._reach.is_only_paused(subject, observer)
+        others = observers & ~(1 << observer)
+        self._caused_by_pause[subject, incarnation] = others | by_pause << observer
 
     @property
     def of_the_detector(self) -> tuple[int, int]:
@@ -88,6 +112,8 @@ class AccusationCounter:
             deaths_at_healthy=self._deaths_at_healthy,
             suspicions_by_cut=self._suspicions_by_partition,
             deaths_by_cut=self._deaths_by_partition,
+            deaths_of_paused=self._deaths_of_paused,
+            deaths_of_cut_off=self._deaths_of_cut_off,
         )
 
 

@@ -65,15 +65,15 @@ def block(world: World, peers: Sequence[int], action: BlockAction, hosts: Sequen
     return end
 
 
-def silence(world: World, peers: Sequence[int], undo: Undo) -> Undo:
+def silence(world: World, peers: Sequence[int], undo: Undo, *, held: bool = False) -> Undo:
     """Mark the peers as unreachable until `undo`, which removes the cause."""
     for peer in peers:
-        world.reach.silence(peer)
+        world.reach.silence(peer, held=held)
     world.reach_changed()
 
     def end() -> None:
         for peer in peers:
-            world.reach.unsilence(peer)
+            world.reach.unsilence(peer, held=held)
         undo()
         world.reach_changed()
 
@@ -143,7 +143,7 @@ def pause_hosts(world: World, places: Sequence[int]) -> Undo:
         world.power.freeze(places, -1)
         resume()
 
-    return silence(world, places, undo)
+    return silence(world, places, undo, held=True)
 
 
 def slow(world: World, peers: Sequence[int], seconds: float) -> Undo:

@@ -12,7 +12,7 @@ from array import array
 from bisect import bisect_left, insort
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from math import inf
+from math import inf, nan
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -46,15 +46,31 @@ class Trouble(NamedTuple):
     cause: Cause | None
     instance: str | None
 
+    @property
+    def is_slow(self) -> bool:
+        """Whether it succeeded, but late."""
+        return self.outcome != UNREACHED and self.ended - self.began >= SHORTEST_OUTAGE
+
 
 class CallLog:
     """The calls of one caller; all times are those of the mesh's clock."""
 
-    __slots__ = ("began", "caller", "failed_over", "history", "outcomes", "reached", "troubled")
+    __slots__ = (
+        "began",
+        "caller",
+        "failed_over",
+        "history",
+        "outcomes",
+        "reached",
+        "seconds",
+        "troubled",
+    )
 
     def __init__(self, caller: Caller) -> None:
         self.caller = caller
         self.began = array("d")
+        self.seconds = array("d")
+        """NaN for a call that was certain to succeed promptly, and so was not timed."""
         self.outcomes = bytearray()
         self.reached = array("d")
         self.history = OutlookHistory()
@@ -68,9 +84,12 @@ class CallLog:
         now: float,
         cause: Cause | None = None,
         instance: str | None = None,
+        *,
+        is_timed: bool = True,
     ) -> None:
         """Record a call that is over."""
         self.began.append(began)
+        self.seconds.append(now - began if is_timed else nan)
         self.outcomes.append(outcome)
         is_prompt = outcome == FIRST and now - began < SHORTEST_OUTAGE
         if outcome != UNREACHED:
@@ -118,6 +137,7 @@ def summarize_calls(
     harmed = _harmed(logs, groups)
     hit = _hosts(harmed)
     outcomes = b"".join(log.outcomes for log in logs)
+    slow = [call.ended - call.began for _, call in harmed if call.is_slow]
     return Reach(
         service=service,
         zone=zone,
@@ -136,17 +156,19 @@ def summarize_calls(
         unobserved=list(unobserved),
         hit=hit,
         impacts=_impacts(harmed),
+        slow_calls=len(slow) / len(outcomes),
+        slowest=round(max(slow), 9) if slow else None,
     )
 
 
 def _harmed(logs: Sequence[CallLog], groups: list[list[_Gap]]) -> list[tuple[Caller, Trouble]]:
-    """Return the calls that failed, or stalled in an outage, with their callers."""
+    """Return the calls that failed, were slow, or stalled in an outage, with their callers."""
     in_outages = {call for group in groups for gap in group for call in gap.calls}
     return [
         (log.caller, call)
         for log in logs
         for call in log.troubled
-        if call.outcome == UNREACHED or call in in_outages
+        if call.outcome == UNREACHED or call.is_slow or call in in_outages
     ]
 
 

@@ -7,6 +7,7 @@ schedules nothing, so a recorded run has the same digest.
 from __future__ import annotations
 
 from collections.abc import Collection
+from math import isnan
 from typing import Final
 
 from gossamer.peers.state import kv
@@ -64,8 +65,10 @@ class Recorder:
                 groups=[[self._name(n) for n in group if n < capacity] for group in groups],
                 hosts=[[self._name(n) for n in group if n >= capacity] for group in groups],
             )
-        for began, outcome, caller, trouble in calls.outcomes():
+        for began, seconds, outcome, caller, trouble in calls.outcomes():
             fields: dict[str, object] = {"service": caller.service, "outcome": _OUTCOMES[outcome]}
+            if not isnan(seconds):
+                fields["seconds"] = round(seconds, 9)
             if caller.name != self._name(caller.peer):
                 fields["host"] = caller.name
             if trouble is not None and trouble.cause is not None:

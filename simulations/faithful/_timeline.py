@@ -301,7 +301,7 @@ class Timeline:
         match action:
             case HoldAction():
                 entry.what = f"held all packets of {labels[0]}"
-                return silence(world, peers, add_rules(world, [Hold(hosts)]))
+                return silence(world, peers, add_rules(world, [Hold(hosts)]), held=True)
             case BlockAction():
                 entry.what = _block_label(action, labels[0])
                 return block(world, peers, action, hosts)

@@ -278,6 +278,8 @@ class Reachability:
         self._silences = [0] * peers
         # Those of a peer that do not concern the other programs of its host.
         self._pauses = [0] * peers
+        # Those that only delay its packets: a hold, or a pause of its whole host.
+        self._holds = [0] * peers
         self._streamless = [0] * peers
         # The number of firewalls that only keep new connections from opening.
         self._no_inbound = [0] * peers
@@ -310,12 +312,14 @@ class Reachability:
         self._classify()
         return True
 
-    def silence(self, peer: int) -> None:
-        """Add a reason why a peer is unreachable, in both directions."""
+    def silence(self, peer: int, *, held: bool = False) -> None:
+        """Add a reason why a peer is unreachable in both directions; `held` packets only wait."""
+        self._holds[peer] += held
         self._silences[peer] += 1
 
-    def unsilence(self, peer: int) -> None:
+    def unsilence(self, peer: int, *, held: bool = False) -> None:
         """Remove one of the reasons."""
+        self._holds[peer] -= held
         self._silences[peer] -= 1
 
     def pause(self, peer: int) -> None:
@@ -386,6 +390,17 @@ class Reachability:
         """Return whether there is a path in both directions."""
         if self._silences[one] or self._silences[other]:
             return one == other
+        return self._has_paths(one, other)
+
+    def is_only_paused(self, subject: int, observer: int) -> bool:
+        """Return whether nothing but pauses and holds keeps `subject` from `observer`."""
+        is_cut_off = any(
+            self._silences[peer] > self._pauses[peer] + self._holds[peer]
+            for peer in (subject, observer)
+        )
+        return self._silences[subject] > 0 and not is_cut_off and self._has_paths(subject, observer)
+
+    def _has_paths(self, one: int, other: int) -> bool:
         here, there = self._class[one], self._class[other]
         return self._path[here][there] and self._path[there][here]
 

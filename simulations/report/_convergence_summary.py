@@ -149,6 +149,6 @@ def accused_finding(report: SimulationReport) -> str:
         for peers, who in ((by_most, "most peers"), (by_some, "some peers"))
         if peers
     ]
-    if not said and alarms.deaths:
+    if not said and (alarms.deaths or alarms.deaths_of_paused or alarms.deaths_of_cut_off):
         return "running peers were declared dead, but only for a moment"
     return "; ".join(said) or "no running peer was declared dead"

@@ -3,7 +3,15 @@
 from collections.abc import Sequence
 from dataclasses import asdict, replace
 
-from gossamer.simulations.scenario import OF_REGIONS, OF_WRITES, SHARES, Expectation, is_time
+from gossamer.simulations.scenario import (
+    OF_CALLS,
+    OF_LOOKUPS,
+    OF_REGIONS,
+    OF_WRITES,
+    SHARES,
+    Expectation,
+    is_time,
+)
 
 from ._coverage import callers_gap, calls_gap, lookups_gap
 from ._durations import Duration
@@ -20,6 +28,7 @@ from ._wording import duration, percent
 
 # A value, a time that may be only a lower bound, or the reason why nothing was measured.
 _Reading = float | Duration | str
+_NOT_RECORDED = "the report does not have it"
 
 
 def check_expectations(wanted: Sequence[Expectation], report: SimulationReport) -> list[Checked]:
@@ -46,6 +55,8 @@ def limit_warnings(limits: Sequence[Expectation | Checked], seconds: float) -> l
             hint = f' (did you mean "{limit.at_most:g}%"?)' if limit.at_most < 100 else ""
             subject = f"the limit of {percent(limit.at_most)} for {limit.measure}"
             warnings.append(f"{subject} cannot be missed{hint}")
+        elif limit.measure == "diverged" and limit.at_most >= 1:
+            warnings.append("the limit for diverged cannot be missed (did you mean 0?)")
         elif is_time(limit.measure) and limit.at_most >= seconds:
             subject = f"the limit of {duration(limit.at_most)} for {limit.measure}"
             warnings.append(f"{subject} cannot be missed in a run of {duration(seconds)}")
@@ -73,6 +84,18 @@ def _of_the_run(wanted: Expectation, report: SimulationReport) -> _Reading:
         return max(known) if known and known == times else "did not happen before the end"
     if wanted.measure in OF_WRITES:
         return _of_writes(wanted, report)
+    if wanted.measure in OF_CALLS:
+        is_recorded = all(getattr(row, wanted.measure) is not None for row in report.reach)
+        return _of_calls(wanted, report) if is_recorded else _NOT_RECORDED
+    if wanted.measure not in OF_LOOKUPS:
+        return _of_the_mesh(wanted, report)
+    reading = _of_lookups(wanted, [_totals(wanted, report.lookups, report.services)])
+    if isinstance(reading, float) and reading <= wanted.at_most:
+        return lookups_gap(report, wanted.service) or reading
+    return reading
+
+
+def _of_the_mesh(wanted: Expectation, report: SimulationReport) -> _Reading:
     alarms = report.false_accusations
     match wanted.measure:
         case "convergence_p99":
@@ -85,12 +108,11 @@ def _of_the_run(wanted: Expectation, report: SimulationReport) -> _Reading:
             return alarms.suspicions - alarms.suspicions_by_cut
         case "false_deaths":
             return alarms.deaths - alarms.deaths_by_cut
-        case "outage" | "unreached":
-            return _of_calls(wanted, report)
-    reading = _of_lookups(wanted, [_totals(wanted, report.lookups, report.services)])
-    if isinstance(reading, float) and reading <= wanted.at_most:
-        return lookups_gap(report, wanted.service) or reading
-    return reading
+        case "paused_deaths":
+            return _NOT_RECORDED if alarms.deaths_of_paused is None else alarms.deaths_of_paused
+        case _:
+            assert wanted.measure == "diverged", wanted.measure
+            return int(not report.converged)
 
 
 def _of_writes(wanted: Expectation, report: SimulationReport) -> _Reading:
@@ -119,7 +141,7 @@ def _of_calls(wanted: Expectation, report: SimulationReport) -> _Reading:
     worst = max(values, default=0.0)
     if worst <= wanted.at_most and (gap := _unobserved(wanted, report, rows, harmless)):
         return gap
-    if wanted.measure == "unreached":
+    if wanted.measure in SHARES:
         return worst
     ongoing = any(outage.ongoing for row in rows for outage in row.outages)
     return _so_far(wanted, worst, ongoing=ongoing or any(row.down.censored for row in rare))

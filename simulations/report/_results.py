@@ -145,6 +145,7 @@ class Detection:
         )
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FalseAccusations:
     """Running members that were suspected or declared dead, although they could be reached.
@@ -163,6 +164,11 @@ class FalseAccusations:
     suspicions_by_cut: int
     """Suspicions that began across a partition, and spread after it."""
     deaths_by_cut: int
+    deaths_of_paused: int | None = None
+    """Deaths of members that were only paused or held; None if not measured."""
+    deaths_of_cut_off: int | None = None
+    """Deaths of running members that were cut off. These two and `deaths - deaths_by_cut` add up
+    to all deaths of running members."""
 
 
 @has_grown
@@ -321,7 +327,7 @@ class Reach:
     callers: int = 0
     """The number of peers that made calls."""
     callers_hit: int = 0
-    """Those that had an outage or a failed call."""
+    """Those that had an outage, or a failed or slow call."""
     reason: FailureReason | None = None
     cause: str = ""
     down: bool = False
@@ -332,6 +338,10 @@ class Reach:
     """The hosts of the `callers_hit`."""
     impacts: list[Impact] = field(default_factory=list)
     """The `callers_hit` by cause, the worst first."""
+    slow_calls: float | None = None
+    """Share of the calls that succeeded, but took a second or more; None in older reports."""
+    slowest: float | None = None
+    """The longest of those, in seconds."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

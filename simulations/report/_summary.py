@@ -6,13 +6,14 @@ from gossamer.simulations.scenario import SHARES, is_time
 
 from ._convergence_summary import speed_findings
 from ._expectations import limit_name
-from ._results import Checked, SimulationReport
+from ._results import Checked, FalseAccusations, SimulationReport
 from ._verdict import (
     advice_findings,
     cause_findings,
     failed_calls,
     left_out_finding,
     reach_findings,
+    slow_finding,
     unobserved_findings,
     verdict,
 )
@@ -58,12 +59,9 @@ def summary_lines(report: SimulationReport) -> list[tuple[str, str]]:
 
 
 def _mesh(report: SimulationReport) -> list[tuple[str, str]]:
-    pairs, alarms = speed_findings(report), report.false_accusations
-    if deaths := alarms.deaths - alarms.deaths_by_cut:
-        pairs.append(("false deaths", f"a peer declared a live one dead {many(deaths, 'time')}"))
-    elif report.model == "faithful":
-        was_cut = (report.healing.heals or report.healing.unhealed) and any(report.series.dead)
-        pairs.append(("false deaths", "none, except across the partition" if was_cut else "none"))
+    pairs = speed_findings(report)
+    if report.model == "faithful":
+        pairs += _labelled("false deaths", _deaths(report.false_accusations))
     if (keys := report.keys) is not None:
         differ = "" if keys.equal else "; peers have different values"
         pairs.append(
@@ -75,6 +73,21 @@ def _mesh(report: SimulationReport) -> list[tuple[str, str]]:
             ("lookups", f"{lookups.wrong:,} of {lookups.made:,} stale, for up to {longest}")
         )
     return pairs
+
+
+def _deaths(alarms: FalseAccusations) -> list[str]:
+    counts = {"live": alarms.deaths - alarms.deaths_by_cut, "paused": alarms.deaths_of_paused}
+    lines = [
+        f"a peer declared a {state} one dead {many(count, 'time')}"
+        for state, count in counts.items()
+        if count
+    ]
+    if alarms.deaths_of_cut_off is None:
+        return lines or ["none of reachable peers; others were not counted"]
+    if alarms.deaths_of_cut_off:
+        across = f"across the partition ({many(alarms.deaths_of_cut_off, 'time')})"
+        lines.append(f"also {across}" if lines else f"none, except {across}")
+    return lines or ["none"]
 
 
 def _writes(report: SimulationReport) -> list[tuple[str, str]]:
@@ -105,6 +118,8 @@ def _calls(report: SimulationReport) -> list[tuple[str, str]]:
         if total
         else "not measured"
     ]
+    if slow := slow_finding(rows):
+        lines.append(slow)
     shown = SHOWN_FINDINGS if report.services else _SHOWN_OF_WORKLOAD
     if report.services or any(row.callers_hit for row in rows):
         findings = reach_findings(report)

@@ -68,6 +68,8 @@ def _judge(report: SimulationReport) -> tuple[str, str]:
         mesh += " and met all expectations"
     harms = _harms(report)
     if not harms:
+        if slow := slow_finding(report.judged_reach()):
+            return "OK", f"{mesh}; no call failed, but {slow}"
         return "OK", f"{mesh}; no call failed" if report.judged_reach() else mesh
     limited = {check.measure for check in report.expectations}
     is_accepted = all(limited & measures for measures in harms.values())
@@ -80,7 +82,7 @@ def _harms(report: SimulationReport) -> dict[str, set[str]]:
     if failed := failed_calls(rows):
         harms[_failures(rows, failed)] = {"outage", "unreached"}
     elif any(map(is_outage, rows)):
-        harms["calls stalled"] = {"outage", "unreached"}
+        harms["calls stalled"] = {"outage", "unreached", "slow_calls"}
     if gap := callers_gap(report, rows):
         harms[gap] = {"outage", "unreached"}
     if (writes := report.writes) and writes.lost:
@@ -91,6 +93,8 @@ def _harms(report: SimulationReport) -> dict[str, set[str]]:
         harms["peers missed broadcasts"] = {"missed_broadcasts"}
     if alarms.deaths > alarms.deaths_by_cut:
         harms["live peers were declared dead"] = {"false_deaths"}
+    if alarms.deaths_of_paused:
+        harms["paused peers were declared dead"] = {"paused_deaths"}
     if report.recovery.times.censored:
         harms["member lists were still wrong"] = set()
     return harms
@@ -115,6 +119,15 @@ def unmet_finding(report: SimulationReport) -> str:
     return " and ".join(f"{verb} {', '.join(names)}" for verb, names in measures.items())
 
 
+def slow_finding(rows: Sequence[Reach]) -> str:
+    """Return how many calls succeeded late; empty if none is known to."""
+    count = sum(round(row.slow_calls * row.calls) for row in rows if row.slow_calls)
+    if not count:
+        return ""
+    longest = max(row.slowest for row in rows if row.slowest)
+    return f"{many(count, 'call')} took {SHORTEST_OUTAGE:g} s or more, up to {longest:.1f} s"
+
+
 def failed_calls(rows: Iterable[Reach]) -> int:
     """Return the number of calls that reached no instance."""
     return sum(round(row.unreached * row.calls) for row in rows)
@@ -136,12 +149,12 @@ def reach_findings(report: SimulationReport, *, whole: bool = False) -> list[str
     rest = [each for each in rows if not (is_outage(each) or each.unreached)]
     if rest and failed:
         others = "other simulated" if report.left_out else "other"
-        said.append(f"All {others} calls reached an instance{_retries(rest)}")
+        said.append(f"All {others} calls reached an instance{_retries(rest)}{_hit(rest)}")
     elif rest:
         names = listed(list(zones))
         if len(called := {*zones.values()}) == 1 and len(next(iter(called))) == 1:
             names = _callers(rest, zones, whole=False)
-        said.append(f"{names}: {_outcome(rest, report.duration)}")
+        said.append(f"{names}: {_outcome(rest, report.duration)}{_hit(rest)}")
     return said
 
 

@@ -1,6 +1,8 @@
 """Scenarios: data that describes a mesh, its network, its services and its faults."""
 
 from ._expectations import (
+    OF_CALLS as OF_CALLS,
+    OF_LOOKUPS as OF_LOOKUPS,
     OF_REGIONS as OF_REGIONS,
     OF_WRITES as OF_WRITES,
     SHARES as SHARES,

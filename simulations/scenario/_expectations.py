@@ -13,8 +13,8 @@ OF_LOOKUPS: Final = (
     "rate", "wrong_for", "dead_verified_for",
 )  # fmt: skip
 # Measures of the calls that follow lookups, of the whole run: the longest time in which calls
-# reached no instance, and the share of those that reached none.
-OF_CALLS: Final = ("outage", "unreached")
+# reached no instance, the share of those that reached none, and the share of the slow ones.
+OF_CALLS: Final = ("outage", "unreached", "slow_calls")
 # Measures of the failure detector.
 ALARMS: Final = ("false_suspicions", "false_deaths")
 # Times of the whole run, in seconds; not by event, since they may end after the next one.
@@ -23,8 +23,9 @@ TIMES: Final = ("convergence_p99", "detection_max", "healing_max")
 # seen as lost, and until a change was known in the other regions.
 OF_REGIONS: Final = ("failover_max", "failback_max", "lost_max", "crossing_max")
 OF_WRITES: Final = ("lost_writes", "lost_safe_writes", "missed_broadcasts")
-SHARES: Final = ("unreached", "rate")
-MEASURES: Final = (*OF_CALLS, *OF_LOOKUPS, *ALARMS, *TIMES, *OF_REGIONS, *OF_WRITES)
+OF_THE_MESH: Final = ("paused_deaths", "diverged")
+SHARES: Final = ("unreached", "slow_calls", "rate")
+MEASURES: Final = (*OF_CALLS, *OF_LOOKUPS, *ALARMS, *TIMES, *OF_REGIONS, *OF_WRITES, *OF_THE_MESH)
 EXPECT: Final = ("measure", "event", "service", "zone", "at_most")
 
 
@@ -53,7 +54,7 @@ def read_expectations(
             raise table.error("measure", f"{measure} is about regions: add [[region]] tables")
         event = table.text("event", "", limit=100)
         if "event" in table:
-            if measure in (*TIMES, *OF_CALLS, *OF_REGIONS, *OF_WRITES):
+            if measure not in (*OF_LOOKUPS, *ALARMS):
                 raise table.error("event", f"{measure} is for the whole run: remove event")
             if event not in names:
                 raise table.error(

@@ -30,6 +30,8 @@ _HEADINGS: Final = {
     "wrong_lookups": ("lookups", "stale"),
     "datagrams": ("datagrams", "per peer"),
     "bytes": ("bytes", "per peer"),
+    "slow_calls": ("slow", "calls"),
+    "paused_deaths": ("paused", "deaths"),
 }
 _BY_NAME: Final = {measure.name: measure for measure in MEASURES}
 

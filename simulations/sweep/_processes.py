@@ -31,7 +31,6 @@ from ._run import Failed, Outcome, attempt, outcome
 
 # A process keeps the memory of its largest run, so it is replaced after this many runs.
 RUNS_PER_PROCESS: Final = 50
-WORKER_LIMIT: Final = 1024
 _JOIN_TIMEOUT: Final = 5.0
 
 

@@ -13,12 +13,15 @@ from ._table import Measure, SweepTable
 
 _SUFFIXES: Final = {"": "", "%": "_pct", "s": "_s", "ms": "_ms", "/s": "_per_s", "B/s": "_per_s"}
 _FORMULA_STARTS: Final = ("=", "+", "-", "@")
+# Scripts may count columns, so all measures but the first ones follow the remarks.
+_MEASURES_BEFORE_REMARKS: Final = 21
 
 
 def runs_csv(table: SweepTable) -> str:
     """Return the text of the file; a cell is empty if its run did not measure that."""
     plan = table.plan
-    columns = ["seed", "model", *map(_column, HEADINGS), "lower_bounds", "error", "extrapolated"]
+    names = _in_order(list(map(_column, HEADINGS)), ["lower_bounds", "error", "extrapolated"])
+    columns = ["seed", "model", *names]
     varied = [f"varied_{name}" if name in columns else name for name in plan.varied]
     errors = {failure.run.fingerprint: failure.why for failure in table.failures}
     text = StringIO()
@@ -34,9 +37,7 @@ def runs_csv(table: SweepTable) -> str:
                 *(_cell(values[name]) for name in plan.varied),
                 run.scenario.seed,
                 run.model,
-                *([""] * (len(HEADINGS) + 1) if result is None else _cells(result)),
-                _cell(errors.get(run.fingerprint, "")),
-                "; ".join((result or {}).get("extrapolated", ())),
+                *_cells(result, errors.get(run.fingerprint, "")),
             ]
         )
     return text.getvalue()
@@ -53,10 +54,16 @@ def _column(measure: Measure) -> str:
     return "_".join(HEADINGS[measure]).replace(" ", "_") + _SUFFIXES[measure.unit]
 
 
-def _cells(result: Result) -> list[str]:
+def _in_order(measures: list[str], remarks: list[str]) -> list[str]:
+    return measures[:_MEASURES_BEFORE_REMARKS] + remarks + measures[_MEASURES_BEFORE_REMARKS:]
+
+
+def _cells(result: Result | None, error: str) -> list[str]:
+    if result is None:
+        return _in_order([""] * len(HEADINGS), ["", _cell(error), ""])
     cells = []
     for measure in HEADINGS:
         value = measure.value(result)
         cells.append("" if value is None else f"{value * measure.factor:.9g}")
     bounds = [_column(measure) for measure in HEADINGS if measure.is_censored(result)]
-    return [*cells, " ".join(bounds)]
+    return _in_order(cells, [" ".join(bounds), "", "; ".join(result.get("extrapolated", ()))])

@@ -231,6 +231,8 @@ MEASURES: Final = (
     Measure("diverged", "runs", "diverged", "%", ("converged",), 100),
     Measure("calls_failed", "calls", "failed", "%", ("calls",), 100),
     _time("convergence_all_max", "all-peers", "max", "convergence", "to_all", "max"),
+    Measure("slow_calls", "slow", "calls", "%", ("reach", "slow_calls"), 100),
+    Measure("paused_deaths", "paused", "deaths", "", ("false_accusations", "deaths_of_paused")),
 )
 WIDE_MEASURES: Final = MEASURES[:19]
 """Scripts count the columns of `--wide`, so it gets no new ones."""
@@ -374,7 +376,8 @@ def _failed_share(rows: Sequence[Mapping[str, Any]]) -> float | None:
 
 def _at(result: Result, path: tuple[str, ...]) -> float | None:
     if path[0] == "reach":
-        return max((float(row[path[1]]) for row in _judged_reach(result)), default=None)
+        values = (row.get(path[1]) for row in _judged_reach(result))
+        return max((float(value) for value in values if value is not None), default=None)
     if path[0] == "calls":
         return _failed_share(_judged_reach(result))
     if path[0] == "converged":

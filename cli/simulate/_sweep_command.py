@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -21,10 +21,19 @@ from .command import changing_the_scenario, cost_option, model_option, suggest_s
 if TYPE_CHECKING:
     from gossamer.simulations import Choice
     from gossamer.simulations.mesh import Costs
-    from gossamer.simulations.sweep import Backend, Outcome, Run, SweepPlan, SweepTable
+    from gossamer.simulations.sweep import (
+        Backend,
+        Measure,
+        Outcome,
+        Recommendation,
+        Run,
+        SweepPlan,
+        SweepTable,
+    )
 
 # The failures to show. `runs.jsonl` has all of them.
 SHOWN_FAILURES = 3
+BEST_FILE = "best.toml"
 
 
 def _vary(
@@ -129,6 +138,11 @@ def sweep_errors() -> Iterator[None]:
 @click.option(
     "--fail-on-miss", is_flag=True, help="Exit with 1 if a run missed or could not measure a limit."
 )
+@click.option(
+    "--best",
+    metavar="MEASURE",
+    help="End with the settings that minimize this, such as detection, convergence or bytes.",
+)
 @json_option
 def sweep(
     scenario: str,
@@ -143,6 +157,7 @@ def sweep(
     out: Path | None,
     wide: bool,
     fail_on_miss: bool,
+    best: str | None,
     as_json: bool,
 ) -> None:
     """Run SCENARIO with every combination of values, several times each.
@@ -157,27 +172,74 @@ def sweep(
     sweep.png and sweep.svg. A rerun does only the missing runs, so you can resume, or add values
     and seeds.
 
-    The last line says how many runs missed which limit. Exits with 1 if a run could not finish,
-    or 3 if the scheduler is unreachable.
+    --best chooses among the settings whose runs all converged and met their limits, confirms its
+    choice on new seeds, and writes it to DIR/best.toml.
+
+    The last line on stderr says how many runs missed which limit, or did not converge. Exits with
+    1 if a run could not finish, or 3 if the scheduler is unreachable.
     """
-    from gossamer.simulations.sweep import default_directory, make_plan, processes
+    from gossamer.simulations.sweep import check_goal, default_directory, make_plan, processes
+
+    from ._recommendation import recommendation_json, show_recommendation
+    from ._sweep_table import show_table
 
     backend = choose_cluster(workers, scheduler) or processes(workers)
     with sweep_errors():
         plan = make_plan(
             scenario, vary, seeds=seeds, changes=changes, model=model, costs=costs, mesh=mesh
         )
+        measure = None if best is None else check_goal(plan, best)
+        _check_combinations(plan)
         directory = out or default_directory(plan)
         table = _run(plan, directory, backend, quiet=as_json, wide=wide)
+        if not as_json:
+            show_table(table, wide=wide)
+        choice = None if measure is None else _recommend(table, measure, directory, backend)
     if as_json:
-        print_json({**table.as_json(), "directory": str(directory)})
+        chosen = {"best": recommendation_json(choice)} if choice else {}
+        print_json({**table.as_json(), "directory": str(directory), **chosen})
     else:
-        from ._sweep_table import show_table
-
-        show_table(table, wide=wide)
         note(f"Results are in {directory}.")
+        if choice and choice.winner:
+            note(f"The settings below are in {directory / BEST_FILE}.")
     _warn_of_idle_limits(plan, fail_on_miss=fail_on_miss)
-    _conclude(table, fail_on_miss=fail_on_miss)
+    try:
+        _conclude(table, fail_on_miss=fail_on_miss)
+    finally:
+        if choice and not as_json:
+            show_recommendation(choice)
+
+
+def _check_combinations(plan: SweepPlan) -> None:
+    """Refuse those that the fast model cannot run, and name those that are skipped."""
+    from gossamer.simulations.fast import check_fast
+    from gossamer.simulations.sweep import describe_values
+
+    for run in plan.runs[:: plan.seeds]:
+        if run.model == "fast":
+            check_fast(run.scenario)
+    for values, why in plan.skipped:
+        note(_ended(f"Skipped {describe_values(values)}: {why}"))
+
+
+def _recommend(
+    table: SweepTable, measure: Measure, directory: Path, backend: Backend
+) -> Recommendation | None:
+    from gossamer.cli.common.progress import ProgressLine
+    from gossamer.simulations.sweep import recommend, replace_file
+
+    from ._recommendation import settings_file
+
+    # An earlier choice must not outlive the runs that refute it.
+    (directory / BEST_FILE).unlink(missing_ok=True)
+    if table.failures:
+        note("No settings were chosen, since runs failed.")
+        return None
+    with ProgressLine() as line:
+        choice = recommend(table, measure, directory / "confirmation", backend, line.show)
+    if choice.winner is not None:
+        replace_file(directory / BEST_FILE, settings_file(choice.winner.candidate.scenario))
+    return choice
 
 
 def _warn_of_idle_limits(plan: SweepPlan, *, fail_on_miss: bool) -> None:
@@ -197,28 +259,23 @@ def _warn_of_idle_limits(plan: SweepPlan, *, fail_on_miss: bool) -> None:
 
 
 def _conclude(table: SweepTable, *, fail_on_miss: bool) -> None:
-    """Say how the runs did against their limits, and choose the exit code."""
-    results = [
-        table.results[run.fingerprint]
-        for run in table.plan.runs
-        if run.fingerprint in table.results
-    ]
-    misses = Counter(miss for result in results for miss in _misses(result["expectations"]))
-    counts = [f"{count} of {len(results)} runs {miss}" for miss, count in misses.most_common()]
-    sentence = "; ".join(counts) or f"0 of {len(results)} runs missed a limit"
+    """Say which runs missed a limit or did not converge, and choose the exit code."""
+    from gossamer.simulations.sweep import missed_limits
+
+    results = [result for row in table.rows for result in row.results]
+    misses = Counter(miss for result in results for miss in missed_limits(result))
+    counts = misses.most_common()
+    if not misses and any(result["expectations"] for result in results):
+        counts.append(("missed a limit", 0))
+    if diverged := sum(not result["converged"] for result in results):
+        counts.append(("did not converge", diverged))
+    sentence = "; ".join(f"{count} of {len(results)} runs {what}" for what, count in counts)
     if misses and fail_on_miss and not table.failures:
         raise NegativeAnswer(f"{sentence}.")
-    if any(result["expectations"] for result in results):
+    if sentence:
         note(f"{sentence}.")
     if table.failures:
         raise NegativeAnswer(_failures(table))
-
-
-def _misses(checks: Sequence[Mapping[str, Any]]) -> list[str]:
-    from gossamer.simulations.report import Checked, limit_name, miss_verb
-
-    unmet = [Checked(**check) for check in checks if not check["met"]]
-    return list(dict.fromkeys(f"{miss_verb(check)} {limit_name(check)}" for check in unmet))
 
 
 def _run(

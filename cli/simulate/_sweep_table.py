@@ -9,7 +9,7 @@ Scripts parse the numbers of `--wide`, so there a last column names the lower bo
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from math import floor, log10
 from textwrap import wrap
@@ -18,15 +18,32 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.output import GAP, console, note, say, terminal
 from gossamer.simulations.report import left_out_finding
-from gossamer.simulations.sweep import HEADINGS, WIDE_MEASURES, Estimate, Measure, as_text
+from gossamer.simulations.scenario import SHARES, Expectation, is_time
+from gossamer.simulations.sweep import (
+    HEADINGS,
+    MEASURE_BY_NAME,
+    WIDE_MEASURES,
+    Estimate,
+    Measure,
+    as_text,
+)
 
 if TYPE_CHECKING:
     from gossamer.simulations.sweep import Row, SweepTable
 
 
 WIDEST: Final = 100
-# Measures that are omitted if they are 0, as in most sweeps.
-_RARE = ("outage", "unreached", "changes_unseen", "crashes_unseen", "false_deaths", "diverged")
+# Measures that are omitted if they are 0, as in most sweeps, unless they have a limit.
+_RARE = (
+    "outage",
+    "unreached",
+    "changes_unseen",
+    "crashes_unseen",
+    "false_deaths",
+    "diverged",
+    "slow_calls",
+    "paused_deaths",
+)
 NOTHING = "-"
 _LOWER_BOUND = ">N: more than N, since a run ended first"
 
@@ -72,6 +89,12 @@ def _plus_minus() -> str:
     return "+-" if terminal() and "utf" not in sys.stdout.encoding.lower() else "±"
 
 
+class _Quantity(NamedTuple):
+    heading: Sequence[str]
+    unit: str
+    figures: Sequence[Figures]
+
+
 class _SweepColumn(NamedTuple):
     heading: str
     cells: Sequence[str]
@@ -101,18 +124,22 @@ def show_table(table: SweepTable, *, wide: bool = False) -> None:
         if warning:
             note(warning)
         return
-    measures = _useful(rows)
+    measures = _useful(rows, {limit.measure for limit in scenario.expectations})
+    figures = [
+        _Quantity(HEADINGS[measure], measure.unit, _figures(rows, measure)) for measure in measures
+    ]
+    figures += _other_limits(rows, scenario.expectations)
     if terminal():
         width, tell, draw = min(WIDEST, console().width), say, _show_rich
         columns = [models, runs] if len(set(models.cells)) > 1 else [runs]
-        columns += [_stacked(rows, each) for each in measures]
+        columns += map(_stacked, figures)
         title = f"{scenario.name}: {scenario.summary}" if scenario.summary else scenario.name
         for line in wrap(title, width):
             say(line)
     else:
         # Programs get only the tables.
         width, tell, draw = WIDEST, note, _show_plain
-        columns = [models, runs, failed, *(_in_a_line(rows, each) for each in measures)]
+        columns = [models, runs, failed, *map(_in_a_line, figures)]
     for place, block in enumerate(_blocks(keys, columns, width)):
         if place:
             say("")
@@ -182,16 +209,34 @@ def _legend(rows: Sequence[Row], measures: Sequence[Measure]) -> str:
     return "; ".join(["Each figure is a mean", *(sign for sign in signs if signs[sign])]) + "."
 
 
-def _useful(rows: Sequence[Row]) -> list[Measure]:
+def _useful(rows: Sequence[Row], limited: set[str]) -> list[Measure]:
+    rare = set(_RARE) - limited
     return [
         measure
         for measure in HEADINGS
         if any(
             row.measures[measure.name].mean is not None
-            and (row.measures[measure.name].mean != 0 or measure.name not in _RARE)
+            and (row.measures[measure.name].mean != 0 or measure.name not in rare)
             for row in rows
         )
     ]
+
+
+def _other_limits(rows: Sequence[Row], limits: Sequence[Expectation]) -> Iterator[_Quantity]:
+    """Yield the limited measures that no usual column has; of several limits, the worst value."""
+    for name in dict.fromkeys(limit.measure for limit in limits):
+        if name not in MEASURE_BY_NAME:
+            unit, factor = ("%", 100) if name in SHARES else ("s" if is_time(name) else "", 1)
+            figures = [Figures.of(_measured(row, name), row.runs, factor) for row in rows]
+            yield _Quantity(name.split("_", 1), unit, figures)
+
+
+def _measured(row: Row, name: str) -> Estimate:
+    runs = (
+        [check["measured"] for check in result["expectations"] if check["measure"] == name]
+        for result in row.results
+    )
+    return Estimate.of([max(values) for values in runs if values and None not in values])
 
 
 def _for_scripts(rows: Sequence[Row]) -> list[_SweepColumn]:
@@ -220,17 +265,17 @@ def _one_word(words: Sequence[str], unit: str) -> str:
     return "-".join(words).replace(" ", "-") + (f"[{unit}]" if unit else "")
 
 
-def _in_a_line(rows: Sequence[Row], measure: Measure) -> _SweepColumn:
-    heading = _one_word(HEADINGS[measure], measure.unit)
-    return _SweepColumn(heading, [str(cell) for cell in _figures(rows, measure)])
+def _in_a_line(quantity: _Quantity) -> _SweepColumn:
+    heading = _one_word(quantity.heading, quantity.unit)
+    return _SweepColumn(heading, [str(cell) for cell in quantity.figures])
 
 
-def _stacked(rows: Sequence[Row], measure: Measure) -> _SweepColumn:
+def _stacked(quantity: _Quantity) -> _SweepColumn:
     cells = [
         "\n".join(filter(None, (each.mean, each.interval, each.n and f"in {each.n}")))
-        for each in _figures(rows, measure)
+        for each in quantity.figures
     ]
-    return _SweepColumn("\n".join([*HEADINGS[measure], measure.unit]), cells)
+    return _SweepColumn("\n".join([*quantity.heading, quantity.unit]), cells)
 
 
 def _figures(rows: Sequence[Row], measure: Measure) -> list[Figures]:

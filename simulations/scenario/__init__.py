@@ -76,5 +76,9 @@ from ._read import (
     parameter_names as parameter_names,
 )
 from ._services import SERVICE_LIMIT as SERVICE_LIMIT, can_name_service as can_name_service
-from ._table import ScenarioError as ScenarioError, read_percent as read_percent
+from ._table import (
+    ScenarioError as ScenarioError,
+    SettingsConflict as SettingsConflict,
+    read_percent as read_percent,
+)
 from ._toml_writer import toml_lines as toml_lines, toml_value as toml_value

@@ -41,7 +41,15 @@ from ._parameters import (
     text_of,
 )
 from ._services import read_callers, read_initial_group, read_services
-from ._table import ScenarioError, Table, ValueSource, read_percent, shown, suggestion
+from ._table import (
+    ScenarioError,
+    SettingsConflict,
+    Table,
+    ValueSource,
+    read_percent,
+    shown,
+    suggestion,
+)
 
 DEFAULT_PEERS: Final = 64
 DEFAULT_DURATION: Final = 60.0
@@ -429,7 +437,8 @@ def _settings(table: Table, profile: Profile) -> dict[str, int | float]:
     except SettingError as error:
         keys = [key for key in error.fields if key in settings]
         paths = [table.at(key) for key in keys] or [table.path]
-        raise table.source.error(str(error), *paths, ("profile",)) from None
+        mistake = table.source.error(str(error), *paths, ("profile",))
+        raise (SettingsConflict(str(mistake)) if len(error.fields) > 1 else mistake) from None
     return settings
 
 

@@ -24,6 +24,10 @@ class ScenarioError(ValueError):
     """
 
 
+class SettingsConflict(ScenarioError):
+    """Two settings of the protocol do not work together."""
+
+
 # Messages shorten longer values.
 SHOWN: Final = 40
 # Messages do not list more names than this.

@@ -1,5 +1,13 @@
 """Sweeps: runs of a scenario with many values and seeds, on all cores or on a Dask cluster."""
 
+from ._best import (
+    DEATHS as DEATHS,
+    Candidate as Candidate,
+    Recommendation as Recommendation,
+    Winner as Winner,
+    check_goal as check_goal,
+    recommend as recommend,
+)
 from ._cluster import SchedulerUnreachable as SchedulerUnreachable
 from ._forks import ForkServer as ForkServer
 from ._headings import HEADINGS as HEADINGS
@@ -9,12 +17,18 @@ from ._plan import (
     SweepError as SweepError,
     SweepPlan as SweepPlan,
     as_text as as_text,
+    describe_values as describe_values,
     edition as edition,
     make_plan as make_plan,
     plan_of as plan_of,
 )
 from ._plot import write_plots as write_plots
-from ._run import Failed as Failed, Finished as Finished, Outcome as Outcome
+from ._run import (
+    Failed as Failed,
+    Finished as Finished,
+    Outcome as Outcome,
+    missed_limits as missed_limits,
+)
 from ._store import RunStore as RunStore
 from ._sweep import (
     Backend as Backend,
@@ -23,15 +37,18 @@ from ._sweep import (
     cluster as cluster,
     default_directory as default_directory,
     processes as processes,
+    replace_file as replace_file,
     run_missing as run_missing,
     run_sweep as run_sweep,
 )
 from ._table import (
+    MEASURE_BY_NAME as MEASURE_BY_NAME,
     MEASURES as MEASURES,
     WIDE_MEASURES as WIDE_MEASURES,
     Estimate as Estimate,
     Measure as Measure,
     Row as Row,
     SweepTable as SweepTable,
+    clear_difference as clear_difference,
     tabulate as tabulate,
 )

@@ -5,7 +5,7 @@ The names in JSON and in `--wide` are older, and stay as they are for scripts.
 
 from typing import Final
 
-from ._table import MEASURES, Measure
+from ._table import MEASURE_BY_NAME, Measure
 
 # By the name of the measure, in the order of the columns.
 _HEADINGS: Final = {
@@ -33,9 +33,8 @@ _HEADINGS: Final = {
     "slow_calls": ("slow", "calls"),
     "paused_deaths": ("paused", "deaths"),
 }
-_BY_NAME: Final = {measure.name: measure for measure in MEASURES}
 
 HEADINGS: Final[dict[Measure, tuple[str, str]]] = {
-    _BY_NAME[name]: heading for name, heading in _HEADINGS.items()
+    MEASURE_BY_NAME[name]: heading for name, heading in _HEADINGS.items()
 }
 """The two lines of each measure's heading."""

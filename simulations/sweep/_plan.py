@@ -20,10 +20,13 @@ from typing import Final
 from gossamer import __version__
 from gossamer.peers.model import decode_text
 from gossamer.simulations import Choice, choose_model
+from gossamer.simulations._shared import has_grown
 from gossamer.simulations.mesh import Costs
 from gossamer.simulations.report import Model
 from gossamer.simulations.scenario import (
     Scenario,
+    ScenarioError,
+    SettingsConflict,
     Value,
     builtin_names,
     load_scenario,
@@ -84,6 +87,7 @@ class Run:
         return self.scenario.peers * self.scenario.duration
 
 
+@has_grown
 @dataclass(frozen=True, slots=True)
 class SweepPlan:
     """All runs of a sweep, in the order of its table."""
@@ -100,6 +104,8 @@ class SweepPlan:
     """The same for all sweeps that can share a file of results: it covers the scenario, changes,
     model, code and names of varied parameters, but not their values and seeds, so a later sweep can
     add some."""
+    skipped: tuple[tuple[Mapping[str, Value], str], ...] = ()
+    """The combinations whose values conflict, each with the reason."""
 
     def parameters(self) -> dict[str, Value]:
         """Return the effective parameters that all runs share."""
@@ -112,9 +118,12 @@ class SweepPlan:
 
     def describe(self, run: Run) -> str:
         """Return the varied values and the seed of a run, for people."""
-        values = self.combinations[run.combination]
-        named = [f"{name}={as_text(value)}" for name, value in values.items()]
-        return " ".join([*named, f"seed={run.scenario.seed}"])
+        return describe_values({**self.combinations[run.combination], "seed": run.scenario.seed})
+
+
+def describe_values(values: Mapping[str, Value]) -> str:
+    """Return varied values as on a command line."""
+    return " ".join(f"{name}={as_text(value)}" for name, value in values.items())
 
 
 def make_plan(
@@ -131,19 +140,28 @@ def make_plan(
 
     `mesh` is the file whose mesh replaces the scenario's.
     The first seed is the scenario's (or `changes["seed"]`), and the others follow it.
-    Raises `SweepError`, or `ScenarioError` for the first invalid combination.
+    Combinations whose values conflict are skipped, unless none is left.
+    Raises `SweepError`, or `ScenarioError` for the first invalid value.
     """
     changes = dict(changes or {})
     _check(vary, changes, seeds)
-    combinations = [
-        dict(zip(vary, values, strict=True)) for values in product(*vary.values())
-    ]  # without anything varied, product() has the one empty combination
-    runs = [
-        Run(index, seeded, chosen, _fingerprint(seeded, chosen))
-        for index, values in enumerate(combinations)
-        for seeded in _seeded(scenario, {**changes, **values}, seeds, costs, mesh)
-        for chosen in (choose_model(seeded, model)[0],)
-    ]
+    combinations: list[dict[str, str]] = []
+    runs, invalid = [], []
+    # Without anything varied, product() has the one empty combination.
+    for texts in product(*vary.values()):
+        values = dict(zip(vary, texts, strict=True))
+        try:
+            scenarios = list(_seeded(scenario, {**changes, **values}, seeds, costs, mesh))
+        except ScenarioError as mistake:
+            invalid.append((values, mistake))
+            continue
+        for seeded in scenarios:
+            chosen, _ = choose_model(seeded, model)
+            runs.append(Run(len(combinations), seeded, chosen, _fingerprint(seeded, chosen)))
+        combinations.append(values)
+    for values, error in invalid:
+        if not (combinations and _is_conflict(values, error, combinations)):
+            raise error
     _refuse_equal(runs, combinations, seeds)
     return SweepPlan(
         scenario,
@@ -154,6 +172,19 @@ def make_plan(
         model,
         tuple(runs),
         _identity(scenario, changes, model, costs, sorted(vary), mesh),
+        tuple(
+            ({name: as_value(text) for name, text in values.items()}, str(error))
+            for values, error in invalid
+        ),
+    )
+
+
+def _is_conflict(
+    values: Mapping[str, str], error: ScenarioError, valid: Sequence[Mapping[str, str]]
+) -> bool:
+    """Return whether only the combination is wrong, and none of its values in itself."""
+    return isinstance(error, SettingsConflict) or all(
+        any(other[name] == text for other in valid) for name, text in values.items()
     )
 
 
@@ -237,7 +268,12 @@ def _seeded(
     first = replace(load_scenario(scenario, changes, mesh), costs=costs)
     load_scenario(scenario, {**changes, "seed": str(first.seed + seeds - 1)}, mesh)
     for seed in range(first.seed, first.seed + seeds):
-        yield replace(first, seed=seed, parameters={**first.parameters, "seed": seed})
+        yield with_seed(first, seed)
+
+
+def with_seed(scenario: Scenario, seed: int) -> Scenario:
+    """Return a scenario with another seed."""
+    return replace(scenario, seed=seed, parameters={**scenario.parameters, "seed": seed})
 
 
 def _refuse_equal(

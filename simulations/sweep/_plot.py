@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from math import log10, nan
+from math import isnan, log10, nan
 from pathlib import Path
 from textwrap import wrap
 from typing import TYPE_CHECKING, Final
@@ -24,7 +24,7 @@ from gossamer.simulations.report import (
 from gossamer.simulations.scenario import Value
 
 from ._plan import SweepError, as_text
-from ._table import MEASURES, Estimate, Measure, Row, SweepTable
+from ._table import MEASURE_BY_NAME, Estimate, Measure, Row, SweepTable, clear_difference
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -37,7 +37,7 @@ _LINES: Final = (
     (GREEN, "^"),
     ("#e69f00", "D"),
     ("#a4161a", "v"),
-    ("#222222", "x"),
+    ("#222222", "X"),
 )
 _COLUMNS: Final = 2
 _KEY_LETTERS: Final = 120  # in a line
@@ -74,6 +74,12 @@ _TITLES: Final[Mapping[str, str]] = {
     "datagrams": "Datagrams per peer",
     "bytes": "Bytes per peer",
 }
+# The quantities of theory. Each is in only one panel, since it can be far above the measurements.
+_THEORY: Final[Mapping[str, str]] = {
+    "convergence_p50": "change known to all peers",
+    "detection_first": "crash first declared",
+    "datagrams": "datagrams per peer and second",
+}
 
 
 def write_plots(table: SweepTable, directory: Path) -> list[Path]:
@@ -87,8 +93,8 @@ def write_plots(table: SweepTable, directory: Path) -> list[Path]:
     if across is None:
         return []
     lines = _lines(table, across)
-    measures = {measure.name: measure for measure in MEASURES}
-    shown = [measures[name] for name in _TITLES if _has_data(measures[name], table.rows)]
+    measures = (MEASURE_BY_NAME[name] for name in _TITLES)
+    shown = [measure for measure in measures if _has_data(measure, table.rows)]
     if len(lines) > len(_LINES) or not shown:
         return []
     require_plots()
@@ -176,11 +182,15 @@ def _captions(table: SweepTable, shown: Sequence[Measure]) -> list[str]:
     remarks = [*table.model_remarks(), said]
     if any(estimate.censored for estimate in found):
         remarks.append("Arrow: more than this, since a run ended first")
+    if any("fast" in row.models for row in table.rows):
+        remarks.append("Hollow points: the fast model")
+    if not all(isnan(_predicted(row, measure)) for row in table.rows for measure in shown):
+        remarks.append("Dashed: theory, without loss, CPU time or shortcuts; see --theory of a run")
     remarks.append(left_out_finding(table.plan.runs[0].scenario.left_out))
     return [line for remark in remarks for line in wrap(remark, 110)]
 
 
-# The first measure for which the intervals of the lowest and of the highest value do not meet.
+# The first measure for which the lowest and the highest value differ clearly.
 def _finding(
     table: SweepTable, across: str, lines: Mapping[str, list[Row]], shown: Sequence[Measure]
 ) -> str:
@@ -190,11 +200,11 @@ def _finding(
     ends = next(iter(lines.values()))
     for measure in shown:
         low, high = (row.measures[measure.name] for row in (ends[0], ends[-1]))
-        if low.mean is None or high.mean is None or low.margin is None or high.margin is None:
+        if low.mean is None or high.mean is None:
             continue
         if (low if low.mean < high.mean else high).censored:
             continue  # its true value may be the larger one
-        if abs(high.mean - low.mean) > low.margin + high.margin:
+        if _differ(ends[0], ends[-1], measure):
             said = ", ".join(
                 f"{_amount(row.measures[measure.name], measure)}"
                 f" with {across} {as_text(row.values[across])}"
@@ -203,6 +213,26 @@ def _finding(
             title = _TITLES[measure.name]
             return f"{name}: {title[:1].lower()}{title[1:]} {said}"
     return f"{name}: {across} made no clear difference"
+
+
+def _differ(one: Row, other: Row, measure: Measure) -> bool:
+    ours, theirs = _by_seed(one, measure), _by_seed(other, measure)
+    seeds = sorted(ours.keys() & theirs.keys())
+    pairs = [(ours[seed], theirs[seed]) for seed in seeds]
+    if all(a > 0 and b > 0 for a, b in pairs):
+        # Ratios, since a seed with twice the workload also has twice the difference.
+        pairs = [(log10(a), log10(b)) for a, b in pairs]
+    return clear_difference([a for a, _ in pairs], [b for _, b in pairs]) != 0
+
+
+def _by_seed(row: Row, measure: Measure) -> dict[int, float]:
+    values = {result["seed"]: measure.value(result) for result in row.results}
+    return {seed: value for seed, value in values.items() if value is not None}
+
+
+def _predicted(row: Row, measure: Measure) -> float:
+    predictions = row.results[0].get("predicted", {}) if row.results else {}
+    return float(predictions.get(_THEORY.get(measure.name), nan)) * measure.factor
 
 
 def _amount(estimate: Estimate, measure: Measure) -> str:
@@ -240,6 +270,11 @@ def _draw_panel(panel: Axes, across: str, lines: Mapping[str, list[Row]], measur
         panel.plot(
             x, means, color=colour, marker=marker, ms=5, linewidth=1.4, label=label, clip_on=False
         )
+        fast = [place for place, row in enumerate(rows) if "fast" in row.models]
+        panel.plot(
+            x, means, marker, color=colour, mfc="white", markevery=fast, zorder=3, clip_on=False
+        )
+        panel.plot(x, [_predicted(row, measure) for row in rows], "--", color=colour, lw=0.8)
         for at, each in zip(x, found, strict=True):
             if each.censored and each.mean is not None:
                 _draw_arrow(panel, at, each.mean * measure.factor, colour)

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Final
 
 from gossamer.simulations import simulate
-from gossamer.simulations.report import Model, SimulationReport
+from gossamer.simulations.report import Checked, Model, SimulationReport, limit_name, miss_verb
 from gossamer.simulations.scenario import Scenario, ScenarioError
 
 from ._plan import Run
@@ -49,6 +49,7 @@ Outcome = Finished | Failed
 def compact(report: SimulationReport) -> Result:
     """Return the figures of a report without its lists; a sweep stores these."""
     result = report.as_json()
+    result["predicted"] = {theory.quantity: theory.expected for theory in report.theory}
     for name in _LEFT_OUT:
         del result[name]
     for table, name in _LEFT_OUT_BELOW:
@@ -57,6 +58,12 @@ def compact(report: SimulationReport) -> Result:
         for part in (row, *row["outages"], *row["impacts"]):
             del part["hit"]
     return result
+
+
+def missed_limits(result: Result) -> list[str]:
+    """Return each limit that a run did not meet, as in `missed the limit of outage`."""
+    unmet = [Checked(**check) for check in result["expectations"] if not check["met"]]
+    return list(dict.fromkeys(f"{miss_verb(check)} {limit_name(check)}" for check in unmet))
 
 
 def attempt(scenario: Scenario, model: Model) -> Result | str:

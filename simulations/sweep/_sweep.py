@@ -80,8 +80,8 @@ def run_sweep(
     with RunStore.open(directory, plan) as store:
         failures = run_missing(plan, store, backend, watcher)
         table = tabulate(plan, store.results, failures)
-        _replace(directory / "table.json", json.dumps(table.as_json(), indent=2) + "\n")
-        _replace(directory / "runs.csv", runs_csv(table))
+        replace_file(directory / "table.json", json.dumps(table.as_json(), indent=2) + "\n")
+        replace_file(directory / "runs.csv", runs_csv(table))
     return table
 
 
@@ -141,7 +141,8 @@ class _ProgressCounter:
         self._watcher(SweepProgress(self._runs, self._finished, self._failed, self._resumed, left))
 
 
-def _replace(path: Path, text: str) -> None:
+def replace_file(path: Path, text: str) -> None:
+    """Write a file atomically; raises `SweepError`."""
     temporary = path.with_name(f"{path.name}.new")
     try:
         temporary.write_text(text, "utf-8")

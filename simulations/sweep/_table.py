@@ -68,6 +68,18 @@ class Estimate:
         return self.n < 3 or self.margin > self.mean
 
 
+def clear_difference(one: Sequence[float], other: Sequence[float]) -> float:
+    """Return how much larger `other` is on average; 0 if that may be chance.
+
+    Both have one value for each of the same seeds. A seed decides the workload and the victims, so
+    the values are compared in pairs. Fewer than three pairs show nothing.
+    """
+    estimate = Estimate.of([b - a for a, b in zip(one, other, strict=True)])
+    if estimate.n < 3 or estimate.mean is None or estimate.margin is None:
+        return 0.0
+    return estimate.mean if abs(estimate.mean) > estimate.margin else 0.0
+
+
 def t_probability(bound: float, degrees: int) -> float:
     """Return the probability that |t| is below `bound`."""
     return _within(atan(bound / sqrt(degrees)), degrees)
@@ -234,10 +246,12 @@ MEASURES: Final = (
     Measure("slow_calls", "slow", "calls", "%", ("reach", "slow_calls"), 100),
     Measure("paused_deaths", "paused", "deaths", "", ("false_accusations", "deaths_of_paused")),
 )
+MEASURE_BY_NAME: Final = {measure.name: measure for measure in MEASURES}
 WIDE_MEASURES: Final = MEASURES[:19]
 """Scripts count the columns of `--wide`, so it gets no new ones."""
 
 
+@has_grown
 @dataclass(frozen=True, slots=True)
 class Row:
     """One combination of varied values."""
@@ -249,6 +263,8 @@ class Row:
     failed: int
     measures: Mapping[str, Estimate]
     """By the names of `MEASURES`, in the units of reports; runs without a value are ignored."""
+    results: Sequence[Result] = field(default=(), compare=False, repr=False)
+    """In the order of their seeds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -326,6 +342,7 @@ class SweepTable:
                 }
                 for failed in self.failures
             ],
+            "skipped": [{"values": dict(values), "why": why} for values, why in plan.skipped],
         }
 
 
@@ -348,7 +365,14 @@ def tabulate(
     for each in failed:
         losses[each.run.combination] += 1
     rows = tuple(
-        Row(values, tuple(sorted(models[place])), len(found), losses[place], _estimates(found))
+        Row(
+            values,
+            tuple(sorted(models[place])),
+            len(found),
+            losses[place],
+            _estimates(found),
+            found,
+        )
         for place, (values, found) in enumerate(zip(plan.combinations, by_row, strict=True))
     )
     return SweepTable(plan, rows, results, tuple(failed), _digest(plan, results))

@@ -54,3 +54,38 @@ def test_a_sweep_ends_with_its_misses(tmp_path, limit, last_line, code):
         assert sweep.code == expected
         assert last_line in sweep.err.splitlines()[-1]
         assert ("cannot be missed" in sweep.err) == (limit == 5)
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("measure", "column", "code"),
+    [
+        ("false_deaths", "false-deaths", 0),
+        ("false_suspicions", "false-suspicions", 0),
+        ("diverged", "runs-diverged", 1),
+    ],
+)
+def test_a_sweep_ends_with_the_runs_that_did_not_converge(tmp_path, measure, column, code):
+    file = tmp_path / "cut.toml"
+    file.write_text(f"""
+    peers = 3
+    duration = 4
+    workload = {{ registrations = 3, lookups = 0 }}
+    event = [{{ at = 1, cut = ["p0", "rest"] }}]
+    expect = [{{ measure = "{measure}", at_most = 0 }}]
+    """)
+    options = "--seeds", "1", "--out", str(tmp_path), "--fail-on-miss"
+
+    sweep = gossamer("simulate", "sweep", str(file), *options)
+
+    assert sweep.err.endswith("; 1 of 1 runs did not converge.\n")
+    assert sweep.code == code
+    assert column in sweep.out
+
+
+@pytest.mark.extras
+def test_a_sweep_refuses_what_the_fast_model_cannot_run(tmp_path):
+    options = "--peers", "3000", "--vary", "eager=true,false", "--out", str(tmp_path)
+    sweep = gossamer("simulate", "sweep", "propagate", *options)
+    assert (sweep.code, list(tmp_path.iterdir())) == (2, [])
+    assert "does not cover eager = false" in sweep.err

@@ -56,3 +56,20 @@ def test_each_point_of_several_runs_has_an_interval(
 ) -> None:
     """Two runs are too few for a confidence interval, so the bar goes from one to the other."""
     assert _interval(Estimate.of(values)) == pytest.approx(ends, abs=0.001)
+
+
+@pytest.mark.extras
+def test_the_title_compares_by_seed_and_the_captions_name_the_models(tmp_path):
+    plan = make_plan("propagate", {"peers": ["3", "3000"]}, seeds=3, changes={"duration": "5"})
+    result = attempt(plan.runs[0].scenario, "faithful")
+    results = {}
+    for run in plan.runs:
+        seed = run.scenario.seed
+        traffic = {"datagrams_per_peer_per_second": seed**2 * (1 + run.combination)}
+        results[run.fingerprint] = {**result, "seed": seed, "traffic": traffic}
+
+    write_plots(tabulate(plan, results), tmp_path)
+
+    picture = (tmp_path / "sweep.svg").read_text()
+    for text in ("propagate: datagrams per peer", "Hollow points", "Dashed: theory"):
+        assert f"<!-- {text}" in picture

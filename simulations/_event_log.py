@@ -34,7 +34,8 @@ class EventLog:
       `left`, `unknown`).
     - `change`, a peer published a change: `peer`, `change` (its ID), `description`, and `targets`
       (other running peers in its region).
-    - `arrival`, a target received it: `peer`, `change`, `delay`.
+    - `arrival`, a target received it: `peer`, `change`, `delay`. If its sender is known, also
+      `from` and `via` (`gossip` in a datagram, `sync` on a stream).
     - `change_end`, it is no longer tracked: `peer`, `change`, `delay`, and `outcome` (`arrived`,
       `superseded`, `lost` since its owner stopped, `open`).
     - `call`, a call began: `peer`, `service`, and `outcome` (`first`, `retried`, `unreached`).

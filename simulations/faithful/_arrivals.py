@@ -8,14 +8,41 @@ ends is a censored sample.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import Literal, NamedTuple, Protocol
 
 from gossamer.simulations.report import ChangeOutcomes, Durations
 
 Version = tuple[int, int]
 """An epoch, and a version within it."""
+
+
+class Source(NamedTuple):
+    """From whom, and how, a peer got an update."""
+
+    peer: int
+    via: Literal["gossip", "sync"]
+
+
+class Receipt(NamedTuple):
+    """When a peer read an update; it forwards it then, and may apply it only later."""
+
+    at: float
+    source: Source | None
+
+
+class Ending(NamedTuple):
+    """An update whose observation is over."""
+
+    origin: int
+    made_at: float
+    seconds: float
+    last: int
+    """The last peer that it waited for."""
+    arrived: bool
+    """Whether that peer got it."""
+    receipts: Mapping[int, Receipt]
 
 
 class ChangeListener(Protocol):
@@ -24,7 +51,7 @@ class ChangeListener(Protocol):
     def change_made(self, change: int, origin: int, keys: Collection[str], targets: int) -> None:
         """An update has begun to wait for `targets` peers."""
 
-    def change_arrived(self, change: int, peer: int, delay: float) -> None:
+    def change_arrived(self, change: int, peer: int, delay: float, source: Source | None) -> None:
         """One of those peers has it."""
 
     def change_ended(self, change: int, origin: int, outcome: str, delay: float) -> None:
@@ -44,6 +71,7 @@ class _Update:
     """Those of `waiting` that it could reach all the time."""
     seen: bool = False
     superseded: bool = False
+    receipts: dict[int, Receipt] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -63,6 +91,7 @@ class ArrivalTimes:
     to_reachable: _Samples = field(default_factory=_Samples)
     to_all: _Samples = field(default_factory=_Samples)
     counts: Counter[str] = field(default_factory=Counter)
+    slowest: Ending | None = None
 
     def outcomes(self) -> ChangeOutcomes:
         """Return what became of the updates."""
@@ -107,6 +136,7 @@ class Arrivals:
             return
         number = self.times.counts["made"]
         update = _Update(number, now, version, set(keys), _bits(others), self._reachable(origin))
+        update.receipts[origin] = Receipt(now, None)
         updates = self._open.setdefault(origin, [])
         for earlier in updates:
             if earlier.keys:
@@ -117,17 +147,30 @@ class Arrivals:
         if self.listener is not None:
             self.listener.change_made(number, origin, update.keys, len(others))
 
+    def received(
+        self, peer: int, origin: int, now: float, source: Source | None, version: Version = (0, 0)
+    ) -> None:
+        """Record how a peer got the updates of `origin` up to `version`; `seen` follows."""
+        for update in self._open.get(origin, ()):
+            if peer not in update.receipts and update.version <= version:
+                # A packet that fills a gap also releases updates that its sender never had.
+                is_known = source is not None and source.peer in update.receipts
+                update.receipts[peer] = Receipt(now, source if is_known else None)
+
     def seen(self, peer: int, origin: int, now: float, version: Version = (0, 0)) -> None:
         """Record that a peer has the updates of `origin` up to `version`."""
         bit = 1 << peer
         for update in tuple(self._open.get(origin, ())):
             if update.waiting & bit and update.version <= version:
+                if peer not in update.receipts:
+                    update.receipts[peer] = Receipt(now, None)
                 if not update.seen:
                     update.seen = True
                     self.times.to_first.finished.append(now - update.at)
                 if self.listener is not None:
-                    self.listener.change_arrived(update.number, peer, now - update.at)
-                self._stop_waiting(origin, update, bit, now)
+                    source = update.receipts[peer].source
+                    self.listener.change_arrived(update.number, peer, now - update.at, source)
+                self._stop_waiting(origin, update, bit, now, arrived=True)
 
     def stopped(self, peer: int, now: float) -> None:
         """Stop waiting for a peer that no longer runs."""
@@ -138,7 +181,7 @@ class Arrivals:
                     # Nobody is left who could learn of it.
                     self.abandon(origin, now)
                     break
-                self._stop_waiting(origin, update, bit, now)
+                self._stop_waiting(origin, update, bit, now, arrived=False)
 
     def reach_changed(self, now: float) -> None:
         """Take the peers that a new fault has cut off out of the reachable ones."""
@@ -155,6 +198,7 @@ class Arrivals:
         """End the observation of the updates of one origin."""
         for update in self._open.pop(origin, ()):
             waited = now - update.at
+            self._keep_slowest(origin, update, now, arrived=False)
             self._end(origin, update, outcome, now)
             self.times.to_all.censored.append(waited)
             if update.reachable:
@@ -167,7 +211,11 @@ class Arrivals:
         for origin in list(self._open):
             self.abandon(origin, now, "open")
 
-    def _stop_waiting(self, origin: int, update: _Update, bit: int, now: float) -> None:
+    def _stop_waiting(
+        self, origin: int, update: _Update, bit: int, now: float, *, arrived: bool
+    ) -> None:
+        if update.waiting == bit:
+            self._keep_slowest(origin, update, now, arrived=arrived)
         update.waiting &= ~bit
         self._keep_reachable(update, update.waiting, now)
         if not update.waiting:
@@ -176,6 +224,12 @@ class Arrivals:
             self._open[origin].remove(update)
             if not self._open[origin]:
                 del self._open[origin]
+
+    def _keep_slowest(self, origin: int, update: _Update, now: float, *, arrived: bool) -> None:
+        seconds = now - update.at
+        if self.times.slowest is None or seconds > self.times.slowest.seconds:
+            last = update.waiting.bit_length() - 1
+            self.times.slowest = Ending(origin, update.at, seconds, last, arrived, update.receipts)
 
     def _end(self, origin: int, update: _Update, outcome: str, now: float) -> None:
         self.times.counts[outcome] += 1

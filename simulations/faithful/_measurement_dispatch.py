@@ -17,10 +17,10 @@ from gossamer.gossip import (
     Status,
 )
 from gossamer.peers.state.registry import Registry
-from gossamer.simulations import Mesh, SimulatedPeer
+from gossamer.simulations import Address, Mesh, SimulatedPeer
 from gossamer.simulations.report import Convergence, Detection
 
-from ._arrivals import Arrivals, ArrivalTimes, ChangeListener
+from ._arrivals import Arrivals, ArrivalTimes, ChangeListener, Ending, Source
 from ._detection import AccusationCounter, CrashTracker, Incarnation
 from ._lookup_accuracy import AnswerChecks
 from ._propagation import Propagation
@@ -46,6 +46,7 @@ class Measures:
     ) -> None:
         self._peers = peers
         self._number = number
+        self._by_address: dict[Address, int] = {}
         self._present = present
         self._reach = reach
         self._clock = mesh.clock
@@ -96,6 +97,7 @@ class Measures:
 
     def add_running_peer(self, observer: int) -> None:
         """Add a peer that runs already when the measurement begins."""
+        self._by_address[self._peers[observer].address] = observer
         self.views.started(observer)
         for name, member in self._peers[observer].gossip.members.items():
             self.views.set_status(observer, self._number[name], int(member.status) + 1)
@@ -110,6 +112,7 @@ class Measures:
     def started(self, peer: int) -> None:
         """Add a process that has just started."""
         self.starts += 1
+        self._by_address[self._peers[peer].address] = peer
         if self._reach.whole:
             self.returns.healed()
         self.crashes.returned(peer)
@@ -161,6 +164,11 @@ class Measures:
     def changes_made(self) -> int:
         """The number of changes so far that had a peer to reach."""
         return self._changes.times.counts["made"]
+
+    @property
+    def slowest_change(self) -> Ending | None:
+        """The change that took longest, of those whose observation is over."""
+        return self._changes.times.slowest
 
     def find_silent_arrivals(self) -> None:
         """Look for changes that caused no event, since a later one had undone them."""
@@ -220,6 +228,7 @@ class Measures:
         member = event.member  # type: ignore[union-attr]
         if member.status is Status.ALIVE:
             self.joins.seen(observer, subject, member.epoch, 0, self._clock.now)
+            self._first_joins.received(observer, subject, self._clock.now, self._source(observer))
             self._first_joins.seen(observer, subject, self._clock.now)
 
     def _part_changed(self, observer: int, event: PartChanged) -> None:
@@ -231,12 +240,20 @@ class Measures:
             self.changes.made(owner, part.epoch, part.version, self._clock.now)
             self._changes.begin(owner, self._clock.now, (part.epoch, part.version), keys)
 
+    def _source(self, observer: int) -> Source | None:
+        if (source := self._peers[observer].input_source) is None:
+            return None
+        address, via = source
+        sender = self._by_address.get(address)
+        return None if sender is None else Source(sender, via)
+
     def _note_version(self, observer: int, owner: int) -> None:
         peer = self._peers[observer]
         part = peer.gossip.parts.get(self._peers[owner].name)
         if part is None:
             return
         version = part.epoch, part.version
+        self._changes.received(observer, owner, self._clock.now, self._source(observer), version)
 
         def arrived() -> None:
             self.changes.seen(observer, owner, *version, self._clock.now)

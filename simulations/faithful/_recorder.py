@@ -13,8 +13,9 @@ from typing import Final
 from gossamer.peers.state import kv
 from gossamer.peers.state.records import INSTANCES, KEY_VALUES, OF_REGIONS, family_of, names_in
 from gossamer.simulations._event_log import EventLog
-from gossamer.simulations.scenario import Scenario
+from gossamer.simulations.scenario import Scenario, event_name
 
+from ._arrivals import Source
 from ._calls import Calls
 from ._outages import FIRST, RETRIED, UNREACHED
 from ._probes import FAMILY as PROBES
@@ -59,7 +60,7 @@ class Recorder:
             self._log.add(
                 happening.at,
                 "fault",
-                action=action,
+                action=event_name(action),
                 description=happening.what,
                 until=None if happening.until is None else round(happening.until, 6),
                 groups=[[self._name(n) for n in group if n < capacity] for group in groups],
@@ -81,8 +82,9 @@ class Recorder:
         description = descriptions[0] + more
         self._add("change", origin, change=change, description=description, targets=targets)
 
-    def change_arrived(self, change: int, peer: int, delay: float) -> None:
-        self._add("arrival", peer, change=change, delay=round(delay, 9))
+    def change_arrived(self, change: int, peer: int, delay: float, source: Source | None) -> None:
+        route = {} if source is None else {"from": self._name(source.peer), "via": source.via}
+        self._add("arrival", peer, change=change, delay=round(delay, 9), **route)
 
     def change_ended(self, change: int, origin: int, outcome: str, delay: float) -> None:
         self._add("change_end", origin, change=change, outcome=outcome, delay=round(delay, 9))

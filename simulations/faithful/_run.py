@@ -31,6 +31,7 @@ from ._network_model import network_rules
 from ._probes import Probes
 from ._recorder import Recorder
 from ._samples import EventPeriods, Sampler, TrafficMeter
+from ._slowest_change import explain
 from ._theory import theory
 from ._timeline import Timeline
 from ._truth import peer_addresses
@@ -218,6 +219,8 @@ def _report(
     joins = measures.joins.result()
     convergence = measures.finish_changes(with_joins=scenario.start == "together")
     convergence = replace(convergence, probes=probes.made)
+    if (slowest := measures.slowest_change) is not None:
+        convergence = replace(convergence, slowest=explain(slowest, scenario, world, timeline))
     detection = measures.finish_crashes()
     traffic = meter.result()
     processor = meter.processor_time(scenario)

@@ -141,13 +141,13 @@ class Timeline:
             for entry in ordered
         ]
 
-    def targets(self) -> Iterator[tuple[Happening, str, list[list[int]]]]:
+    def targets(self) -> Iterator[tuple[Happening, Action, list[list[int]]]]:
         """Yield each happening with its action, and its groups of places if they are fixed."""
         absent = range(len(self._world.peers), self._world.capacity)
         for happening, entry in zip(self.happenings(), self._entries, strict=True):
             drawn = self._drawn.get(entry.number, ())
             groups = [[place for place in group if place not in absent] for group in drawn]
-            yield happening, event_name(entry.action), groups
+            yield happening, entry.action, groups
 
     def active_faults(self) -> list[_TimelineEntry]:
         """Return the events that have not ended, except those that cannot hinder gossip."""

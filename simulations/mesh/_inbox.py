@@ -19,6 +19,7 @@ from typing import Any, Final, Literal
 from gossamer.simulations.network import FabricClock
 
 from ._costs import Costs
+from ._stream_exchanges import InputSource
 
 # Linux's default for a socket's receive buffer, in bytes; each datagram has an overhead there.
 RECEIVE_BUFFER: Final = 212_992
@@ -102,6 +103,7 @@ class Inbox:
         "each",
         "overflows",
         "size",
+        "source",
     )
 
     def __init__(self, clock: FabricClock, run: Callable[[Action, Any], None]) -> None:
@@ -110,6 +112,8 @@ class Inbox:
         # Bytes in the receive buffer, and the number of datagrams that found no room.
         self.size = 0
         self.overflows = 0
+        self.source: InputSource | None = None
+        """Where the input in progress came from."""
         self._clock = clock
         self._run = run
         self._entries: deque[tuple[_EntryKind, Action, Any]] = deque()

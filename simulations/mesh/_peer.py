@@ -24,7 +24,7 @@ from gossamer.simulations.network import Address, StreamEnd
 
 from ._costs import Costs
 from ._inbox import Inbox, Processor
-from ._stream_exchanges import Conversation, Conversations
+from ._stream_exchanges import Conversation, Conversations, InputSource
 
 if TYPE_CHECKING:
     from ._mesh import Mesh
@@ -110,6 +110,15 @@ class SimulatedPeer:
     def waiting(self) -> tuple[int, int]:
         """The number of packets and timers in the queue, and their bytes in the receive buffer."""
         return len(self._inbox), self._inbox.size
+
+    @property
+    def input_source(self) -> InputSource | None:
+        """Who sent the packet that causes the current events; None for timers and commands."""
+        return self._inbox.source
+
+    @input_source.setter
+    def input_source(self, source: InputSource | None) -> None:
+        self._inbox.source = source
 
     @property
     def running(self) -> bool:
@@ -308,6 +317,7 @@ class SimulatedPeer:
         """Process a datagram, or queue it if the process is paused or busy."""
         if not self._inbox.takes_time and self.state is ProcessState.RUNNING:
             assert self._gossip is not None
+            self._inbox.source = sender, "gossip"
             self._gossip.receive(data, sender, self._fabric.clock.now)
             self._drain_input()
         else:
@@ -363,6 +373,7 @@ class SimulatedPeer:
     def _drain_input(self) -> None:
         assert self._runner is not None
         self._set_alarm(self._runner.drain_input())
+        self._inbox.source = None
 
     def _set_alarm(self, deadline: float) -> None:
         if deadline < self._wakes_at:
@@ -398,6 +409,7 @@ class SimulatedPeer:
             self._drain_input()
 
     def _receive(self, datagram: tuple[bytes, Address]) -> None:
+        self._inbox.source = datagram[1], "gossip"
         self.gossip.receive(*datagram, self._fabric.clock.now)
 
     def _on_unreachable(self, address: Address) -> None:

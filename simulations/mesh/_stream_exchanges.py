@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol, TypeVar
+from typing import Literal, Protocol, TypeVar
 
 from gossamer.gossip import FRAME_LIMIT, Exchange, Gossip
-from gossamer.simulations.network import Fabric, StreamEnd, dial
+from gossamer.simulations.network import Address, Fabric, StreamEnd, dial
 
 T = TypeVar("T")
+InputSource = tuple[Address, Literal["gossip", "sync"]]
+"""The peer that sent an input, and whether in a datagram or on a stream."""
 
 
 class ConversationOwner(Protocol):
     """The owner of a conversation."""
+
+    address: Address
+    input_source: InputSource | None
 
     @property
     def gossip(self) -> Gossip:
@@ -47,7 +52,11 @@ class Conversation:
         self, peer: ConversationOwner, end: StreamEnd | None, exchange: Exchange | None = None
     ) -> None:
         self.end = end
-        self._peer = peer
+        self._partner = None if exchange is None else exchange.address
+        # An inbound stream comes from an ephemeral port, and a host can have several peers.
+        if end is not None and isinstance(caller := end.other.handler, Conversation):
+            self._partner = caller._peer.address
+        self._peer: ConversationOwner = peer
         self._exchange = exchange
         self._opened = end is not None
         self._over = False
@@ -111,6 +120,8 @@ class Conversation:
         if len(frame) > FRAME_LIMIT:
             self._fail("oversize")
             return
+        if self._partner is not None:
+            self._peer.input_source = self._partner, "sync"
         self._exchange.receive(frame, self._peer.now)
         self._send()
 

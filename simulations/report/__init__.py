@@ -65,6 +65,7 @@ from ._results import (
     Series as Series,
     ServiceLookups as ServiceLookups,
     SimulationReport as SimulationReport,
+    SlowestChange as SlowestChange,
     Spread as Spread,
     Starts as Starts,
     Theory as Theory,

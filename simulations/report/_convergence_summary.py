@@ -7,7 +7,7 @@ from typing import Final
 
 from ._coverage import writes_gap
 from ._durations import Duration, Durations
-from ._results import SimulationReport, Spread
+from ._results import SimulationReport, SlowestChange, Spread
 from ._wording import bounded, duration, listed, many
 
 # In a band: a peer that has just started is dead to the others until they hear of it.
@@ -18,6 +18,7 @@ def speed_findings(report: SimulationReport) -> list[tuple[str, str]]:
     """Return a label and a line for each measured time; a further line has an empty label."""
     subjects = {
         "convergence": _changes(report),
+        "slowest": [_slowest(report.convergence.slowest)],
         "detection": [*_crashes(report), _partition_detection(report)],
         "pending": [_pending(report)],
         "joins": [_starts(report)],
@@ -47,6 +48,20 @@ def _changes(report: SimulationReport) -> list[str]:
         probes = many(changes.probes, "probe change")
         lines.append(f"the simulator added {probes}, since the scenario made none")
     return lines or ["not measured: no service changed"]
+
+
+def _slowest(change: SlowestChange | None) -> str:
+    if change is None:
+        return ""
+    took = duration(change.hop_seconds)
+    if change.arrived:
+        hop = f"{change.sender} to {change.receiver} by {change.via or 'an unknown route'}"
+        story = f"{change.last} got {change.owner}'s change last; longest hop: {hop}, {took}"
+    else:
+        story = f"{change.last} still lacked {change.owner}'s change after {took}"
+    where = "there" if change.via else "between them"
+    faults = f"fault {where}: {listed(change.faults)}" if change.faults else f"no fault {where}"
+    return f"{story}; {faults}"
 
 
 def _crashes(report: SimulationReport) -> list[str]:

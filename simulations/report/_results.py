@@ -70,6 +70,26 @@ class ChangeOutcomes:
     open: int = 0
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SlowestChange:
+    """The change that took longest to reach all peers, and the longest hop to the last of them."""
+
+    owner: str
+    at: float
+    last: str
+    """The peer that got it last, or one that still lacked it."""
+    arrived: bool
+    """Whether `last` got it before the run ended, or one of the two peers stopped."""
+    sender: str
+    receiver: str
+    via: Literal["gossip", "sync"] | None
+    """In a datagram, or on a stream. None if the route is unknown; `sender` is then the owner."""
+    hop_seconds: float
+    """The time in which the sender had the change, and the receiver did not."""
+    faults: list[str]
+    """The faults of these two peers, or of their link, in that time."""
+
+
 @has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Convergence:
@@ -101,6 +121,8 @@ class Convergence:
     outcomes: ChangeOutcomes | None = None
     probes: int = 0
     """The changes that the simulator added, since the scenario made none."""
+    slowest: SlowestChange | None = None
+    """None without changes, and in the fast model."""
 
     def reachable_times(self) -> Durations:
         """Return `to_reachable`, or the closest that an older report has."""

@@ -109,7 +109,8 @@ def _index_events(names: list[str], events: EventLog) -> Json:
             case "change":
                 changes[event["change"]].update(event, peer=peer, present=present)
             case "arrival":
-                changes[event["change"]]["arrivals"].append((event["delay"], peer))
+                route = index.get(event.get("from", "")), event.get("via")
+                changes[event["change"]]["arrivals"].append((event["delay"], peer, *route))
             case "change_end":
                 outcome, delay = event["outcome"], event["delay"]
                 took = bounded(Duration(delay, censored=outcome in ("lost", "open")))

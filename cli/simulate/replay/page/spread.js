@@ -50,6 +50,7 @@ function Change({ change, time, seek }) {
   const owner = run.peers[change.peer];
   const hasPassed = (delay) => change.time + delay <= time;
   const received = new Set(change.arrivals.filter(([delay]) => hasPassed(delay)).map(([, peer]) => peer));
+  const latest = change.arrivals.findLast(([delay]) => hasPassed(delay));
   const statusOf = (peer) => {
     if (!hasPassed(0)) return "not tracked";
     if (peer === owner || received.has(peer.index)) return "received";
@@ -72,9 +73,14 @@ function Change({ change, time, seek }) {
     <div class="stepper small">
       <input type="range" aria-label="Arrivals" title="Step through the arrivals" max=${steps.length - 1} value=${Math.max(0, steps.findLastIndex(hasPassed))}
         onInput=${({ target }) => seek(change.time + steps[target.value])} />
-      <p><b>${progress}</b> ${ENDINGS[change.outcome](change)}</p>
+      <p><b>${progress}</b> ${latest && route(latest)} ${ENDINGS[change.outcome](change)}</p>
     </div>
   `;
+}
+
+function route([, peer, sender, via]) {
+  const how = via ? `from ${run.peers[sender].name}, by ${via}` : "by an unknown route";
+  return `${run.peers[peer].name} got it ${how}.`;
 }
 
 function exponent(delay) {

@@ -5,6 +5,7 @@ had a key and a permanent instance of its own. `copy` is a copy of its directory
 The files of `a` were copied while it ran, just after it gave the responses in `answers.json`.
 """
 
+import json
 import shutil
 from contextlib import asynccontextmanager
 
@@ -14,6 +15,7 @@ from releases.stored import assert_preserved, open_recorded_peers, unpack
 from virtual.backups import merge
 
 from gossamer import ConfigError
+from gossamer.simulations.sweep import make_plan, tabulate
 
 pytestmark = pytest.mark.long
 
@@ -80,3 +82,13 @@ def test_a_sweep_keeps_the_earlier_results_and_their_columns(recorded, tmp_path)
 
     assert gossamer(*sweep, str(tmp_path / "new")).code == 0
     assert (tmp_path / "new/runs.csv").read_text().startswith(earlier.splitlines()[0])
+
+
+def test_measures_that_a_stored_run_lacks_are_unknown(recorded, tmp_path):
+    stored = json.loads((tmp_path / "sweep/runs.jsonl").read_text().splitlines()[1])
+    plan = make_plan(str(tmp_path / "calls.toml"), {}, seeds=1)
+
+    [row] = tabulate(plan, {plan.runs[0].fingerprint: stored["result"]}).rows
+
+    names = "unreached", "false_deaths", "slow_calls", "paused_deaths"
+    assert [row.measures[name].n for name in names] == [1, 1, 0, 0]

@@ -122,7 +122,10 @@ def _run_in_forks(simulations: Sequence[_Simulation], workers: int, results: Con
                 number, simulation = waiting.popleft()
                 pid, pipe = _fork(simulation)
                 busy[pipe] = number, pid
-            for ready in wait(list(busy)):
+            for ready in wait([*busy, results]):
+                # The caller has hung up. Its SIGTERM is lost if it interrupts a hook or finalizer.
+                if ready is results:
+                    return
                 assert isinstance(ready, Connection)
                 result = None
                 with ready, suppress(EOFError, OSError):

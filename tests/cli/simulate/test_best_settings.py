@@ -6,7 +6,9 @@ from copy import deepcopy
 from functools import cache
 
 import pytest
+from manual import code_blocks, manual_page
 from real.command_line import gossamer
+from real.needed import outside_ci
 
 from gossamer.simulations.scenario import from_document
 from gossamer.simulations.sweep import Failed, Finished
@@ -197,3 +199,17 @@ def test_a_search_that_cannot_succeed_runs_nothing(sweep, tmp_path, arguments, w
     assert outcome.code == 2
     assert words in outcome.err
     assert not (tmp_path / "runs.jsonl").exists()
+
+
+@outside_ci
+@pytest.mark.processes
+def test_the_guide_leads_to_settings_that_beat_the_defaults(tmp_path, monkeypatch):
+    page = manual_page("choose-settings.md")
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "network.toml").write_text(code_blocks(page, "toml")[0])
+    example = code_blocks(page, "")[0]
+
+    outcome = gossamer(*example.splitlines()[0].split()[2:])
+
+    assert "clearly better than the defaults" in outcome.out
+    assert example.rstrip().endswith((tmp_path / "tuned/best.toml").read_text().rstrip())

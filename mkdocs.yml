@@ -52,6 +52,7 @@ nav:
           - Monitoring: guides/run/metrics.md
           - Rehearse faults: guides/run/simulate.md
           - Replay and raw events: guides/run/replay.md
+          - Choose settings for your network: guides/run/choose-settings.md
           - Sweeps for research: guides/run/sweeps.md
       - Embed:
           - Embed a peer in Python: guides/embed/python.md

@@ -107,8 +107,11 @@ def test_scenarios_in_the_pages_print_the_output_that_follows(
     if shown[-1] == "…":
         assert not ran.err
         printed[len(shown) - 1 :] = ["…"]
-    # Bars, small figures and the failures that advice leaves move with each change of the protocol.
-    noise = re.compile(r"[·▁-█]|(?<!for )\b\d[\d.,]*( m?s\b)?|(?<= in dublin: ).*|(?<= on p0: ).*")
+    # Bars, small figures, routes and what advice leaves move with each change of the protocol.
+    noise = re.compile(
+        r"[·▁-█]|(?<!for )\b\d[\d.,]*( m?s\b)?|(?<= in dublin: ).*|(?<= on p0: ).*"
+        r"|(?<=^slowest ).*;"
+    )
     assert [noise.sub("", line) for line in printed] == [noise.sub("", line) for line in shown]
     assert ran.code == (1 if ran.err else 0)
 

@@ -4,7 +4,8 @@ One cause is one problem: a partition includes its silent members and their inst
 the services that vanished with it, and a failing host its services. A settled death is none.
 
 There is a `critical` problem or a `warning` exactly if `gossamer info` names one
-(cli/common/mesh_problems.py), except that the maintenance of this peer is `planned`.
+(cli/common/mesh_problems.py), except that the maintenance of this peer is `planned`, and a
+note of `info` is a `notice`.
 """
 
 import re
@@ -75,6 +76,10 @@ _COMPONENTS = {
     "key file": "does not match its key file",
     "certificate": "needs a new certificate",
 }
+_OUTVOTED = (
+    "Most members that count are dead. Only if they are gone for good, and never during a"
+    " partition, run 'gossamer forget --dead'."
+)
 _NO_LIVE_SEED = (
     "No seed is a live member, so a peer without a disk cannot join. Start a seed, or put a live"
     " member into the setting join and run 'gossamer join HOST'."
@@ -213,8 +218,8 @@ def find_problems(
     ]
     found += _unavailable_services(info, found)
     said = {code for each in found for code in _EXPLAINS.get(each.kind, ())}
-    if info.no_live_seed and not any(problem.kind == "partition" for problem in found):
-        found.append(Problem("warning", "peer", f"{info.name} has no live seed", _NO_LIVE_SEED))
+    if not any(problem.kind == "partition" for problem in found):
+        found += _missed_members(info)
     found += _this_peer(info, said, past)
     levels, kinds = get_args(Level), get_args(Kind)
     found.sort(key=lambda p: (levels.index(p.level), kinds.index(p.kind), -len(p.services)))
@@ -527,6 +532,15 @@ def _lacking(group: list[Lack], *, on_hosts: bool) -> Problem:
     since = min(each.since for each in group)
     hosts, names = [name for name, _ in owners.most_common()], [each.service.name for each in group]
     return Problem(level, kind, title, cause, since, hosts, names, first.output)
+
+
+def _missed_members(info: PeerInfo) -> Iterator[Problem]:
+    """Yield what does not work without the members that are gone, even if that is settled."""
+    if info.no_live_seed:
+        yield Problem("warning", "peer", f"{info.name} has no live seed", _NO_LIVE_SEED)
+    if info.compare_and_set:
+        level: Level = "warning" if info.compare_and_set == "refused" else "notice"
+        yield Problem(level, "peer", f"Compare-and-set is {info.compare_and_set}", _OUTVOTED)
 
 
 def _this_peer(info: PeerInfo, said: Collection[str], past: Past) -> Iterator[Problem]:

@@ -9,6 +9,8 @@ from virtual.http_wire import open_peer_lab
 from virtual.seeds import trial_seeds
 from virtual.whole_peers import alive, open_town, schedule_by_seed, status, until, vanish
 
+from gossamer import Unavailable
+
 pytestmark = pytest.mark.long
 
 
@@ -165,3 +167,51 @@ async def test_a_mesh_without_a_live_seed_is_reported_until_one_is_given(autojum
         assert [problem["title"] for problem in await problems(peer)] == ["p2 has no live seed"]
         await peer.join([other.address[0]])
         await until(lambda: not peer.info().no_live_seed, 5)
+
+
+async def compare_and_set_levels(peer):
+    notes = [problem for problem in await problems(peer) if "Compare-and-set" in problem["title"]]
+    assert all("'gossamer forget --dead'" in note["cause"] for note in notes)
+    return [note["level"] for note in notes]
+
+
+async def test_settled_deaths_that_block_compare_and_set_are_reported(autojump_clock):
+    async with open_town() as town:
+        seeds = ["10.0.0.1", "10.0.0.2"]
+        first, second, third, *lost = [await town.start(n, join=seeds) for n in range(1, 7)]
+        await trio.sleep(10)
+        for peer in lost:
+            vanish(town.network, peer)
+        await trio.sleep(16 * 60)
+        assert await problems(first) == []
+        await third.leave()
+        third = await town.start(3, join=seeds)
+        await trio.sleep(20)
+        for peer in (first, second, third):
+            assert await compare_and_set_levels(peer) == ["notice"]
+
+        with pytest.raises(Unavailable):
+            await first.kv.put("k", "x", cas=0)
+        assert await compare_and_set_levels(first) == ["warning"]
+        assert await compare_and_set_levels(second) == ["notice"]
+
+        first.forget(dead=True)
+        await trio.sleep(5)
+        assert await problems(first) == await problems(second) == []
+        await first.kv.put("k", "x", cas=0)
+
+
+async def test_a_refusal_is_no_alarm_in_a_later_partition(autojump_clock):
+    async with open_town() as town:
+        peer, *others = await town.start_many(3)
+        for _ in range(2):
+            await trio.sleep(20)
+            assert peer.info().compare_and_set is None
+            town.network.cut([peer.address[0]], [other.address[0] for other in others])
+            await until(lambda: peer.info().compare_and_set, 600)
+            assert peer.info().compare_and_set == "blocked"
+            assert await compare_and_set_levels(peer) == []  # the partition is the problem
+            with pytest.raises(Unavailable):
+                await peer.kv.put("k", "x", cas=0)
+            assert peer.info().compare_and_set == "refused"
+            town.network.heal()

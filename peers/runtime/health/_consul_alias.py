@@ -59,6 +59,8 @@ class NodeAliasCheck:
 
     def _find(self, known: LocalRegistry, node: str) -> Instance | None:
         def is_meant(each: Instance) -> bool:
+            if each.source == "file" and each.id == self.id:  # as at Consul's port
+                return _is_at(each, node)
             is_near = each.id == self.id or written in each.foreign
             return is_near and _kept(each).get("id", each.id) == self.id and _is_at(each, node)
 

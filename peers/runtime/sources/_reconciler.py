@@ -8,7 +8,7 @@ The source decides all fields of an instance. Only if it does not know the statu
 own reports stay. Overrides of operators always stay, as for every other registration.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from time import time
 from typing import NamedTuple
@@ -131,8 +131,17 @@ class Held(NamedTuple):
 class Reconciler:
     """Keeps the instances of one source in step with its list."""
 
-    def __init__(self, catalog: Catalog, source: str, *, peer: str) -> None:
+    def __init__(
+        self,
+        catalog: Catalog,
+        source: str,
+        *,
+        peer: str,
+        on_registered: Callable[[Registration, Instance, bool], None] = lambda *_: None,
+    ) -> None:
+        """`on_registered` gets each registration, its instance, and whether that is new."""
         self._catalog = catalog
+        self._on_registered = on_registered
         self._source = source
         self._peer = peer
         self._offers: tuple[SourceInstance, ...] | None = None
@@ -300,6 +309,7 @@ class Reconciler:
         elif present is not None and (held is None or held.offer.status is None):
             wanted = replace(wanted, status=_reported_status(present))
         instance, is_new = self._catalog.register_or_replace(wanted)
+        self._on_registered(wanted, instance, is_new)
         if offer.status is not None and offer.output:
             instance = self._catalog.report(
                 instance.service, instance.id, offer.status, output=offer.output

@@ -61,7 +61,7 @@ def ask(netloc: str, method: str, path: str, body: str | None = None) -> Answer:
 class Agent(Program):
     """A Consul server of one node, which keeps nothing on disk and contacts no other host."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *options: str) -> None:
         self.http = free_address()
         self.dns = free_address()
         settings = {
@@ -84,7 +84,7 @@ class Agent(Program):
         }
         file = directory / "consul.json"
         file.write_text(json.dumps(settings))
-        command = [str(PROGRAMS / "consul"), "agent", "-dev", f"-config-file={file}"]
+        command = [str(PROGRAMS / "consul"), "agent", "-dev", f"-config-file={file}", *options]
         super().__init__(directory, "consul", command)
 
     def await_ready(self) -> None:
@@ -122,9 +122,9 @@ def _same(some: Mapping[str, Any], others: Mapping[str, Any], *fields: str) -> b
 
 
 @contextmanager
-def agent_in(directory: Path) -> Iterator[Agent]:
+def agent_in(directory: Path, *options: str) -> Iterator[Agent]:
     """Yield an agent that ends with the block."""
-    agent = Agent(directory)
+    agent = Agent(directory, *options)
     try:
         agent.await_ready()
         yield agent

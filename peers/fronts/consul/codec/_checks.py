@@ -78,7 +78,7 @@ def read_check(fields: Fields, names: Mapping[Any, Any], *, may_leave: bool = Tr
     check_texts(given, "http", "udp", "h2ping", "alias", "aliasnode", "dockercontainerid")
     if "aliasnode" in given:
         given.setdefault("alias", "")
-    kind = _kind_of(given)
+    kind = kind_of(given)
     check = {kind: given[kind], "consul": True}
     check |= {name: given[field] for field, name in _KINDS[kind].items() if field in given}
     if "deregistercriticalserviceafter" in given:
@@ -105,7 +105,7 @@ def read_check(fields: Fields, names: Mapping[Any, Any], *, may_leave: bool = Tr
     return check
 
 
-def _kind_of(given: Fields) -> str:
+def kind_of(given: Mapping[str, Any]) -> str:
     """Return the kind of a check; raises `BadInput` with the words of Consul."""
     kinds = [kind for kind in _KINDS if kind in given]
     if not kinds:

@@ -31,6 +31,8 @@ FOREIGN_MARK = "consul"
 """The beginning of `Registration.foreign`, in which other interfaces store other texts."""
 # A long rule may have several lines, which a tag of the registry may not.
 _LAYOUT = re.compile(r"[\t\n\r]")
+# The control characters that JSON leaves as they are, and the registry refuses.
+_UNESCAPED = re.compile(r"[\x7f-\x9f\u2028\u2029]")
 
 
 def split_tags(tags: Any) -> tuple[Any, list[str]]:
@@ -52,6 +54,7 @@ def _split_at(tags: list[str], count: int, length: int) -> tuple[list[str], list
 def pack_foreign(kept: Mapping[str, Any]) -> str:
     """Return the fields that the registry lacks as `Registration.foreign`; raises `BadInput`."""
     text = FOREIGN_MARK + json.dumps(kept, ensure_ascii=False, separators=(",", ":"))
+    text = _UNESCAPED.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
     if (size := len(text.encode("utf-8", "replace"))) > FOREIGN_BYTES:
         raise BadInput(
             "checks",
@@ -59,6 +62,14 @@ def pack_foreign(kept: Mapping[str, Any]) -> str:
             f" {size} bytes together, and the limit is {FOREIGN_BYTES}: shorten them",
         )
     return text
+
+
+def kept_fields(foreign: str | None) -> Fields:
+    """Return what `pack_foreign` has packed, in any form; nothing for other texts."""
+    if foreign and foreign.startswith(FOREIGN_MARK + "{"):
+        with suppress(ValueError, RecursionError):
+            return dict(json.loads(foreign.removeprefix(FOREIGN_MARK)))
+    return {}
 
 
 def namespaces_in(document: object, depth: int = 3) -> Iterator[object]:

@@ -3,4 +3,3 @@
 from ._documents import node_id as node_id
 from ._mapping import read_host_service as read_host_service
 from ._mount import ConsulMount as ConsulMount
-from ._registry_ids import is_local as is_local, longer_id as longer_id, usual_id as usual_id

@@ -218,7 +218,8 @@ class Agent:
         """Return whether a service of this peer is well, also as the status of the answer."""
         service = full_name(request.parameters["name"], request.namespace)
         statuses, pieces, of_node = set(), [], self._node_checks()
-        for each in self._catalog.lookup(service, all=True, portless=True):
+        shown = self._catalog.lookup(service, all=True, portless=True)
+        for each in map(self._nodes.as_defined_here, shown):
             if each.owner == self._nodes.own and self._nodes.is_readable(each):
                 entry = self._entry(each, of_node)
                 statuses.add(entry["AggregatedStatus"])
@@ -250,6 +251,8 @@ class Agent:
 
     def _sent_for(self, instance: Instance) -> SentService:
         current_caller().require("register", instance.service)
+        if instance.source == "file":
+            raise HttpError(500, "A file defines this service: change its checks in that file")
         found = self._own.sent_for(instance)
         if found is None:
             raise HttpError(

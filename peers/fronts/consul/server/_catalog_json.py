@@ -422,7 +422,7 @@ class ListCache:
     def _show(self, instance: Instance, question: ListQuery, fits: Predicate) -> Sequence[ListItem]:
         """Return the items for one instance, if it meets the conditions."""
         if question.kind.startswith("agent"):
-            return self._show_own(instance, question.kind, fits)
+            return self._show_own(self._nodes.as_defined_here(instance), question.kind, fits)
         kind, node = question.kind, self._nodes.of(instance)
         if not _has_meta(node, question) or (
             kind in _OF_NODE and node.name.lower() != question.name.lower()

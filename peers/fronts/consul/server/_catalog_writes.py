@@ -18,14 +18,22 @@ from dataclasses import replace
 from itertools import chain
 from typing import Any
 
-from gossamer.peers.fronts.consul.codec import Fields, check_texts, pack_foreign, record_id
+from gossamer.peers.fronts.consul.codec import (
+    Fields,
+    carry_override,
+    check_texts,
+    is_form_of,
+    longer_id,
+    pack_foreign,
+    record_id,
+)
 from gossamer.peers.model import IMPORT, Changed, Instance, NotFound, full_name, host_in, one_name
 from gossamer.peers.model.api import Catalog, register_lasting
 from gossamer.peers.system.http import HttpError, Request, current_caller, json_response, shorten
 
 from ._catalog import check_joined
 from ._datacenters import Datacenters
-from ._documents import service_id
+from ._documents import has_id, service_id
 from ._local_id_index import may_change
 from ._mapping import (
     Document,
@@ -39,8 +47,6 @@ from ._mapping import (
 from ._node_checks import NodeChecks
 from ._node_index import CHECKS, check_record, node_record
 from ._nodes import Nodes
-from ._own_services import carry_override
-from ._registry_ids import is_form_of, longer_id
 from ._requests import Steps, read_fields_of
 
 
@@ -293,7 +299,7 @@ class CatalogWrites:
 
     def _is_on(self, instance: Instance, node: str, id: object) -> bool:
         """Whether an instance is on a node, and has this id if one is given."""
-        if not self._nodes.is_readable(instance) or (id and service_id(instance) != id):
+        if not self._nodes.is_readable(instance) or (id and not has_id(instance, id)):
             return False
         return self._nodes.of(instance).name.lower() == node.lower()
 

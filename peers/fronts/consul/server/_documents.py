@@ -5,6 +5,7 @@ from hashlib import sha256
 from typing import Any, NamedTuple
 from uuid import UUID
 
+from gossamer.peers.fronts.consul.codec import BY_NODE_CHECK
 from gossamer.peers.model import (
     CheckState,
     Instance,
@@ -15,7 +16,7 @@ from gossamer.peers.model import (
 )
 
 from ._indexes import index_at
-from ._mapping import BY_NODE_CHECK, Document, unpack
+from ._mapping import Document, is_from_file, unpack
 
 UNREACHABLE = "Agent not live or unreachable"
 
@@ -105,6 +106,18 @@ def service_id(instance: Instance) -> str:
     return str(unpack(instance.foreign).get("id", instance.id))
 
 
+def has_id(instance: Instance, id: object) -> bool:
+    """Whether a request may name an instance by this id."""
+    return service_id(instance) == id or id in _native_ids(instance)
+
+
+def _native_ids(instance: Instance) -> tuple[str, ...]:
+    """Return the ids that this port showed for a file's service up to 0.16.0; scripts have them."""
+    if not is_from_file(instance):
+        return ()
+    return instance.id, instance.id.removesuffix(f"@{instance.owner}")
+
+
 def tags_of(instance: Instance) -> list[str]:
     """Return the tags of an instance, with those that are too long for the registry."""
     return [*instance.tags, *unpack(instance.foreign).get("tags", ())]
@@ -120,7 +133,7 @@ def show_service(instance: Instance, node: Node) -> dict[str, Any]:
     tagged = {
         name: {"Address": instance.address, "Port": port} for name, port in instance.ports.items()
     }
-    if "id" not in kept:
+    if "id" not in kept or is_from_file(instance):
         if instance.zone is not None:
             metadata.setdefault("zone", instance.zone)
         if instance.scheme == "https":
@@ -249,8 +262,11 @@ def check_id(name: str, instance: Instance) -> str:
 
 def check_of(instance: Instance, id: str) -> str | None:
     """Return the name of the check that has this id for Consul's clients; None without one."""
-    names = (each.name for each in instance.checks)
-    return next((name for name in names if check_id(name, instance) == id), None)
+    names = [check.name for check in instance.checks]
+    for name in names:
+        if check_id(name, instance) == id:
+            return name
+    return {f"{native}:{name}": name for native in _native_ids(instance) for name in names}.get(id)
 
 
 def _status_of(state: CheckState, instance: Instance, first: str | None) -> str:

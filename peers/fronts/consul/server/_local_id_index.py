@@ -19,8 +19,8 @@ from gossamer.peers.model import ALL_NAMESPACES, Instance, NotFound, one_name, s
 from gossamer.peers.model.api import BoundedMap, Metric, Reading, counter
 from gossamer.peers.system.http import HttpError, current_caller, encode_json, shorten
 
-from ._documents import check_id, check_of, service_id
-from ._mapping import SentService, is_from_client
+from ._documents import check_id, check_of, has_id, service_id
+from ._mapping import SentService, is_from_client, is_from_file
 from ._nodes import Nodes
 
 _log = logging.getLogger("gossamer.http")
@@ -95,8 +95,8 @@ class IdIndex:
     def check_holder(self, namespace: str, id: str, service: str) -> Instance | None:
         """Return the instance that has a check; raise 403 if a service may not take it away."""
         holder = self._recall(self._checks, namespace, id)
-        if holder is None or check_of(holder, id) is None:
-            return None
+        if holder is None or check_of(holder, id) is None or is_from_file(holder):
+            return None  # a file keeps its checks
         if not may_change(holder):
             self._refuse("CheckID", id, service, holder)
         return holder
@@ -131,8 +131,8 @@ class IdIndex:
         written = encode_json(id).decode()
         every = self._search(
             namespace,
-            lambda each: each.id == id or written in each.foreign,
-            lambda each: service_id(each) == id,
+            lambda each: each.id.startswith(id) or written in each.foreign,
+            lambda each: has_id(each, id),
         )
         if not every:
             raise NotFound(f'Unknown service ID "{shorten(id)}": it is not registered at this peer')
@@ -168,6 +168,9 @@ class IdIndex:
         """Return the best of the instances that fit; `may_fit` saves unpacking most of them."""
         near = filter(may_fit, chain.from_iterable(self._nodes.near(namespace)))
         found = [each for each in near if self._is_own(each) and fits(each)]
+        if not found:  # lookups may show another host's definition of the same instance
+            defined = filter(may_fit, self._nodes.defined_here(namespace))
+            found = [instance for instance in defined if self._is_own(instance) and fits(instance)]
         for is_better in (may_change, is_from_client):
             found = list(filter(is_better, found)) or found
         return found

@@ -2,7 +2,7 @@
 
 docs/reference/consul-api.md has the same as a table.
 
-`_registry_ids.py` has the rules for ids.
+`codec/_ids.py` has the rules for ids.
 
 Fields that the registry lacks are kept with the instance, as Eureka's are. Every client of
 the native interface can write them too, so `unpack` checks their form.
@@ -22,11 +22,17 @@ from gossamer.peers.fronts.consul.codec import (
     Fields,
     as_list,
     check_texts,
+    default_check_ids,
+    describe_check,
+    describe_service,
+    given_check_id,
+    given_service_id,
     pack_foreign,
     read_check,
     read_fields,
     set_fields,
     split_tags,
+    usual_id,
     wan_address,
 )
 from gossamer.peers.model import (
@@ -43,14 +49,11 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.system.http import HttpError, current_caller, shorten
 
-from ._registry_ids import usual_id
-
 Document = Mapping[str, Any]
 
 DATACENTER = "dc1"
 """Consul's default name. It always means this mesh, also if that has the name of a region."""
 
-_KINDS = ("http", "tcp", "udp", "grpc", "h2ping", "ttl", "script", "alias")
 _TIMED = {"http", "tcp", "udp", "grpc", "h2ping", "script"}
 # The entries in `Checks`, with empty ones; the registry has a lower limit for the others.
 _CHECKS_MOST = 64
@@ -69,8 +72,6 @@ _MORE = {
     "connect": "Connect", "kind": "Kind", "locality": "Locality", "ports": "Ports",
     "proxy": "Proxy", "socketpath": "SocketPath",
 }  # fmt: skip
-BY_NODE_CHECK = "a check of its node"
-"""The author of the override that a critical check of a whole node gives to its services."""
 _STATUSES: tuple[CheckStatus, ...] = ("passing", "warning", "critical")
 
 # The form of the kept fields. `...` stands for any name, and a name with `!` is required.
@@ -122,6 +123,12 @@ class SentService(NamedTuple):
             foreign=pack_foreign({**self.kept, **({"checks": said} if said else {})}),
         )
 
+    @property
+    def ttl_checks(self) -> dict[str, CheckStatus | None]:
+        """The first status of each check with a TTL, by its name."""
+        checks = (check for check in self.checks if "ttl" in check.definition)
+        return {check.definition["name"]: check.status for check in checks}
+
     def beside(self, others: Sequence[SentCheck]) -> "SentService":
         """Return the service with more checks; of two with one id, its own one stays."""
         own = {each.id for each in self.checks}
@@ -139,16 +146,15 @@ def read_service(
     fields = _read_service_fields(document)
     more = None if _MORE.keys().isdisjoint(fields) else _read_more(fields)
     name = _read_name(fields)
-    own_id = fields.get("id") or name
+    own_id = given_service_id(fields)
     address, metadata = fields.get("address") or None, fields.get("meta")
     meta = metadata if isinstance(metadata, dict) else {}
     weights = _read_weights(fields)
     kept: dict[str, Any] = {"id": own_id, **_consul_only(fields, weights)}
     if more:
         kept["more"] = more
-    tags, others = split_tags(fields.get("tags", ()))
-    if others:
-        kept["tags"] = others
+    if "tags" in kept:  # peers compare the packed text, so the order of its fields is fixed
+        kept["tags"] = kept.pop("tags")
     if node is not None:
         kept["node"] = node
         address = address or node["Address"]
@@ -162,7 +168,7 @@ def read_service(
         id=usual_id(own_id, address or place),
         port=_read_port(fields),
         address=host,
-        tags=tags,
+        tags=split_tags(fields.get("tags", ()))[0],
         metadata=metadata,
         weight=weights.get("passing", 1),
         zone=zone_in(meta.get("zone")),
@@ -200,23 +206,15 @@ def _read_weights(fields: Fields) -> Fields:
 
 def _consul_only(fields: Fields, weights: Fields) -> dict[str, Any]:
     """Return the settings of a service that the registry has no fields for."""
-    kept: dict[str, Any] = {}
-    if not fields.get("address"):
-        kept["home"] = True
-    if (warning := check_weight(weights.get("warning", 0 if weights else 1))) != 1:
-        kept["warning"] = warning
-    if fields.get("enabletagoverride"):
-        kept["override"] = True
-    if fields.get("taggedaddresses"):
-        places = _read_map(fields, "taggedaddresses", _PLACE)
-        kept["tagged"] = {name: _read_place(each) for name, each in places.items()}
-    return kept
+    warning = check_weight(weights.get("warning", 0 if weights else 1))
+    _read_map(fields, "taggedaddresses", _PLACE)
+    home = {} if fields.get("address") else {"home": True}
+    return home | describe_service(fields, warning)
 
 
 def _read_service_checks(fields: Fields, own_id: str) -> tuple[SentCheck, ...]:
     checks = list(filter(set_fields, read_all_checks(fields)))  # some clients send an empty one
-    ids = [f"service:{own_id}:{number}" for number in range(1, len(checks) + 1)]
-    made = ids if len(checks) > 1 else [f"service:{own_id}"]
+    made = default_check_ids(own_id, len(checks))
     last = {each.id: each for each in map(read_sent_check, checks, made)}  # as at an agent
     return tuple(last.values())
 
@@ -227,11 +225,6 @@ def _read_port(fields: Fields) -> Any:
         return fields["port"]
     named = [read_fields(each, "a port") for each in as_list(fields.get("ports"))]
     return next((each.get("port") for each in named if each.get("default")), "none")
-
-
-def _read_place(given: Fields) -> Document:
-    fields = read_fields(given, "a tagged address")
-    return {"Address": fields.get("address") or "", "Port": fields.get("port") or 0}
 
 
 def _read_more(fields: Fields) -> Document:
@@ -323,25 +316,16 @@ def read_stated(check: Fields, service: str | None) -> Document:
 def read_sent_check(fields: Fields, made: str) -> SentCheck:
     """Return a check from its fields; `made` is its id if the client gives none."""
     check_texts(fields, "id", "checkid", "name", "notes", "status")
-    own_id = fields.get("checkid") or fields.get("id") or made
+    own_id = given_check_id(fields, made)
     status = check_status(fields["status"]) if fields.get("status") else None
     given = read_check(fields, {}, may_leave=current_caller().scopes.allow("operate"))
-    kind = next((each for each in _KINDS if each in given), "")
-    if kind in _TIMED and not given.get("interval"):
+    if not _TIMED.isdisjoint(given) and not given.get("interval"):
         raise HttpError(
             400, "Invalid check: Interval must be > 0 for Script, HTTP, or TCP checks", "checks"
         )
     name = _check_name(own_id)
-    kept = {"type": kind}
-    if status is not None:
-        kept["status"] = status
-    if own_id != name:
-        kept["id"] = own_id
-    for field in ("name", "notes"):
-        if fields.get(field):
-            kept[field] = fields[field]
     definition: CheckDefinition = {**given, "name": name}  # type: ignore[typeddict-item]
-    return SentCheck(own_id, definition, status, kept)
+    return SentCheck(own_id, definition, status, describe_check(fields, definition, own_id))
 
 
 def _check_name(id: str) -> str:
@@ -400,6 +384,11 @@ def _has_form(value: object, form: Any) -> bool:
         if not (_has_form(value[plain], inner) if plain in value else plain == name):
             return False
     return True
+
+
+def is_from_file(instance: Instance) -> bool:
+    """Whether a file in Consul's format defines an instance."""
+    return instance.source == "file" and instance.foreign.startswith(FOREIGN_MARK)
 
 
 def is_from_client(instance: Instance) -> bool:

@@ -7,13 +7,13 @@ operator's override wins over it. The peer that owns an instance keeps the overr
 from contextlib import suppress
 from dataclasses import replace
 
-from gossamer.peers.fronts.consul.codec import NODES_NAMESPACE, record_id
+from gossamer.peers.fronts.consul.codec import BY_NODE_CHECK, NODES_NAMESPACE, record_id
 from gossamer.peers.model import IMPORT, CheckStatus, Instance, NotFound
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import current_caller, shorten
 
 from ._documents import is_down_with_node
-from ._mapping import BY_NODE_CHECK, SentCheck, SentService, unpack
+from ._mapping import SentCheck, SentService, unpack
 from ._node_index import CHECKS, check_record
 from ._nodes import Nodes
 

@@ -24,7 +24,7 @@ from gossamer.peers.model.api import Address, Catalog
 
 from ._documents import Node, check_id, show_host, show_peer
 from ._indexes import index_at
-from ._mapping import DATACENTER, Document, is_from_client, unpack
+from ._mapping import DATACENTER, Document, is_from_client, is_from_file, unpack
 from ._node_index import CHECKS, NodeIndex, NodeKey, show_node_checks
 
 # The changed services that are read in one slice.
@@ -242,7 +242,7 @@ class Nodes:
         return {each for each in names if split_name(each)[0] == namespace}
 
     def lost(self, service: str, *, exact: bool) -> Iterator[Instance]:
-        """Yield the instances that Consul's clients have registered at peers that are dead now.
+        """Yield the instances of Consul's clients and files at peers that are dead now.
 
         Unless it is `exact`, the name of the service may have any letter case.
         """
@@ -251,7 +251,8 @@ class Nodes:
                 continue
             with suppress(NotFound):
                 found = self._registry.find(name, own_id, owner=owner)
-                is_fit = is_from_client(found) and found.source != IMPORT and found.ttl is None
+                is_of_consul = is_from_client(found) or is_from_file(found)
+                is_fit = is_of_consul and found.source != IMPORT and found.ttl is None
                 if is_fit and split_name(name)[0] == split_name(service)[0] and self.is_lost(found):
                     yield found
 
@@ -286,6 +287,19 @@ class Nodes:
             moved = peek(name, lambda each: each.owner != own, holding='"peer":')
             mine = peek(name, lambda each: each.owner == own)
             yield [*mine, *(each for each in moved if '"peer":' in each.foreign)]
+
+    def defined_here(self, namespace: str) -> Iterator[Instance]:
+        """Yield the services of this peer's Consul files, even if lookups show another host's."""
+        for instance in self._registry.own("file"):
+            if is_from_file(instance) and split_name(instance.service)[0] == namespace:
+                yield instance
+
+    def as_defined_here(self, shown: Instance) -> Instance:
+        """Return this peer's record of an instance that several hosts' files define, or `shown`."""
+        may_be_shared = is_from_file(shown) and '"host":' not in shown.foreign
+        if shown.owner == self.own or not may_be_shared:
+            return shown
+        return self.own_record(shown) or shown
 
     def find_instance(self, service: str, id: str) -> Instance | None:
         """Return an instance, if there is one whose fields of Consul can be read."""

@@ -10,11 +10,19 @@ is hidden moves it to a longer id.
 """
 
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from zlib import crc32
 
+from gossamer.peers.fronts.consul.codec import (
+    carry_override,
+    inherit_from_copy,
+    is_form_of,
+    is_local,
+    longer_id,
+    report_first_statuses,
+)
 from gossamer.peers.model import (
     IMPORT,
     GossamerError,
@@ -22,7 +30,6 @@ from gossamer.peers.model import (
     NotFound,
     Registration,
     one_name,
-    own_override,
     split_name,
 )
 from gossamer.peers.model.api import BoundedMap, Catalog
@@ -30,9 +37,8 @@ from gossamer.peers.system.http import HttpError
 
 from ._documents import check_id, service_id
 from ._local_id_index import OWN_MOST, IdIndex
-from ._mapping import BY_NODE_CHECK, SentCheck, SentService, is_from_client, unpack
+from ._mapping import SentCheck, SentService, is_from_client, unpack
 from ._nodes import Nodes, OwnRegistry
-from ._registry_ids import is_form_of, is_local, longer_id
 
 _log = logging.getLogger("gossamer.http")
 
@@ -72,7 +78,8 @@ class OwnServices:
     def _is_same(self, shown: Instance, sent: SentService) -> bool:
         """Whether a service of this peer is an instance that lookups show under its id."""
         if not is_from_client(shown):
-            return True  # another interface has replaced it
+            # Another interface has replaced it; but a file would take its id back.
+            return shown.source != "file"
         kept = unpack(shown.foreign)
         if service_id(shown) != sent.id:
             return False
@@ -134,16 +141,18 @@ class OwnServices:
     ) -> Instance:
         """Register a service in place of `present`; `withdraws` spares other peers' records."""
         address = sent.fields.address
-        has_ttl = any("ttl" in each.definition for each in sent.checks)
+        ttl_checks = sent.ttl_checks
         is_shared = address is not None and not is_local(str(address))
         former = self._at_former_port(sent) if is_shared else []
-        if has_ttl or (address is not None and not is_shared):
+        if ttl_checks or (address is not None and not is_shared):
             # The client reports here from now on, so this peer must become the owner. It would
             # only keep a standby if the registration were equal to that at another peer.
             sent = sent._replace(kept={**sent.kept, "at": self._mark})
         # The new record may reach a peer before the end of its own, which must not give way.
         marked = sent._replace(kept={**sent.kept, "was": former[0].port}) if former else sent
-        instance, _ = catalog.register_or_replace(marked.registration)
+        instance, is_new = catalog.register_or_replace(marked.registration)
+        if is_new:
+            inherit_from_copy(self._registry, instance, sent.id)
         for each in former:
             with suppress(NotFound):  # it has ended with another one
                 catalog.deregister(each.service, each.id, owner=each.owner)
@@ -159,7 +168,7 @@ class OwnServices:
                 self._sent.pop((present.service, present.id), None)
             else:
                 self.deregister(catalog, present)
-        _report_first_statuses(catalog, instance, sent.checks, present)
+        report_first_statuses(catalog, instance, ttl_checks, present)
         return instance
 
     def _at_former_port(self, sent: SentService) -> list[Instance]:
@@ -224,37 +233,3 @@ class OwnServices:
 
 def _with_id(sent: SentService, id: str) -> SentService:
     return sent if id == sent.fields.id else sent._replace(fields=replace(sent.fields, id=id))
-
-
-def carry_override(catalog: Catalog, before: Instance, after: Instance) -> None:
-    """Keep a service in maintenance that has got another id or name in the registry."""
-    override = own_override(before)
-    if override is None or override.by == BY_NODE_CHECK or own_override(after):
-        return
-    left = None
-    if override.expires_at is not None:
-        left = max(override.expires_at - catalog.condition().time, 1.0)
-    catalog.set_status(
-        after.service, after.id, override.status, reason=override.reason, expires=left
-    )
-
-
-def _report_first_statuses(
-    catalog: Catalog, instance: Instance, checks: Sequence[SentCheck], before: Instance | None
-) -> None:
-    """Report the first statuses of checks with a TTL, which otherwise wait for their client.
-
-    As at an agent, a check that has a status keeps it.
-    """
-    earlier = () if before is None else before.checks
-    known = {each.name: each for each in earlier if each.status != "starting"}
-    new = {each.name for each in instance.checks if each.status == "starting"}
-    for each in checks:
-        name, status, output = each.definition["name"], each.status, ""
-        if name in known:
-            status, output = known[name].status if name in new else None, known[name].output
-        elif status is None and before is not None and name in new:
-            status = "critical"
-        if "ttl" in each.definition and status is not None:
-            with suppress(NotFound):  # another peer runs the checks
-                catalog.report_check(instance.service, instance.id, name, status, output=output)

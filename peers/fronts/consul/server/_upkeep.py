@@ -7,6 +7,7 @@ from functools import partial
 
 import trio
 
+from gossamer.peers.fronts.consul.codec import longer_id
 from gossamer.peers.model import ALL_NAMESPACES, IMPORT, GossamerError, Instance, split_name
 from gossamer.peers.model.api import InstanceOutline
 
@@ -15,7 +16,6 @@ from ._mapping import unpack
 from ._node_checks import NodeChecks
 from ._nodes import Nodes, OwnRegistry
 from ._own_services import OwnServices
-from ._registry_ids import longer_id
 
 _log = logging.getLogger("gossamer.http")
 

@@ -5,13 +5,16 @@
 It returns them in the form of `[[service]]` tables. Letter case and underscores of fields do not
 matter, as in Consul. Fields for Consul's own proxies are ignored; unknown fields of a check are
 refused. A service and its checks may name one namespace; so may the file, for all its services.
+A list of one object counts as that object, since converters write the blocks of HCL so.
 
 A check without a service is one of the peer, and becomes an instance as at Consul's port. If it
 cannot be read, it is left out with a warning, and the services of its file still count.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from itertools import chain
 from typing import Any
 
@@ -21,6 +24,14 @@ from gossamer.peers.fronts.consul.codec import (
     Fields,
     as_list,
     check_texts,
+    default_check_ids,
+    describe_check,
+    describe_service,
+    file_id,
+    given_check_id,
+    given_service_id,
+    is_local,
+    kept_fields,
     namespaces_in,
     pack_foreign,
     read_check,
@@ -30,16 +41,28 @@ from gossamer.peers.fronts.consul.codec import (
     split_tags,
     wan_address,
 )
-from gossamer.peers.model import BadInput, one_namespace, shorten
+from gossamer.peers.model import (
+    SMALL_FOREIGN_BYTES,
+    BadInput,
+    Registration,
+    check_weight,
+    clean_address,
+    one_namespace,
+    shorten,
+)
 from gossamer.peers.runtime.health import read_checks
 from gossamer.peers.system.log import logger
 
-# Fields about Consul itself, and not about the service.
+# Fields that a table lacks; most are about Consul itself, and not about the service.
 _IGNORED = {
     "connect", "enabletagoverride", "kind", "locality", "partition", "proxy", "socketpath",
     "token",
 }  # fmt: skip
 _SAME = ("name", "id", "port", "address")
+# The checks beside a service that name it; `read_fields` leaves no underscore in other fields.
+_ADDED = "_added"
+# The levels of objects that are read; the headers of a check are on the last one.
+_DEPTH = 4
 
 
 def read_definitions(document: object, peer: str) -> Iterator[tuple[Fields, Fields]]:
@@ -48,6 +71,7 @@ def read_definitions(document: object, peer: str) -> Iterator[tuple[Fields, Fiel
     Each is a table, with the fields of its registration that no table has.
     A file with other settings of Consul has none.
     """
+    document = _unwrap(document, _DEPTH)
     top = read_fields(document, "the file")
     tables = [*as_list(top.get("service")), *as_list(top.get("services"))]
     outer = list(namespaces_in(document, depth=1))
@@ -57,7 +81,7 @@ def read_definitions(document: object, peer: str) -> Iterator[tuple[Fields, Fiel
     for table in tables:
         each = check_texts(read_fields(table, "a service"), "id", "name")
         each["namespace"] = namespace = _namespace(table, outer)
-        names[namespace][each.get("id") or each.get("name")] = each.get("name")
+        names[namespace][given_service_id(each)] = each.get("name")
         services.append(each)
     of_node: dict[str, tuple[Fields, Fields]] = {}
     for check in [*as_list(top.get("check")), *as_list(top.get("checks"))]:
@@ -66,18 +90,46 @@ def read_definitions(document: object, peer: str) -> Iterator[tuple[Fields, Fiel
             try:
                 of_node |= _node_check(read_fields(check, "a check"), names[""], peer)
             except BadInput as error:
-                said = "a node check in a service file is left out: %s"
-                logger.warning(said, error, extra={"peer": peer, "topic": "files"})
+                _warn(peer, f"a node check in a service file is left out: {error}")
             continue
-        found = [each for each in services if wanted == (each.get("id") or each.get("name"))]
+        found = [each for each in services if wanted == given_service_id(each)]
         if len({each["namespace"] for each in found}) > 1 or any(namespaces_in(check)):
             found = [each for each in found if each["namespace"] == _namespace(check, outer)]
         if not found:
             raise BadInput(
                 "checks", f"a check is for the service {wanted!r}: move it to that service"
             )
-        found[0]["checks"] = [*as_list(found[0].get("checks")), check]
-    return chain((_service(each, names[each["namespace"]]) for each in services), of_node.values())
+        found[0].setdefault(_ADDED, []).append(check)
+    converted = (_service(service, names[service["namespace"]], peer) for service in services)
+    return chain(converted, of_node.values())
+
+
+def is_consul_service(service: Registration) -> bool:
+    """Whether a registration from a file is that of a service in Consul's format."""
+    return bool(service.foreign) and service.namespace != NODES_NAMESPACE
+
+
+def with_unique_ids(services: Sequence[Registration]) -> list[Registration]:
+    """Give each Consul id to its last definition, as an agent does; others show their native id."""
+    taken, unique = set(), []
+    for service in reversed(services):
+        kept = kept_fields(service.foreign) if is_consul_service(service) else {}
+        consul_id = kept.pop("id", None)
+        kept.pop("checks", None)
+        is_replaced = consul_id and (service.namespace, consul_id) in taken
+        unique.append(replace(service, foreign=pack_foreign(kept)) if is_replaced else service)
+        taken.add((service.namespace, consul_id))
+    return unique[::-1]
+
+
+def _unwrap(value: object, depth: int) -> object:
+    """Replace each list of one object with that object."""
+    if depth and isinstance(value, dict):
+        return {name: _unwrap(inner, depth - 1) for name, inner in value.items()}
+    if depth and isinstance(value, list) and all(isinstance(item, dict) for item in value):
+        items = [_unwrap(item, depth) for item in value]
+        return items[0] if len(items) == 1 else items
+    return value
 
 
 def _node_check(
@@ -87,7 +139,7 @@ def _node_check(
     if not set_fields(fields):
         return {}
     check_texts(fields, "id", "checkid", "name", "notes", "status")
-    own_id = fields.get("checkid") or fields.get("id") or fields.get("name")
+    own_id = given_check_id(fields, fields.get("name"))
     if not own_id:
         raise BadInput("checks", "it has no name")
     check = read_check(fields, names) | {"name": "check"}
@@ -97,7 +149,7 @@ def _node_check(
     said = {"name": own_id, **said, "id": own_id, "type": next(iter(check))}
     kept = {"ns": "", "node": {"Node": peer, "Address": ""}, "id": own_id}
     more = {"foreign": pack_foreign({**kept, "checks": {"check": said}})}
-    if said.get("status") in ("passing", "warning"):
+    if _starts_up([fields], peer):
         more["status"] = "UP"  # until the check has a result
     table = {"name": "check", "namespace": NODES_NAMESPACE, "port": "none", "checks": [check]}
     return {own_id: ({**table, "id": record_id("", peer, own_id)}, more)}
@@ -107,35 +159,89 @@ def _namespace(document: object, outer: list[object]) -> str:
     return one_namespace([*outer, *namespaces_in(document)], default=DEFAULT_NAMESPACE)
 
 
-def _service(given: Fields, names: Mapping[Any, Any]) -> tuple[Fields, Fields]:
-    checks = [*as_list(given.pop("check", None)), *as_list(given.pop("checks", None))]
-    checks = [check for check in checks if set_fields(read_fields(check, "a check"))]
-    table, more = _convert_fields(given)
+def _service(given: Fields, names: Mapping[Any, Any], peer: str) -> tuple[Fields, Fields]:
+    single, listed, added = (_pop_checks(given, field) for field in ("check", "checks", _ADDED))
+    checks, consul_id = [*single, *listed, *added], given_service_id(given)
+    table = _convert_fields(given) | {"id": file_id(consul_id, given.get("name"))}
     if table.get("port") in (None, 0):
         table["port"] = "none"
-    # Consul's default id is the name, which may exist on every host.
-    if table.get("id") == table.get("name"):
-        table.pop("id", None)
+    kept = {"id": consul_id, **describe_service(given, _warning_weight(given, peer))}
+    if not given.get("address") or is_local(clean_address(given["address"])):
+        kept["host"] = peer  # an edit at another peer changes the owner, but not this
+    more = {}
     if checks:
         table["checks"] = list(_checks(checks, names))
-        first = (read_fields(check, "a check").get("status") for check in checks)
-        if all(status in ("passing", "warning") for status in first):
+        numbered = default_check_ids(consul_id, len(single) + len(listed))
+        # In a file, Consul numbers `checks` before `check`.
+        defaults = [*numbered[len(listed) :], *numbered[: len(listed)]]
+        defaults += [check.get("name", "") for check in added]
+        kept["checks"] = _describe_checks(checks, table["checks"], defaults)
+        if _starts_up(checks, peer):
             more["status"] = "UP"  # until the checks have a result
+    more["foreign"] = _pack(kept)
     return {field: value for field, value in table.items() if value not in (None, "")}, more
 
 
-def _convert_fields(given: Fields) -> tuple[Fields, Fields]:
+def _pop_checks(service: Fields, field: str) -> list[Fields]:
+    checks = (read_fields(check, "a check") for check in as_list(service.pop(field, None)))
+    return list(filter(set_fields, checks))
+
+
+def _warning_weight(service: Fields, peer: str) -> int:
+    weight = read_fields(service.get("weights", {}), "weights").get("warning")
+    try:
+        return 1 if weight is None else check_weight(weight)
+    except BadInput as error:
+        _warn(peer, f"weights.warning in a service file is ignored: {error}")
+        return 1
+
+
+def _starts_up(checks: list[Fields], peer: str) -> bool:
+    """Whether the first statuses of these checks let their instance get calls."""
+    statuses = [check.get("status") or "critical" for check in checks]
+    for status in statuses:
+        if status not in ("passing", "warning", "critical"):
+            what = f"the status {shorten(str(status))!r} of a check in a service file"
+            _warn(peer, f"{what} is ignored: write passing, warning or critical")
+    return all(status in ("passing", "warning") for status in statuses)
+
+
+def _warn(peer: str, sentence: str) -> None:
+    logger.warning("%s", sentence, extra={"peer": peer, "topic": "files"})
+
+
+def _describe_checks(
+    checks: list[Fields], definitions: list[Fields], defaults: list[str]
+) -> Fields:
+    """Return Consul's view of the checks, by name; of two with one id, the last one has it."""
+    ids = map(given_check_id, checks, defaults)
+    last = dict(zip(ids, zip(checks, definitions, strict=True), strict=True))
+    return {
+        definition["name"]: describe_check(fields, definition, consul_id)
+        for consul_id, (fields, definition) in last.items()
+        if consul_id
+    }
+
+
+def _pack(kept: Fields) -> str:
+    """Pack Consul's view, without the notes if they would hide the service from early peers."""
+    with suppress(BadInput):
+        if len((text := pack_foreign(kept)).encode(errors="replace")) <= SMALL_FOREIGN_BYTES:
+            return text
+    for check in kept.get("checks", {}).values():
+        check.pop("notes", None)
+    return pack_foreign(kept)
+
+
+def _convert_fields(given: Fields) -> Fields:
     table: Fields = {}
-    more: Fields = {}
     for field, value in given.items():
         if field in _SAME:
             table[field] = value
         elif field in {"namespace", "ns"}:
             table["namespace"] = given["namespace"]
         elif field == "tags":
-            table["tags"], others = split_tags(value)
-            if others:
-                more["foreign"] = pack_foreign({"tags": others})
+            table["tags"], _ = split_tags(value)
         elif field in {"meta", "metadata"}:
             table["metadata"] = value
         elif field == "weights":
@@ -145,13 +251,12 @@ def _convert_fields(given: Fields) -> tuple[Fields, Fields]:
                 table["region_address"] = wan
         elif field not in _IGNORED:
             raise BadInput(field, f"a Consul service has no field {shorten(field)!r}")
-    return table, more
+    return table
 
 
-def _checks(given: list[object], names: Mapping[Any, Any]) -> Iterator[Fields]:
+def _checks(given: list[Fields], names: Mapping[Any, Any]) -> Iterator[Fields]:
     seen: set[object] = set()
-    for number, each in enumerate(given, start=1):
-        fields = read_fields(each, "a check")
+    for number, fields in enumerate(given, start=1):
         check_texts(fields, "id", "checkid", "name", "aliasservice")
         said = read_check(fields, names)
         name = fields.get("name") or fields.get("checkid") or fields.get("id") or "check"

@@ -10,6 +10,7 @@ from codecs import BOM_UTF8
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from typing import cast
 
 import trio
 
@@ -21,6 +22,8 @@ from gossamer.peers.system.files import read_file
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import describe_fault, ends_peer, name_some
 
+from ._consul import with_unique_ids
+from ._host_ids import HostCatalog, HostIds
 from ._reading import SIZE_MOST, parse_services, read_services
 
 FILES_MOST = 1024
@@ -29,6 +32,8 @@ FILES_MOST = 1024
 # In seconds.
 _LOOK_EVERY = 1.0
 _APPLY_TIMEOUT = 30.0
+_JOIN_TIMEOUT = 3.0
+_JOIN_POLL = 0.02
 # In bytes. Larger files are parsed in a thread, since they would block the peer for too long.
 _SMALL = 16_384
 _SUFFIXES = (".toml", ".json")
@@ -93,12 +98,20 @@ class FileSource:
         self, catalog: Catalog, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
         """Register the services, and follow the files; it has started when they are registered."""
-        self._reconciler = reconciler = Reconciler(catalog, self.name, peer=self._peer)
+        ids = HostIds(cast(HostCatalog, catalog), self._peer)
+        self._reconciler = reconciler = Reconciler(
+            catalog, self.name, peer=self._peer, on_registered=ids.hand_over
+        )
         async with trio.open_nursery() as nursery:
             await self._look(settled=True)
-            self._offer_all(reconciler)
+            services = self._collect()
             reconciler.lack(self._troubles())
             await nursery.start(reconciler.serve)
+            await _await_mesh(catalog, reconciler, ids, services)
+            reviewed = catalog.index(None)
+            await ids.review(services)
+            self._offer(reconciler, ids.place(services))
+            await reconciler.settle()
             self.is_ready = True
             task_status.started()
             while True:
@@ -106,8 +119,12 @@ class FileSource:
                     await self._hurry.wait()
                 is_hurried, self._hurry = self._hurry.is_set(), trio.Event()
                 this_look, self._next_look = self._next_look, trio.Event()
-                if await self._look(settled=is_hurried):
-                    self._offer_all(reconciler)
+                if has_changed := await self._look(settled=is_hurried):
+                    services = self._collect()
+                if has_changed or reviewed != catalog.index(None):
+                    reviewed = catalog.index(None)
+                    if await ids.review(services) or has_changed:
+                        self._offer(reconciler, ids.place(services))
                 reconciler.lack(self._troubles())
                 this_look.set()
 
@@ -275,10 +292,13 @@ class FileSource:
             yield from (_describe_empty(path) for path, file in unknown if file.is_empty)
         yield from self._doubles
 
-    def _offer_all(self, reconciler: Reconciler) -> None:
+    def _collect(self) -> list[Registration]:
         self._doubles.clear()
+        return with_unique_ids(list(self._services()))
+
+    def _offer(self, reconciler: Reconciler, services: Iterable[Registration]) -> None:
         is_complete = all(each.services is not None for each in self._files.values())
-        reconciler.want(map(SourceInstance, self._services()), complete=is_complete)
+        reconciler.want(map(SourceInstance, services), complete=is_complete)
 
     def _services(self) -> Iterator[Registration]:
         """Yield all services; if two files define the same one, the first file counts."""
@@ -302,6 +322,22 @@ class FileSource:
                 self._complaints.clear()
             self._complaints[sentence] = None
             logger.warning("%s", sentence, extra={"peer": self._peer, "topic": "files"})
+
+
+async def _await_mesh(
+    catalog: Catalog, reconciler: Reconciler, ids: HostIds, services: list[Registration]
+) -> None:
+    """Give the peer a moment to join, if some ids depend on that; register the others meanwhile."""
+    if catalog.condition().joined:
+        return
+    independent = [service for service in services if not ids.needs_mesh(service)]
+    if len(independent) == len(services):
+        return
+    await ids.review(independent)
+    reconciler.want(map(SourceInstance, ids.place(independent)), complete=False)
+    with trio.move_on_after(_JOIN_TIMEOUT):
+        while not catalog.condition().joined:  # noqa: ASYNC110 - a catalog has no event for it
+            await trio.sleep(_JOIN_POLL)
 
 
 def _describe_empty(path: Path) -> str:

@@ -42,4 +42,4 @@ from ._permanent_trial import (
 )
 from ._provenance import Provenance as Provenance, Provenances as Provenances
 from ._rivals import Rivals as Rivals
-from ._shared_ids import SharedIds as SharedIds
+from ._shared_ids import SharedIds as SharedIds, default_id as default_id

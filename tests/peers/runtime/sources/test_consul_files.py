@@ -135,11 +135,45 @@ def test_long_tags_a_first_status_and_a_server_name_are_kept(tmp_path: Path) -> 
     check = {"http": "https://localhost:8443/", "tls_server_name": "db.test", "status": "passing"}
     service = {"name": "db", "port": 1, "tags": ["a", "x" * 140], "check": check}
     (found,) = read(tmp_path / "a.json", {"service": service})
-    assert (found.tags, found.foreign) == (("a",), f'consul{{"tags":["{"x" * 140}"]}}')
+    assert found.tags == ("a",)
+    assert json.loads(found.foreign.removeprefix("consul"))["tags"] == ["x" * 140]
     assert found.status == "UP"
     assert [(each["http"], each["server_name"]) for each in found.checks or ()] == [
         ("https://localhost:8443/", "db.test")
     ]
+
+
+def test_a_list_of_one_object_counts_as_that_object(tmp_path):
+    def as_blocks(value):
+        if isinstance(value, dict):
+            return [{name: as_blocks(inner) for name, inner in value.items()}]
+        return value
+
+    wan = {"tagged_addresses": {"wan": {"address": "198.51.100.7", "port": 443}}}
+    document = TAKEN | {"Service": TAKEN["Service"] | wan}
+    assert read(tmp_path / "a.json", as_blocks(document)) == read(tmp_path / "a.json", document)
+
+
+@pytest.mark.parametrize(
+    "odd",
+    [
+        {"weights": {"warning": "low"}},
+        {"tagged_addresses": {"lan": "10.0.0.1", "wan": {"port": [1]}}},
+        {"check": {"ttl": "5s", "notes": 7, "status": "fine"}},
+        {"check": {"ttl": "5s", "notes": "x" * 60_000}},
+    ],
+)
+def test_a_field_that_only_consuls_port_shows_ends_no_service(tmp_path, odd):
+    plain = {"name": "db", "port": 1, "check": {"ttl": "5s"}}
+    path = tmp_path / "a.json"
+    assert read(path, {"service": plain | odd}) == read(path, {"service": plain})
+
+
+def test_an_invalid_status_and_warning_weight_are_named(tmp_path, caplog):
+    odd = {"check": {"ttl": "5s", "status": "Passing"}, "weights": {"warning": "low"}}
+    read(tmp_path / "a.json", {"service": {"name": "db", **odd}})
+    assert "the status 'Passing' of a check" in caplog.text
+    assert "weights.warning in a service file is ignored" in caplog.text
 
 
 def test_the_namespace_of_a_file_is_that_of_its_services(tmp_path: Path) -> None:

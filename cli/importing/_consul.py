@@ -186,6 +186,14 @@ class ConsulRegistry:
         """Return the name of a service in the mesh."""
         return key[0]
 
+    def in_maintenance(self) -> list[str]:
+        """Return the instances that are in maintenance, each as `ID on NODE`."""
+        return sorted(
+            f"{entry.document['ServiceID']} on {entry.document['Node']}"
+            for entry in self.listing.entries.values()
+            if entry.status == "OUT_OF_SERVICE"
+        )
+
     def read(self, entry: ForeignEntry) -> tuple[Registration, KnownStatus | None]:
         """Return the registration of an instance, and its override."""
         registration = _read_registration(entry.document)

@@ -8,8 +8,8 @@ A service that moves to the mesh then replaces its own copy, and not that of ano
   had a longer one.
 - A service that has moved may have another id, so its address and port count too. A loopback
   address is another place on each node, so it counts only where nothing else could be meant.
-- A service without an address moves to `ID@PEER`, at the peer with its node's name. That peer's
-  address may differ from the node's.
+- At the peer with its node's name, its id in Consul counts. That peer's address may differ from the
+  node's.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 
-from gossamer.peers.fronts.consul.server import is_local, longer_id, usual_id
+from gossamer.peers.fronts.consul.codec import is_local, longer_id
 from gossamer.peers.inputs import Json
 
 from ._instance_copies import is_copy
@@ -32,7 +32,7 @@ class ConsulIds:
 
     def __init__(self, peers: Iterable[str], look_up: LookUp | None) -> None:
         """`peers` are the names of the mesh's peers."""
-        self._peers = {name.lower(): name for name in peers}
+        self._peers = {name.lower() for name in peers}
         self._look_up = look_up
         self.nodes: set[str] = set()
         """The names of Consul's nodes, in small letters."""
@@ -74,16 +74,10 @@ class ConsulIds:
             )
             place = None if is_vague else entry.place
             given[usual, longer] = entry._replace(
-                key=(service, name), place=place, moved_id=self._moved_id(entry)
+                key=(service, name), place=place, hosts=_hosts(entry)
             )
         self._given[service] = given
         return list(given.values())
-
-    def _moved_id(self, entry: ForeignEntry) -> str | None:
-        if entry.document.get("ServiceAddress"):
-            return None
-        peer = self._peers.get(_node(entry), entry.document["Node"])
-        return usual_id(entry.document["ServiceID"], peer)
 
     def _is_other(self, shown: Json | None, entry: ForeignEntry) -> bool:
         """Return whether the service of another node has registered with the mesh under this id."""
@@ -94,6 +88,12 @@ class ConsulIds:
         # Peers need not have the names of Consul's nodes.
         owner, node = shown["owner"].lower(), _node(entry)
         return owner != node and (node in self._peers or owner in self.nodes)
+
+
+def _hosts(entry: ForeignEntry) -> tuple[str, ...]:
+    if entry.place is not None or _is_local(entry):
+        return (_node(entry),)
+    return _node(entry), _address(entry).lower()  # it has no port
 
 
 def _longer(entry: ForeignEntry) -> str:
@@ -115,4 +115,8 @@ def _node(entry: ForeignEntry) -> str:
 
 
 def _is_local(entry: ForeignEntry) -> bool:
-    return is_local(entry.document.get("ServiceAddress") or entry.document["Address"])
+    return is_local(_address(entry))
+
+
+def _address(entry: ForeignEntry) -> str:
+    return str(entry.document.get("ServiceAddress") or entry.document["Address"])

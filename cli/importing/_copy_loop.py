@@ -15,6 +15,7 @@ registers with the mesh itself, and must stay when the server has only restarted
 from __future__ import annotations
 
 import random
+import time
 from collections import defaultdict
 from collections.abc import Callable, Collection
 from contextlib import suppress
@@ -27,12 +28,20 @@ import trio
 from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.peers.inputs import Json, routes
-from gossamer.peers.model import IMPORT, GossamerError, KnownStatus, Registration, split_name
+from gossamer.peers.model import (
+    IMPORT,
+    GossamerError,
+    KnownStatus,
+    Override,
+    Registration,
+    split_name,
+)
 from gossamer.peers.system.http import HttpError
 
 from ._eureka import RegistryUnavailable
 from ._instance_copies import LEASE, InstanceCopies, is_copy
 from ._listed_instances import ForeignEntry, Key, Listing
+from ._successors import find_successors, inherited_overrides
 
 # Seconds between two renewals of a copy.
 _RENEWED = 30.0
@@ -251,10 +260,29 @@ class ImportFollower:
                 nursery.start_soon(
                     self._settle_service, service, listed[service], ended[service], turns
                 )
+            for service in listed.keys() - wanted:
+                if any(map(self._awaits_successor, listed[service])):
+                    nursery.start_soon(self._watch_maintenance, service, listed[service], turns)
         self.copies.forget(self._listing.entries, now)
         for known in (self._refused, self._written):
             for key in known.keys() - self._listing.entries.keys():
                 del known[key]
+
+    async def _watch_maintenance(
+        self, service: str, listed: list[ForeignEntry], turns: trio.CapacityLimiter
+    ) -> None:
+        """Settle a service at once if an instance in maintenance has got a successor."""
+        async with turns:
+            shown = await look_up(self._client, service)
+        if find_successors(filter(self._awaits_successor, listed), shown):
+            self._due[service] = trio.current_time()
+            await self._settle_service(service, listed, [], turns)
+
+    def _awaits_successor(self, entry: ForeignEntry) -> bool:
+        may_change_id = bool(entry.place or entry.hosts)
+        return (
+            entry.status == "OUT_OF_SERVICE" and may_change_id and entry.key in self.copies.copied
+        )
 
     async def _settle_service(
         self,
@@ -265,21 +293,31 @@ class ImportFollower:
     ) -> None:
         async with turns:
             found = await look_up(self._client, service)
-        own_by_id: dict[str | None, Json] = {
-            name: instance for name, instance in found.items() if not is_copy(instance)
-        }
-        own_by_place: dict[object, Json] = {
-            (instance["address"], instance["port"]): instance for instance in own_by_id.values()
-        }
+        successors = find_successors([*listed, *ended], found)
+        for successor_id, override in inherited_overrides(successors, found).items():
+            async with turns:
+                await self._hand_over(service, successor_id, override)
         async with trio.open_nursery() as nursery:
             for entry in ended:
                 nursery.start_soon(self._withdraw, entry, found.get(entry.key[1]), turns)
             for entry in listed:
-                same = found.get(entry.key[1])
-                own = own_by_id.get(entry.moved_id) or own_by_place.get(entry.place)
+                same, own = found.get(entry.key[1]), successors.get(entry.key)
                 nursery.start_soon(self._keep, entry, same, own, turns)
         # Random times spread the renewals.
         self._due[service] += _RENEWED * random.uniform(0.6, 1.4)
+
+    async def _hand_over(self, service: str, id: str, override: Override) -> None:
+        """Give a successor the override of its copy, which is withdrawn next."""
+        body: Json = {"status": override.status, "reason": override.reason}
+        if override.expires_at is not None:
+            body["expires"] = max(override.expires_at - time.time(), 1.0)
+        try:
+            await self._ask(routes.set_status(service, id), body)
+        except (NegativeAnswer, UserError) as error:
+            sentence = (
+                f"{service} {id} did not get the status {override.status} of its copy: {error}"
+            )
+            self._report(ImportEvent("notice", said=sentence))
 
     async def _read_ends(self) -> list[tuple[Key, str]]:
         """Return the deregistered instances in the peer's history, with their times."""

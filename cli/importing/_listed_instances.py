@@ -21,8 +21,8 @@ class ForeignEntry(NamedTuple):
     """Address and port, if the service may have another id when it registers with the mesh."""
     problem: str | None = None
     """Why it cannot be copied, if the listing already shows that."""
-    moved_id: str | None = None
-    """The id that the service gets when it registers with the mesh, if that is known to differ."""
+    hosts: tuple[str, ...] = ()
+    """The peers and addresses, in lower case, at which its id in Consul means this instance."""
 
 
 def unreadable(service: str, why: object) -> ForeignEntry:

@@ -245,6 +245,12 @@ async def _advise(
     assert isinstance(registry, ConsulRegistry)
     if advice := _advise_region(registry.datacenter, client):
         warn(advice)
+    if names := registry.in_maintenance():
+        warn(
+            f"Consul has services in maintenance: {', '.join(names)}. They keep it if they move"
+            " while this command runs, but may get calls for a few seconds; stop those that"
+            " must get none before you move them."
+        )
     unsupported = UnsupportedFeatures(registry.agents, warn)
     await unsupported.check()
     return unsupported

@@ -318,15 +318,35 @@ def _ask(
     """Send a request about an instance, named by its id or, as in events, by HOST:PORT."""
     with explaining(service, PeerClient(peer)) as client:
         try:
-            return client.ask(route(service, id), body, stamp=stamp)
+            answer = client.ask(route(service, id), body, stamp=stamp)
         except NegativeAnswer as error:
             is_unknown = error.document.get("field") == "id"
             ids = _ids_at(client, service, id) if is_unknown and ":" in id else []
             if len(ids) > 1:
                 raise NegativeAnswer(f"{' and '.join(ids)} are at {id}; give one id.") from None
             if not ids:
+                if error.document.get("field") in {"id", "check"}:
+                    _note_other_hosts(client, service, id)
                 raise
-        return client.ask(route(service, ids[0]), body, stamp=stamp)
+            return client.ask(route(service, ids[0]), body, stamp=stamp)
+        if answer.get("source") == "file":
+            _note_other_hosts(client, service, id)
+        return answer
+
+
+def _note_other_hosts(client: PeerClient, service: str, id: str) -> None:
+    """Name the instances that have the same id in the Consul files of other hosts."""
+    with suppress(click.ClickException):  # the token may not allow reading
+        others = sorted(
+            instance["id"]
+            for instance in client.every_instance(service)
+            if instance["source"] == "file"
+            and instance["id"].startswith(f"{id}@{instance['owner']}")
+        )
+        if others:
+            note(
+                f"The id {id} means only one host's instance; other hosts have {', '.join(others)}."
+            )
 
 
 def _ids_at(client: PeerClient, service: str, address: str) -> list[str]:

@@ -321,6 +321,9 @@ class PeerInfo(dict[str, Any]):
             "unreachable_services": list(self.unreachable_services),
             "drains": [drain.to_json() for drain in self.drains],
         }
+        return self._with_optional_fields(shown)
+
+    def _with_optional_fields(self, shown: InfoJson) -> InfoJson:
         if self.region is not None:
             shown["region"] = self.region
         if self.deregistered_services:

@@ -24,23 +24,11 @@ def summarize(ring: KeyRing) -> KeysInUse:
 def report(own: KeyRecord, file: str | None, others: KeysOfOthers, mesh: Gossip) -> KeysJson:
     """Return the keys of the mesh, and which members accept and use each of them."""
     known = list(others.known())
-
-    def row(key: Named) -> KeyJson:
-        key_id, fingerprint = key
-        holders = {name: record for name, record in known if record and record.accepts_key(key)}
-        return {
-            "id": _shown(key_id),
-            "fingerprint": fingerprint.hex() or None,
-            "in_use": own.accepts_key(key) and own.use == key_id,
-            "used_by": [name for name, record in holders.items() if record.use == key_id],
-            "lacking": [name for name, _ in known if name not in holders],
-        }
-
     document: KeysJson = {
         "file": file,
         "use": _shown(own.use),
         "plain": PLAIN in own.accepts,
-        "keys": [row(key) for key in own.accepts.items()],
+        "keys": [_row(key, own, known) for key in own.accepts.items()],
         "members": [
             {
                 "name": name,
@@ -52,11 +40,23 @@ def report(own: KeyRecord, file: str | None, others: KeysOfOthers, mesh: Gossip)
         ],
     }
     if elsewhere := [key for key in others.accepted() if not own.accepts_key(key)]:
-        document["elsewhere"] = [row(key) for key in elsewhere[:KEY_ID_MOST]]
+        document["elsewhere"] = [_row(key, own, known) for key in elsewhere[:KEY_ID_MOST]]
     records = [(mesh.name, own), *others.living()]
     if unsaved := {name: record.unsaved for name, record in records if record.unsaved}:
         document["unsaved"] = unsaved
     return document
+
+
+def _row(key: Named, own: KeyRecord, known: list[tuple[str, KeyRecord | None]]) -> KeyJson:
+    key_id, fingerprint = key
+    holders = {name: record for name, record in known if record and record.accepts_key(key)}
+    return {
+        "id": _shown(key_id),
+        "fingerprint": fingerprint.hex() or None,
+        "in_use": own.accepts_key(key) and own.use == key_id,
+        "used_by": [name for name, record in holders.items() if record.use == key_id],
+        "lacking": [name for name, _ in known if name not in holders],
+    }
 
 
 def _shown(key_id: int) -> KeyName:

@@ -109,7 +109,7 @@ class UnplacedKeys:
         """The part as it is written."""
         own = gossip.parts[gossip.name].records
         first = key_records(kept, (gossip.name, UNPLACED))
-        self.part.append(each for each in first.items() if each[0] not in own)
+        self.part.append([each for each in first.items() if each[0] not in own])
 
     def update(self, is_safe: Callable[[str, str], bool]) -> Sequence[Operation]:
         """Keep the records that no part has; return the changes of the part.

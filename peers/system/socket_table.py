@@ -11,6 +11,8 @@ from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
+# /proc/net shows the namespace of the main thread, which need not be the caller's.
+_TABLES = "/proc/thread-self/net"
 # The states of <net/tcp_states.h>: LISTEN; and ESTABLISHED, SYN_RECV and CLOSE_WAIT.
 _TCP_LISTEN = b"0A"
 _TCP_CAN_SEND = (b"01", b"03", b"08")
@@ -64,13 +66,13 @@ def socket_inodes(pid: int) -> Iterator[int]:
 
 
 def _tcp_tables() -> Iterator[Iterator[list[bytes]]]:
-    if Path("/proc/net/tcp6").exists():  # a kernel may lack IPv6
+    if Path(_TABLES, "tcp6").exists():  # a kernel may lack IPv6
         yield _rows("tcp6")
     yield _rows("tcp")
 
 
 def _rows(table: str) -> Iterator[list[bytes]]:
-    with Path("/proc/net", table).open("rb") as lines:
+    with Path(_TABLES, table).open("rb") as lines:
         next(lines, None)
         yield from map(bytes.split, lines)
 

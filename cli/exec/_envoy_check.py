@@ -11,7 +11,6 @@ Each run also looks for named ports that have opened, so that they are listed wh
 from __future__ import annotations
 
 import socket
-import struct
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -24,10 +23,10 @@ from gossamer.cli.envoy.parts import Address
 from gossamer.peers.model import Check, CheckTarget, format_address, is_wildcard
 from gossamer.peers.runtime.health import CheckFailed, CheckWarning, GrpcCheck, HttpCheck, TcpCheck
 
+from ._proxy_ports import ListedPorts, bind_port
+
 if TYPE_CHECKING:
     from gossamer.cli.envoy.certificates import Certificates
-
-    from ._proxy_ports import ListedPorts
 
 _HOME = "127.0.0.1"
 _GREETING = b"gossamer checks its Envoy\r\n"
@@ -35,22 +34,6 @@ _GREETING = b"gossamer checks its Envoy\r\n"
 _FORWARDED_EVERY = 60.0
 # The types of the frames with which a server of HTTP/2 begins or refuses: SETTINGS and GOAWAY.
 _FIRST_FRAMES = (b"\x04", b"\x07")
-
-
-def bind_source(host: str, port: int) -> socket.socket:
-    """Return a socket at the port from which checks come; 0 chooses one."""
-    found = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
-    try:
-        found.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        # End with a reset: in TIME_WAIT, the next check could not use the same two ports.
-        found.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        if host == "::":
-            found.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-        found.bind((host, port))
-    except OSError:
-        found.close()
-        raise
-    return found
 
 
 class TlsHealth:
@@ -158,7 +141,7 @@ class ThroughEnvoy:
             self._forwarded_at = trio.current_time()
 
     async def _greet(self, host: str, port: int) -> None:
-        with trio.socket.from_stdlib_socket(bind_source(host, self._source_port)) as plain:
+        with trio.socket.from_stdlib_socket(bind_port(host, self._source_port)) as plain:
             await plain.connect((host, port))
             stream: trio.abc.Stream = trio.SocketStream(plain)
             await stream.send_all(_GREETING)
@@ -176,7 +159,7 @@ async def _resolve(published: CheckTarget) -> str:
 
 def _is_own(host: str) -> bool:
     try:
-        bind_source(host, 0).close()
+        bind_port(host, 0).close()
     except OSError:
         return False
     return True

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import socket
+import struct
 import sys
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -30,7 +31,6 @@ from gossamer.peers.model import (
     show_program_ports,
 )
 
-from ._envoy_check import bind_source
 from ._specs import ProxySpec
 
 # In seconds, for a connection within this host.
@@ -50,6 +50,22 @@ def find_port(host: str, port: int, flag: str) -> int:
         raise UserError(
             f"Envoy cannot listen on {where} ({why}); choose another address with {flag}."
         ) from None
+
+
+def bind_port(host: str, port: int) -> socket.socket:
+    """Return a socket that is bound to a port, but does not listen; 0 chooses one."""
+    bound = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+    try:
+        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        # End with a reset: in TIME_WAIT, the next check could not use the same two ports.
+        bound.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        if host == "::":
+            bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        bound.bind((host, port))
+    except OSError:
+        bound.close()
+        raise
+    return bound
 
 
 def _draw_port(host: str, flag: str, taken: set[int]) -> int:
@@ -83,7 +99,7 @@ def reserve_ports(spec: ProxySpec, inbound: Address | None) -> Iterator[ProxyPor
 
     with ExitStack() as stack:
         check = choose(("::" if socket.has_dualstack_ipv6() else "0.0.0.0", 0), "--inbound")
-        stack.enter_context(bind_source(*check))
+        stack.enter_context(bind_port(*check))
         outbound = choose(spec.outbound, "--outbound")
         listeners, named = [outbound], []
         if inbound is not None and spec.port is not None:
@@ -95,7 +111,7 @@ def reserve_ports(spec: ProxySpec, inbound: Address | None) -> Iterator[ProxyPor
         if sys.platform == "linux":
             for address in listeners:
                 with suppress(OSError):  # Envoy reports a port that is in use
-                    stack.enter_context(bind_source(*address))
+                    stack.enter_context(bind_port(*address))
         yield ProxyPorts(inbound, outbound, named, check[1])
 
 

@@ -386,9 +386,9 @@ class _CommandSupervisor:
                 case {"error": str(said)}:
                     note(said)
                     continue
-                case {"drained": _} as message:
-                    self._address = message.get("address", "")
-                case _Late():
+                case {"drained": _, "address": str(address)}:
+                    self._address = address
+                case {"drained": _} | _Late():
                     pass
                 case _:
                     continue

@@ -18,6 +18,9 @@ if TYPE_CHECKING:
     from gossamer.peers.runtime.access import Authenticator
     from gossamer.peers.runtime.encryption import Keys
 
+# In seconds. Only an edit that waits is worth waking an idle peer more often.
+_IDLE_INTERVAL = 5.0
+
 # A sidecar has the same two, so one alert covers both.
 _EXPIRY = gauge(
     "tls_expiry_timestamp_seconds",
@@ -100,7 +103,7 @@ class Security:
         config = self._config
         while config.key_file or config.http_cert or config.http_token_file:
             self.poll()
-            await trio.sleep(POLL_INTERVAL)
+            await trio.sleep(POLL_INTERVAL if self.key_warnings.sentences else _IDLE_INTERVAL)
 
     def poll(self) -> None:
         """Apply the files that have changed, and update the warnings."""

@@ -178,7 +178,7 @@ LOWEST := tests/gossip/messages tests/gossip/envelope tests/peers/system/http \
 	tests/peers/fronts/prometheus tests/peers/fronts/xds tests/peers/system/grpc
 # Of these, the tests that start processes run too.
 LOWEST_REAL := tests/libraries tests/simulations/sweep/test_cluster.py \
-	$(addprefix tests/peers/sdk/contrib/test_,used_clients.py forks.py silent_hosts.py)
+	$(addprefix tests/peers/sdk/contrib/test_,used_clients.py silent_hosts.py)
 LOWEST_PYTEST := GOSSAMER_EXTRAS=1 $(VENV)-lowest/bin/pytest
 
 lowest: $(VENV)-lowest/.installed-all
@@ -313,7 +313,7 @@ $(VENV)-lowest/.installed: pyproject.toml tests/floors.py tests/libraries/older.
 
 $(VENV)-lowest/.installed-all: $(VENV)-lowest/.installed
 	@$(LOWEST_PIP) --constraint $(VENV)-lowest/floors.txt \
-		--editable '.[examples,httpx2,mdns,sim-dask,xds]' 'anyio[trio]' opentelemetry-instrumentation-httpx
+		--editable '.[examples,httpx2,mdns,sim-dask,xds]' 'anyio[trio]' opentelemetry-instrumentation-httpx uvloop
 	@grep -v -e '^#' -e '| CI$$' tests/libraries/older.txt | $(INSTALL_OLDER)
 	@touch $@
 

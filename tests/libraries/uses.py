@@ -166,7 +166,7 @@ def tls():
 
     certificate = certificate_for("orders", Path.cwd())
     with embedded(http=ANY_PORT, http_cert=certificate, http_key=certificate) as peer:
-        assert peer.info().http
+        assert "TLS" in peer.info().to_json()["security"]
 
 
 def sidecar():

@@ -147,6 +147,10 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
 
         return formatted
 
+    def format_string(self, *arguments: Any, **named: Any) -> str:
+        """The hook of `format` before Jinja 3.1.5, whose result would keep its pattern's mark."""
+        return str(cast(Any, super()).format_string(*arguments, **named))
+
 
 class _Marking(NodeTransformer):
     """Marks the texts in a template."""

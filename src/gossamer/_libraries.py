@@ -36,7 +36,7 @@ FLOORS = {
     "rich": "13",
     "trio": "0.27",
     "urllib3": "2.0.7",
-    "xds-protos": "1.68",
+    "xds-protos": "1.70",
     "zeroconf": "0.149.16",
 }
 

@@ -364,7 +364,8 @@ class Balancer:
     def _finish_dropped(self) -> None:
         while self._dropped:
             # The time until a collection says nothing about the instance.
-            self._dropped.popleft().finish(self._clock(), 0.0, None)
+            self._dropped[0].finish(self._clock(), 0.0, None)
+            self._dropped.popleft()  # only now, since a signal may interrupt `finish`
 
     def _use(self, results: Results) -> None:
         """Begin a pool that learns from these results, and adds to them."""

@@ -14,6 +14,7 @@ import socket
 import sys
 import traceback
 from contextlib import suppress
+from functools import partial
 from itertools import count
 from types import SimpleNamespace
 
@@ -74,6 +75,8 @@ class History:
         self.parents_loops = []
         self.is_child = False
         self.lost_slots = self.lost_counts = 0
+        self.has_our_pool = setup.library not in ("requests", "aiohttp") and not setup.inner
+        self.max_idle = BURST * len(setup.ports)
         is_client = setup.library == "Client"
         self.remote_ports = [int(setup.http.rpartition(":")[2])] if is_client else setup.ports
         self.foreign_sockets = sockets_to(self.remote_ports)
@@ -123,11 +126,13 @@ class History:
 
     def cancel(self):
         """Cancel a call at each of its awaits, on a new connection and on a used one."""
-        for prepare in (self.pause, lambda: self.caller.run_at_once(self.caller.call, BURST)):
+        call = partial(self.run, self.caller.call)
+        for prepare in (self.pause, call, call, call):
             for awaits in count():
                 prepare()
                 if self.run(self._survives, awaits):
                     break
+        self.check_sockets(len(self.held) + (3 if self.has_our_pool else self.max_idle))
 
     async def _survives(self, awaits):
         if self.caller.runner:
@@ -140,27 +145,26 @@ class History:
         return not call.was_cancelled
 
     def interrupt(self):
-        """Raise at the start of each function of ours; within httpcore, it could deadlock."""
+        """Raise once at each call of a function of ours; within httpcore, it could deadlock."""
 
         def profile(frame, event, _):
-            nonlocal remaining
             is_ours = frame.f_globals["__name__"].startswith("gossamer.")
             if event == "call" and is_ours and frame.f_code.co_name != "__del__":
-                remaining -= 1
-                if remaining == 0:
+                site = frame.f_code, frame.f_lineno, frame.f_back.f_code, frame.f_back.f_lineno
+                if site not in sites:
+                    sites.add(site)
                     raise Interrupted
 
-        for position in count(1):
-            remaining = position
+        sites, known = set(), None
+        while len(sites) != known:
+            known = len(sites)
             with suppress(Interrupted):
                 sys.setprofile(profile)
                 self.run(self.caller.call)
             sys.setprofile(None)
             gc.collect()
-            if remaining > 0:
-                break
-        # A few of the points lie between taking something and noting that.
-        self.lost_slots, self.lost_counts = 2, 8
+        # A few of the sites lie between taking something and noting that.
+        self.lost_slots, self.lost_counts = 1, 2
 
     def fork(self, *, has_hooks=True):
         self.burst()
@@ -222,8 +226,7 @@ class History:
         self.close_held()
         self.pause()
         self.run(self.caller.call)
-        has_our_pool = self.setup.library not in ("requests", "aiohttp") and not self.setup.inner
-        self.check_sockets(1 + self.lost_slots if has_our_pool else BURST * len(self.setup.ports))
+        self.check_sockets(1 + self.lost_slots if self.has_our_pool else self.max_idle)
 
     def check_sockets(self, limit):
         gc.collect()

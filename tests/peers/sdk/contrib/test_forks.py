@@ -60,6 +60,7 @@ def in_worker():
     trio.run(trio.to_thread.run_sync, int)
     print("worker:", is_marked, attached.kv.put("k", "v").text, flush=True)
     os.kill(uwsgi.masterpid(), signal.SIGINT)
+    os._exit(0)
 
 uwsgi.post_fork_hook = in_worker
 from gossamer import PeerConfig, start_peer
@@ -83,10 +84,15 @@ import asyncio, gc, os, httpx, uvloop
 from gossamer import PeerConfig, start_peer
 from gossamer.contrib.httpx import async_transport
 
+children, (from_parent, to_child) = [], os.pipe()
+
 async def respond(reader, writer):
     while line := await reader.readline():
         if line == b"\\r\\n":
             await asyncio.sleep(0.01)
+            if children:  # it collects while the parent awaits this response
+                os.write(to_child, b".")
+                os.waitpid(children.pop(), 0)
             writer.write(b"HTTP/1.1 204 OK\\r\\n\\r\\n")
 
 async def main(peer):
@@ -94,15 +100,17 @@ async def main(peer):
     peer.register("orders", address="127.0.0.1", port=server.sockets[0].getsockname()[1])
     for inner in (None, httpx.AsyncHTTPTransport()):
         client = httpx.AsyncClient(transport=async_transport(peer, inner=inner), timeout=20)
-        for _ in range(2):
-            await client.post("http://orders/")
-            await asyncio.sleep(0.01)
-            if (child := os.fork()) == 0:
-                gc.collect()
-                os._exit(0)
-            os.waitpid(child, 0)
+        await client.post("http://orders/")
+        await asyncio.sleep(0.01)
+        if (child := os.fork()) == 0:
+            os.read(from_parent, 1)
+            gc.collect()
+            os._exit(0)
+        children.append(child)
+        await client.post("http://orders/")
         await client.aclose()
 
+gc.disable()
 uvloop.run(main(start_peer(PeerConfig(bind="127.0.0.1:0"))))
 """
 

@@ -6,7 +6,8 @@ On a slow link, each further copy delays the first one, while the backlog grows.
   begins to arrive in pieces.
 - Other exchanges leave out a claimed part, unless their member is much nearer: then it is not
   behind the same slow link. A join leaves out nothing, because its end makes a peer ready.
-- A claim does not count while its stream stalls.
+- A claim does not count while its stream stalls before the transfer has begun. Later it lasts until
+  the stream times out, because only then can another exchange resume the transfer.
 """
 
 from collections.abc import Collection, Iterable
@@ -16,6 +17,8 @@ from gossamer.gossip.messages import PIECE_BYTES
 
 STALLED_AFTER = 3.0
 """Seconds without progress after which another exchange may bring the same parts."""
+# More than the greeting and the heads of a fetch.
+_BEGUN_BYTES = 16 * 1024
 # A member is much nearer than another if its round trip is shorter by this factor, and by more than
 # so many seconds.
 _NEARER, _JITTER = 4, 0.01
@@ -58,14 +61,15 @@ class Arrivals(Component):
         for exchange, (sender, owners) in self._claims.items():
             # Each progress sets the deadline to a timeout later.
             idle = now + self._config.stream_timeout - exchange.deadline
-            if idle < STALLED_AFTER and not self._is_much_nearer(source, sender):
+            is_valid = idle < STALLED_AFTER or exchange.received > _BEGUN_BYTES
+            if is_valid and not self._is_much_nearer(source, sender):
                 claimed |= owners
         return claimed
 
     def sender(self, owner: str) -> str | None:
         """Return a member that has begun to send an owner's part, if there is one."""
         for exchange, (sender, owners) in self._claims.items():
-            if owner in owners and exchange.received > PIECE_BYTES:
+            if owner in owners and exchange.received > _BEGUN_BYTES:
                 return sender
         return None
 

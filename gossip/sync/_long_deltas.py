@@ -42,11 +42,12 @@ def encode_pieces(
     since, size = version - len(operations), 0
     piece: list[Operation] = []
     for operation in operations:
-        if size >= PIECE_BYTES:
+        cost = operation_size(*operation)
+        if piece and size + cost > PIECE_BYTES:
             yield encode_delta(owner, epoch, since, piece, age, False, version)
             since, size, piece = since + len(piece), 0, []
         piece.append(operation)
-        size += operation_size(*operation)
+        size += cost
     if piece:
         yield encode_delta(owner, epoch, since, piece, *([] if age is None else [age]))
 

@@ -124,11 +124,8 @@ def show_table(table: SweepTable, *, wide: bool = False) -> None:
         if warning:
             note(warning)
         return
-    measures = _useful(rows, {limit.measure for limit in scenario.expectations})
-    figures = [
-        _Quantity(HEADINGS[measure], measure.unit, _figures(rows, measure)) for measure in measures
-    ]
-    figures += _other_limits(rows, scenario.expectations)
+    measures = _useful(rows, scenario.expectations)
+    figures = list(_quantities(rows, measures, scenario.expectations))
     if terminal():
         width, tell, draw = min(WIDEST, console().width), say, _show_rich
         columns = [models, runs] if len(set(models.cells)) > 1 else [runs]
@@ -209,8 +206,8 @@ def _legend(rows: Sequence[Row], measures: Sequence[Measure]) -> str:
     return "; ".join(["Each figure is a mean", *(sign for sign in signs if signs[sign])]) + "."
 
 
-def _useful(rows: Sequence[Row], limited: set[str]) -> list[Measure]:
-    rare = set(_RARE) - limited
+def _useful(rows: Sequence[Row], limits: Sequence[Expectation]) -> list[Measure]:
+    rare = set(_RARE) - {limit.measure for limit in limits}
     return [
         measure
         for measure in HEADINGS
@@ -222,8 +219,12 @@ def _useful(rows: Sequence[Row], limited: set[str]) -> list[Measure]:
     ]
 
 
-def _other_limits(rows: Sequence[Row], limits: Sequence[Expectation]) -> Iterator[_Quantity]:
-    """Yield the limited measures that no usual column has; of several limits, the worst value."""
+def _quantities(
+    rows: Sequence[Row], measures: Sequence[Measure], limits: Sequence[Expectation]
+) -> Iterator[_Quantity]:
+    """Yield the measures, and then the limited ones that have no usual column."""
+    for measure in measures:
+        yield _Quantity(HEADINGS[measure], measure.unit, _figures(rows, measure))
     for name in dict.fromkeys(limit.measure for limit in limits):
         if name not in MEASURE_BY_NAME:
             unit, factor = ("%", 100) if name in SHARES else ("s" if is_time(name) else "", 1)

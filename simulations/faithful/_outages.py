@@ -137,7 +137,7 @@ def summarize_calls(
     harmed = _harmed(logs, groups)
     hit = _hosts(harmed)
     outcomes = b"".join(log.outcomes for log in logs)
-    slow = [call.ended - call.began for _, call in harmed if call.is_slow]
+    slow = _slow_calls(logs)
     return Reach(
         service=service,
         zone=zone,
@@ -157,8 +157,14 @@ def summarize_calls(
         hit=hit,
         impacts=_impacts(harmed),
         slow_calls=len(slow) / len(outcomes),
-        slowest=round(max(slow), 9) if slow else None,
+        slowest=max(slow, default=None),
     )
+
+
+def _slow_calls(logs: Sequence[CallLog]) -> list[float]:
+    """Return the duration of each slow call."""
+    calls = (call for log in logs for call in log.troubled if call.is_slow)
+    return [round(call.ended - call.began, 9) for call in calls]
 
 
 def _harmed(logs: Sequence[CallLog], groups: list[list[_Gap]]) -> list[tuple[Caller, Trouble]]:

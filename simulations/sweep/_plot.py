@@ -185,7 +185,9 @@ def _captions(table: SweepTable, shown: Sequence[Measure]) -> list[str]:
     if any("fast" in row.models for row in table.rows):
         remarks.append("Hollow points: the fast model")
     if not all(isnan(_predicted(row, measure)) for row in table.rows for measure in shown):
-        remarks.append("Dashed: theory, without loss, CPU time or shortcuts; see --theory of a run")
+        remarks.append(
+            "Dashed: theory for an idle mesh; --theory of a single run has its assumptions"
+        )
     remarks.append(left_out_finding(table.plan.runs[0].scenario.left_out))
     return [line for remark in remarks for line in wrap(remark, 110)]
 
@@ -258,32 +260,40 @@ def _draw_panel(panel: Axes, across: str, lines: Mapping[str, list[Row]], measur
         if not named or min(named) - at > width * (0.02 * len(text) + 0.02):
             named[at] = text
     panel.set_xticks(list(named), list(named.values()))
-    for number, ((label, rows), (colour, marker)) in enumerate(
-        zip(lines.items(), _LINES, strict=False)
-    ):
+    for number, ((label, rows), look) in enumerate(zip(lines.items(), _LINES, strict=False)):
         # Side by side, so that the intervals of several lines do not cover each other.
         aside = width * _ASIDE * (number - (len(lines) - 1) / 2)
         x = [places[row.values[across]] + aside for row in rows]
-        found = [row.measures[measure.name] for row in rows]
-        # A missing value is a gap in the line, and not 0.
-        means = [nan if each.mean is None else each.mean * measure.factor for each in found]
-        panel.plot(
-            x, means, color=colour, marker=marker, ms=5, linewidth=1.4, label=label, clip_on=False
-        )
-        fast = [place for place, row in enumerate(rows) if "fast" in row.models]
-        panel.plot(
-            x, means, marker, color=colour, mfc="white", markevery=fast, zorder=3, clip_on=False
-        )
-        panel.plot(x, [_predicted(row, measure) for row in rows], "--", color=colour, lw=0.8)
-        for at, each in zip(x, found, strict=True):
-            if each.censored and each.mean is not None:
-                _draw_arrow(panel, at, each.mean * measure.factor, colour)
-            elif ends := [end * measure.factor for end in _interval(each)]:
-                line = ":" if each.is_rough else "-"
-                panel.plot([at, at], ends, color=colour, ls=line, lw=1.0, marker="_", clip_on=False)
+        _draw_line(panel, x, rows, measure, label, look)
     has_arrows = any(row.measures[measure.name].censored for rows in lines.values() for row in rows)
     panel.set_ylim(0, panel.get_ylim()[1] * (1.2 if has_arrows else 1))
     panel.yaxis.set_major_formatter(lambda value, _: digits(value))
+
+
+def _draw_line(
+    panel: Axes,
+    x: Sequence[float],
+    rows: Sequence[Row],
+    measure: Measure,
+    label: str,
+    look: tuple[str, str],
+) -> None:
+    colour, marker = look
+    found = [row.measures[measure.name] for row in rows]
+    # A missing value is a gap in the line, and not 0.
+    means = [nan if each.mean is None else each.mean * measure.factor for each in found]
+    panel.plot(
+        x, means, color=colour, marker=marker, ms=5, linewidth=1.4, label=label, clip_on=False
+    )
+    fast = [place for place, row in enumerate(rows) if "fast" in row.models]
+    panel.plot(x, means, marker, color=colour, mfc="white", markevery=fast, zorder=3, clip_on=False)
+    panel.plot(x, [_predicted(row, measure) for row in rows], "--", color=colour, lw=0.8)
+    for at, each in zip(x, found, strict=True):
+        if each.censored and each.mean is not None:
+            _draw_arrow(panel, at, each.mean * measure.factor, colour)
+        elif ends := [end * measure.factor for end in _interval(each)]:
+            line = ":" if each.is_rough else "-"
+            panel.plot([at, at], ends, color=colour, ls=line, lw=1.0, marker="_", clip_on=False)
 
 
 def _draw_arrow(panel: Axes, x: float, y: float, colour: str) -> None:

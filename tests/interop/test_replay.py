@@ -103,6 +103,8 @@ def test_its_figures_equal_the_report(page, partition):
     page.get_by_role("slider", name="Arrivals").press("End")
     slowest = bounded(report.convergence.to_all.max)
     expect(page.locator(".stepper")).to_contain_text(f"After {slowest}: 11 of 11")
+    last = report.convergence.slowest.last
+    expect(page.locator(".stepper")).to_contain_text(f"{last} got it from p")
     seek(page, 60)
     expect(page.locator(".clock")).to_have_text("60.0 s")
     for text in page.locator(".verdict, .totals, #results dd").all_inner_texts():

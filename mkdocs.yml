@@ -105,6 +105,7 @@ nav:
       - Failure model: explanation/failure-model.md
       - Threat model: explanation/threat-model.md
       - Measurements: explanation/measurements.md
+      - Balancing policies: explanation/balancing.md
       - Broken applications: explanation/broken-applications.md
       - Comparison: explanation/comparison.md
       - Papers: explanation/literature.md

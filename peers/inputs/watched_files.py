@@ -2,16 +2,26 @@
 
 - A file is read again only if its inode, size or timestamps have changed. Links are followed, so
   this includes a secret that Kubernetes has swapped.
+- Half a file may be valid, so a change is read only after `POLL_INTERVAL` without a write.
 - A missing or invalid file leaves the last good content in use, with one log line.
 """
 
+import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Generic, TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 POLL_INTERVAL = 2.0
 
 Content = TypeVar("Content")
+
+
+class _Stamp(NamedTuple):
+    inode: int
+    size: int
+    modified: float
+    inode_changed_ns: int
+    """It also changes with the owner and the mode."""
 
 
 class WatchedFiles(Generic[Content]):
@@ -32,9 +42,11 @@ class WatchedFiles(Generic[Content]):
         self._invalid = invalid
         self._clock = clock
         self._peer = peer
-        self._state = self._look()
+        self._state = self._seen = self._look()
         self.content = read()
         """The last good content."""
+        self._settles_at = clock()
+        self._clock_offset = clock() - time.time()
         self._poll_at = clock() + POLL_INTERVAL
 
     def get(self) -> Content:
@@ -46,7 +58,24 @@ class WatchedFiles(Generic[Content]):
         return self.poll()
 
     def poll(self) -> Content:
-        """Return the current content."""
+        """Return the current content, or the previous one while a file is being written."""
+        if self.is_settled() and self._seen != self._state:
+            self.reload()
+        return self.content
+
+    def is_settled(self) -> bool:
+        """Return whether the last write is so long ago that the files are probably complete."""
+        now, stamps = self._clock(), self._look()
+        if stamps != self._seen:
+            self._seen = stamps
+            modified = max((stamp.modified for stamp in stamps if stamp), default=0.0)
+            # The clock of a file server may be ahead.
+            self._settles_at = min(modified + self._clock_offset, now) + POLL_INTERVAL
+        self._clock_offset = now - time.time()
+        return now >= self._settles_at
+
+    def latest(self) -> Content:
+        """Return the current content, even if it was written just now."""
         if self._look() != self._state:
             self.reload()
         return self.content
@@ -70,14 +99,13 @@ class WatchedFiles(Generic[Content]):
             if self.content != before:
                 logger.info("read %s again", names, extra=extra)
 
-    def _look(self) -> list[tuple[int, ...] | None]:
+    def _look(self) -> list[_Stamp | None]:
         return [_stamp(path) for path in self._paths]
 
 
-def _stamp(path: Path) -> tuple[int, ...] | None:
+def _stamp(path: Path) -> _Stamp | None:
     try:
         status = path.stat()
     except OSError:
         return None
-    # The inode's time also changes with the owner and the mode.
-    return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
+    return _Stamp(status.st_ino, status.st_size, status.st_mtime, status.st_ctime_ns)

@@ -20,6 +20,7 @@ import json
 import os
 import re
 import secrets
+from collections.abc import Callable
 from difflib import get_close_matches
 from functools import partial
 from pathlib import Path
@@ -66,11 +67,13 @@ class KeyFile:
     peer has added.
     """
 
-    def __init__(self, path: StrPath, peer: str | None = None) -> None:
+    def __init__(
+        self, path: StrPath, peer: str | None = None, clock: Callable[[], float] = monotonic
+    ) -> None:
         # The path is absolute because the process may change its working directory.
         self.path = Path(path).absolute()
         self._watched = WatchedFiles(
-            [self.path], partial(_read, self.path), invalid=ConfigError, clock=monotonic, peer=peer
+            [self.path], partial(_read, self.path), invalid=ConfigError, clock=clock, peer=peer
         )
         # They have keys that may have been removed from the mesh since.
         remove_leftovers(Path(os.path.realpath(self.path)))
@@ -87,7 +90,11 @@ class KeyFile:
 
     def read(self) -> KeyRing:
         """Return the ring that the file has now, or else its last good one."""
-        return self._watched.poll()[0]
+        return self._watched.latest()[0]
+
+    def is_settled(self) -> bool:
+        """Return whether nobody seems to be writing the file."""
+        return self._watched.is_settled()
 
     def save(self, ring: KeyRing, decisions: KeyDecisions) -> None:
         """Write another ring and other decisions.

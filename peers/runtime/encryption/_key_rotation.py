@@ -77,11 +77,13 @@ class Keys:
         now: float,
         file: str | None = None,
         read: Callable[[], KeyRing] | None = None,
+        is_file_settled: Callable[[], bool] = lambda: True,
         quarantine: Quarantine = STRICT,
     ) -> None:
         self._gossip = gossip
         self._wall = wall
         self._file = file
+        self.is_file_settled = is_file_settled
         self._clock = HybridClock()
         self._held = HeldRing(gossip.name, seal, decisions, save, read)
         self.heard = KeysOfOthers(gossip, quarantine)

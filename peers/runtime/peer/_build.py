@@ -132,7 +132,7 @@ async def build_peer(
     if config.key_file is not None:
         from gossamer.peers.runtime.encryption import KeyFile
 
-        key_file = KeyFile(config.key_file, config.name)
+        key_file = KeyFile(config.key_file, config.name, trio.current_time)
     seal = None if key_file is None else _seal(config, key_file)
     bridge = None if config.bridge is None else _bridge_port(config)
     async with AsyncExitStack() as on_failure:
@@ -450,6 +450,7 @@ def _keys(
         wall=wall,
         save=file.save,
         read=file.read,
+        is_file_settled=file.is_settled,
         now=trio.current_time(),
         file=str(file.path),
         quarantine=quarantine,

@@ -102,15 +102,26 @@ class Security:
         """Poll the files until it is cancelled; return at once if there are none."""
         config = self._config
         while config.key_file or config.http_cert or config.http_token_file:
-            self.poll()
-            await trio.sleep(POLL_INTERVAL if self.key_warnings.sentences else _IDLE_INTERVAL)
+            is_settled = self.keys is None or self.keys.is_file_settled()
+            if is_settled:
+                self._follow_key_file()
+            self._follow_access_files()
+            is_idle = is_settled and not self.key_warnings.sentences
+            await trio.sleep(_IDLE_INTERVAL if is_idle else POLL_INTERVAL)
 
     def poll(self) -> None:
         """Apply the files that have changed, and update the warnings."""
-        keys, access = self.keys, self.access
+        self._follow_key_file()
+        self._follow_access_files()
+
+    def _follow_key_file(self) -> None:
+        keys = self.keys
         if keys is not None and (self.key_warnings.sentences or not keys.is_file_in_effect()):
             with suppress(Unavailable), self._acting() as now:  # the peer may be leaving
                 self.key_warnings.update(keys.follow_file(now))
+
+    def _follow_access_files(self) -> None:
+        access = self.access
         if access is not None:
             access.poll()
             if access.expiry is not None:

@@ -6,6 +6,7 @@ An edit takes the steps of a rotation, each as soon as its command would succeed
 2. A key is used when all members accept it.
 3. A key, or plain text, is dropped when no member uses it.
 
+Before the join, only step 3 waits: the new key may be the only one that the mesh accepts.
 No edit brings back plain text, or a key that the mesh has removed.
 """
 

@@ -177,6 +177,8 @@ class KeysOfOthers:
 
     def objection_to_removal(self, key_id: int) -> str | None:
         """Return a sentence with the members that refusing a key would lock out, if any."""
+        if not self._mesh.joined:
+            return f"{key_label(key_id)} may be needed to join the mesh"
         names = self._name_some(lambda record: record.use == key_id)
         return f"{key_label(key_id)} is still needed by {names}" if names else None
 

@@ -2,6 +2,8 @@
 
 import errno
 import logging
+import os
+import time
 from itertools import permutations
 from random import Random
 
@@ -212,3 +214,47 @@ async def test_only_members_that_may_return_block_a_rotation(fleet, autojump_clo
     await trio.sleep(2)
     peers[0].keys.remove(1)
     assert [member["name"] for member in peers[0].keys.list()["members"]] == ["p2"]
+
+
+async def test_a_file_that_is_still_being_written_is_not_applied(fleet, autojump_clock):
+    (peer,) = await fleet.start(ring(ONE, TWO), names=["p1"])
+    path = fleet.folder / "p1"
+    path.write_text(path.read_text().partition("\n2 = ")[0])
+    for second in range(60, 80):
+        os.utime(path, (0, time.time() + second))  # the virtual clock outruns the real one
+        await trio.sleep(1)
+        assert states(peer) == {(1, (1, 2))}
+    await trio.sleep(SECONDS)
+    assert states(peer) == {(1, (1,))}
+
+
+@pytest.mark.parametrize("mesh_ring", [ring(ONE, TWO), ring(TWO)], ids=["behind", "rotated"])
+async def test_an_edit_before_the_join_lets_the_peer_join(fleet, autojump_clock, mesh_ring):
+    write_key_file(fleet.folder / "p2", ring(ONE))
+    early = await fleet.town.start(2, key_file=fleet.folder / "p2")
+    await fleet.edit(ring(TWO), early)
+    write_key_file(fleet.folder / "p1", mesh_ring)
+    seed = await fleet.town.start(1, key_file=fleet.folder / "p1")
+    await until(lambda: alive(early) == alive(seed) == 2, 120)
+    await fleet.edit(ring(TWO), seed)
+    await trio.sleep(SECONDS)
+    assert (states(early, seed), problems(early)) == ({(2, (2,))}, "")
+
+
+async def test_workers_that_share_a_writable_file_rotate_together(fleet, autojump_clock, caplog):
+    shared = fleet.folder / "p1"
+    write_key_file(shared, ring(ONE))
+    write_key_file(fleet.folder / "next", ring(TWO))
+    peers = [await fleet.town.start(number, key_file=shared) for number in (1, 2, 3)]
+    peers[0].keys.add(fleet.folder / "next")
+    await trio.sleep(SECONDS)
+    peers[1].keys.use(2)
+    await trio.sleep(3)
+    peers[2].keys.remove(1)
+    await trio.sleep(SECONDS)
+    assert (states(*peers), read_key_file(shared)) == ({(2, (2,))}, ring(TWO))
+    assert not [record for record in caplog.records if record.levelno >= logging.ERROR]
+
+    await fleet.edit(ring(ONE), peers[0])  # a rollback
+    assert states(*peers) == {(2, (2,))}
+    assert all("has removed key 1" in problems(peer) for peer in peers)

@@ -105,6 +105,11 @@ def await_registry(peer: "ThreadedPeer", limit: float) -> None:
         time.sleep(_POLL)
 
 
+def name_for_process(name: str | None) -> str:
+    """Append the process id; by its eight digits, peers know a name that will not return."""
+    return f"{name}-{os.getpid():08}"
+
+
 def start_own_peer(config: PeerConfig, role: Role) -> "ThreadedPeer":
     """Start the peer of a process that was given a configuration; raises `ConfigError`.
 
@@ -118,7 +123,7 @@ def start_own_peer(config: PeerConfig, role: Role) -> "ThreadedPeer":
     if type(config.name) is str and config.data_dir is None and role.master is not None:
         lock = _lock_name(config.name, role.master)
         if lock is None:
-            config = config.merge(name=f"{config.name}-{os.getpid()}")
+            config = config.merge(name=name_for_process(config.name))
     deadline = time.monotonic() + min(_PORT_HANDOVER, role.time_to_wait())
     while True:
         try:

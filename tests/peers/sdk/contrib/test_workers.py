@@ -15,6 +15,7 @@ from real.processes import eventually
 from real.web_servers import servers_in
 
 from gossamer import PeerConfig, run_in_thread
+from gossamer.peers.model import is_generated_name
 
 pytestmark = [pytest.mark.extras, pytest.mark.processes, pytest.mark.long]
 
@@ -109,6 +110,12 @@ print("same handlers", logging.getLogger("django").handlers == ours[:1] != [])
     assert "status 200\nsame handlers True" in shell(program)
     assert final_statuses(seed) == ["left"]
     assert not [event for event in seed.events() if event.service == "shop"]
+
+
+def test_the_name_of_a_commands_peer_tells_others_that_it_will_not_return(seed):
+    shell("from shop.calls import call; call()")
+    (name,) = (member.name for member in seed.members() if member.name != "seed")
+    assert is_generated_name(name)  # so it blocks no key rotation
 
 
 def test_a_django_project_without_register_is_told_where_it_belongs(seed, tmp_path):

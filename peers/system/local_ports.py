@@ -40,23 +40,18 @@ class ListenerTable:
 
     def __init__(self) -> None:
         self._bound: set[tuple[str, int]] = set()
-        self._ports: set[int] | None = None
         with suppress(OSError):
             self._bound = {(str(listener.address), listener.port) for listener in tcp_listeners()}
-            self._ports = {port for _, port in self._bound}
 
-    def shows_open(self, address: str, port: int) -> bool:
-        """Return whether a port has a listener at an address, or at the wildcard of its version."""
-        return (address, port) in self._bound or (_wildcard(address), port) in self._bound
-
-    def shows_unused(self, port: int) -> bool:
-        """Return whether a port is known to have no listener at any address."""
-        return self._ports is not None and port not in self._ports
+    def is_open(self, address: str, port: int) -> bool:
+        """Return whether a port of this host is open; connect only if no listener shows that."""
+        is_listed = (address, port) in self._bound or (_wildcard(address), port) in self._bound
+        return is_listed or accepts(address, port)
 
 
 def is_open(address: str, port: int) -> bool:
-    """Return whether a port of this host is open; connect only if the table does not show that."""
-    return ListenerTable().shows_open(address, port) or accepts(address, port)
+    """Return whether a port of this host is open, by a new snapshot of its listeners."""
+    return ListenerTable().is_open(address, port)
 
 
 def is_local(address: str) -> bool:
@@ -89,11 +84,9 @@ def misplaced_warning(
     service: str, address: str, port: int, table: ListenerTable | None = None
 ) -> str | None:
     """Return a command's warning if a port accepts connections only elsewhere on this host."""
-    table = table or ListenerTable()
-    if table.shows_open(address, port) or table.shows_unused(port):
-        return None  # there is no server to look for, and listing the interfaces is slow
     is_own = _source_for(address) == address or is_local(address)
-    if not is_own or accepts(address, port):
+    table = table or ListenerTable()
+    if not is_own or table.is_open(address, port):
         return None
     interfaces = _interfaces()
     loopback = [other for other in interfaces if ip_address(other).is_loopback]
@@ -102,8 +95,8 @@ def misplaced_warning(
     ]
     candidates = dict.fromkeys([*external[:_MAX_ADDRESSES], *loopback[:_MAX_ADDRESSES]])
     candidates.pop(address, None)
-    listener = _find_instead(address, list(candidates), lambda other: is_open(other, port))
-    if listener is None:
+    listener = next((other for other in candidates if table.is_open(other, port)), None)
+    if listener is None or _opens_soon(address, port, is_open):
         return None
     wildcard = _wildcard(address)
     condition = " if all callers are on this host" if listener in loopback else ""
@@ -135,17 +128,15 @@ class ServerAddress:
         self.is_settled = not is_local(default) or probe(default, port)
         if not self.is_settled:
             others = in_other_version(default)
-            self.other = _find_instead(default, others, lambda other: probe(other, port))
-            self.is_settled = self.other is not None
+            listener = next((other for other in others if probe(other, port)), None)
+            if listener is not None and not _opens_soon(default, port, probe):
+                self.other = listener
+                self.is_settled = True
 
 
-def _find_instead(address: str, others: list[str], probe: Callable[[str], bool]) -> str | None:
-    """Return the first of `others` that accepts connections, if `address` still does not."""
-    listener = next(filter(probe, others), None)
-    if listener is None:
-        return None
+def _opens_soon(address: str, port: int, probe: Callable[[str, int], bool]) -> bool:
     time.sleep(_SETTLE_TIME)
-    return None if probe(address) else listener
+    return probe(address, port)
 
 
 def _wildcard(address: str) -> str:

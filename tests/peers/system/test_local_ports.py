@@ -1,4 +1,4 @@
-"""The cost of the check of a registered port; tests/lab has its results on real interfaces."""
+"""The check of a registered port; tests/lab has its results on real interfaces."""
 
 import select
 import socket
@@ -6,8 +6,8 @@ import subprocess
 import sys
 
 import pytest
-from real.ports import free_port
 
+from gossamer.peers.system import local_ports
 from gossamer.peers.system.local_ports import ServerAddress, misplaced_warning
 
 only_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs the socket table")
@@ -48,14 +48,22 @@ def test_a_listener_in_the_table_gets_no_connection(bound, registered, chosen, c
         assert bool(select.select([server], [], [], 0)[0]) is connects
 
 
+@pytest.mark.sockets
+def test_a_port_that_the_table_does_not_show_is_found_by_connecting(monkeypatch):
+    """As for a container's port that only a NAT rule publishes."""
+    monkeypatch.setattr(local_ports, "tcp_listeners", list)
+    with listen("::1") as server:
+        port = server.getsockname()[1]
+        assert misplaced_warning("orders", "::1", port) is None
+        assert "only at ::1" in misplaced_warning("orders", "127.0.0.1", port)
+
+
 @pytest.mark.processes
-@pytest.mark.parametrize("is_open", [True, pytest.param(False, marks=only_linux)])
-def test_a_port_that_is_not_misplaced_needs_no_list_of_interfaces(is_open):
-    with listen("127.0.0.1") as server:
-        port = server.getsockname()[1] if is_open else free_port()
+def test_a_port_that_accepts_connections_needs_no_list_of_interfaces():
+    with socket.create_server(("127.0.0.1", 0)) as server:
         script = (
             "import sys\n"
             "from gossamer.peers.system.local_ports import misplaced_warning\n"
-            f"print(misplaced_warning('orders', '127.0.0.1', {port}), 'ifaddr' in sys.modules)"
+            f"print(misplaced_warning('orders', *{server.getsockname()}), 'ifaddr' in sys.modules)"
         )
         assert subprocess.check_output([sys.executable, "-c", script], text=True) == "None False\n"

@@ -97,17 +97,19 @@ def _count_connections(command: int, address: str, ports: Collection[int]) -> Co
 def _own_listeners(command: int, address: str, ports: Collection[int]) -> list[TcpSocket]:
     """Return the command's listeners at these ports; raises `_NoEvidence` unless rule 1 holds."""
     listeners = [listener for listener in tcp_listeners() if listener.port in ports]
-    inodes: set[int] = set()
+    foreign = {listener.inode for listener in listeners}
     for pid in with_descendants(command):
         with suppress(OSError):  # it runs as another user
-            inodes.update(socket_inodes(pid))
+            foreign.difference_update(socket_inodes(pid))
+        if not foreign:
+            break  # the search for descendants reads all processes of the host
     for port in ports:
         serving = _serving(address, [listener for listener in listeners if listener.port == port])
         if not serving:
             raise _NoEvidence(f"port {port} has no TCP listener at the instance's address")
-        if any(listener.inode not in inodes for listener in serving):
+        if any(listener.inode in foreign for listener in serving):
             raise _NoEvidence(f"another process or user listens at port {port}")
-    return [listener for listener in listeners if listener.inode in inodes]
+    return [listener for listener in listeners if listener.inode not in foreign]
 
 
 def _serving(address: str, listeners: list[TcpSocket]) -> list[TcpSocket]:

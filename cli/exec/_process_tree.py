@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,15 +17,26 @@ _KILL_AFTER = 2.0
 _POLL_INTERVAL = 0.05
 
 
-def with_descendants(pid: int) -> list[int]:
-    """Return a process and its descendants, each parent before its children."""
-    pids = [pid]
-    with suppress(OSError):  # processes and threads end at any moment
-        for thread in Path(f"/proc/{pid}/task").iterdir():
-            with suppress(OSError):
-                for child in (thread / "children").read_text().split():
-                    pids += with_descendants(int(child))
-    return pids
+def with_descendants(pid: int) -> Iterator[int]:
+    """Yield a process and its descendants, each parent before its children."""
+    yield pid
+    children = _children_by_parent()
+    parents = [pid]
+    while parents:
+        for child in children.pop(parents.pop(), []):
+            yield child
+            parents.append(child)
+
+
+def _children_by_parent() -> dict[int, list[int]]:
+    # Only kernels with CONFIG_PROC_CHILDREN list the children of a process.
+    children: dict[int, list[int]] = {}
+    for folder in Path("/proc").iterdir():
+        if folder.name.isdecimal():
+            with suppress(OSError, IndexError):  # it has exited
+                parent = (folder / "stat").read_bytes().rpartition(b") ")[2].split()[1]
+                children.setdefault(int(parent), []).append(int(folder.name))
+    return children
 
 
 async def kill_orphan(command: Process, supervisor: int) -> None:
@@ -33,6 +45,7 @@ async def kill_orphan(command: Process, supervisor: int) -> None:
         while command.is_alive:  # noqa: ASYNC110 - only its parent can wait for it
             await trio.sleep(_POLL_INTERVAL)
     if command.is_alive and os.getppid() != supervisor:
-        for pid in with_descendants(command.pid):
+        # List them first: the children of a killed process get another parent.
+        for pid in list(with_descendants(command.pid)):
             with suppress(OSError):
                 os.kill(pid, signal.SIGKILL)

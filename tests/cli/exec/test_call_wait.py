@@ -1,5 +1,6 @@
 """When `--wait-for-calls` ends: real sockets and processes, on a virtual clock."""
 
+import io
 import os
 import socket
 import subprocess
@@ -94,7 +95,15 @@ def test_another_server_may_have_the_same_port(bound, address, other_bound, othe
         assert not ends_early([port], "", command.pid)
 
 
-def test_the_listener_may_belong_to_the_child_of_any_thread():
+def test_the_listener_may_belong_to_the_child_of_any_thread(monkeypatch):
+    def open_without_children(path, *arguments, **options):
+        """As on a kernel that was built without CONFIG_PROC_CHILDREN."""
+        if str(path).endswith("/children"):
+            raise FileNotFoundError(path)
+        return real_open(path, *arguments, **options)
+
+    real_open = io.open
+    monkeypatch.setattr(io, "open", open_without_children)
     with ThreadPoolExecutor(1) as pool, ExitStack() as stack:
         with listen(HOST) as listener:
             ports = [listener.getsockname()[1]]

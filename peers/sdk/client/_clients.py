@@ -262,12 +262,16 @@ class _Methods:
     ) -> None:
         """Create a client; it connects with the first request.
 
-        `peers` is one address or several, as HOST:PORT or URL, and 127.0.0.1:8761 if you omit it.
-        `token` is the program's token. `ca` is the file of the CA that signed the peers'
-        certificates, if the system does not trust it; `certificate` and `key` are files with the
-        program's own. All files are in PEM; new connections use their current content.
-        `timeout` bounds each step of a request, in seconds.
         Raises `BadInput` that names the argument.
+
+        Arguments:
+          peers: One address or several, as HOST:PORT or URL. Default: 127.0.0.1:8761.
+          token: The program's token.
+          ca: The PEM file of the CA that signed the peers' certificates, if the system does not
+            trust it.
+          certificate: The PEM file of the program's own certificate.
+          key: The PEM file of its key. New connections use the current content of all three files.
+          timeout: The limit for each step of a request, in seconds.
         """
         self._peers = PeerFailover(peers)
         self._timeout = timeout

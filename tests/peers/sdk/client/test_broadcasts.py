@@ -9,6 +9,7 @@ from threading import Thread
 import pytest
 import trio
 from click.testing import CliRunner
+from real.command_line import gossamer
 
 from gossamer import PeerConfig, TooLarge, Unavailable, run_in_thread
 from gossamer.cli import main
@@ -102,8 +103,8 @@ def test_a_peer_of_an_earlier_release_is_named(call):
     with answering(_NOT_FOUND) as old, Client(old) as client, raises:
         getattr(client, call)("flush")
     with answering(_NOT_FOUND) as old:
-        done = CliRunner().invoke(main, [call, "flush", "--http", old])
-    assert (done.exit_code, "too old" in done.stderr) == (2, True)
+        done = gossamer(call, "flush", http=old)
+    assert (done.code, "too old" in done.err) == (2, True)
 
 
 def test_the_command_sends_standard_input(start):

@@ -15,7 +15,7 @@ import trio
 pytest.importorskip("fastapi")
 
 from fastapi import FastAPI, Request, Response
-from flask import Flask, request
+from flask import Flask, jsonify, request
 from real.ports import free_port
 from real.processes import eventually
 from werkzeug.middleware.proxy_fix import ProxyFix
@@ -92,7 +92,7 @@ def flask_shop():
     app = Flask(__name__)
     peer = flask.register(app, CONFIG, "shop", port=81, tags=["shipped"])
     module = SimpleNamespace(handle=peer, client=blocking_client(peer, 2))
-    app.get("/")(lambda: wsgi_shop(module, request.environ["gossamer.peer"]))
+    app.get("/")(lambda: jsonify(wsgi_shop(module, request.environ["gossamer.peer"])))
     app.wsgi_app = ProxyFix(app.wsgi_app)
     return app, peer
 
@@ -100,7 +100,7 @@ def flask_shop():
 def django_shop():
     app = Flask(__name__)
     module = SimpleNamespace(handle=django.peer, client=blocking_client(django.peer, 2))
-    app.get("/")(lambda: wsgi_shop(module, request.environ["gossamer.peer"]))
+    app.get("/")(lambda: jsonify(wsgi_shop(module, request.environ["gossamer.peer"])))
     return ProxyFix(django.register(app, CONFIG, "shop", port=81, tags=["shipped"])), django.peer
 
 

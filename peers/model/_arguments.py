@@ -89,15 +89,17 @@ def _spell(
     for make in makers:
         for name, default in _defaults(make):
             defaults.setdefault(name, default)
+    hints = get_type_hints(fields)
+    flags = {name: False for name, hint in hints.items() if hint is bool}
     needed = fields.__required_keys__
     named = [
         Parameter(
             name,
             Parameter.KEYWORD_ONLY,
-            default=Parameter.empty if name in needed else defaults.get(name),
+            default=Parameter.empty if name in needed else defaults.get(name, flags.get(name)),
             annotation=hint,
         )
-        for name, hint in get_type_hints(fields).items()
+        for name, hint in hints.items()
     ]
     order = [*defaults]
     named.sort(

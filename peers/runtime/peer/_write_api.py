@@ -208,7 +208,7 @@ class Actions(Changing, Operator):
         current = self._registry.shared_ids.current(service, id)
         self._checks.start().hear(service, current, check, status, clean_output(output))
 
-    @spelled_out(Registry.deregister)
+    @spelled_out()
     def deregister(self, service: str, id: str, **fields: Unpack[DeregisterFields]) -> Instance:
         check_arguments(fields, DeregisterFields.__annotations__)
         service = full_name(service, fields.get("namespace"))

@@ -25,7 +25,7 @@ from .regions import age, problems as region_problems, round_trip
 # The fields that a terminal shows without `--all`. A pipe gets all fields.
 _FIRST = (
     "address", "http_address", "addresses", "cluster", "mesh", "region", "zone", "profile",
-    "version", "uptime", "members", "root", "seeds", "security", "regions",
+    "version", "uptime", "members", "root", "seeds", "regions", "security",
 )  # fmt: skip
 # Fields that are present only if something is wrong.
 _TROUBLES = (

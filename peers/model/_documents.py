@@ -410,8 +410,9 @@ class InfoJson(DoubtJson):
     security: NotRequired[str]
     """For people: whether gossip is encrypted, what needs no token, and TLS with its end."""
     no_live_seed: NotRequired[bool]
-    compare_and_set: NotRequired[Literal["blocked", "refused"]]
     """Only while none of its seeds is a live member."""
+    compare_and_set: NotRequired[Literal["blocked", "refused"]]
+    """Only while the votes of dead members prevent it; `refused` once a write has failed so."""
     lost_services: list[LostServiceJson]
     unreachable_services: list[str]
     drains: list[DrainJson]

@@ -10,6 +10,7 @@ from gossamer.peers.model import (
     Instance,
     KeyName,
     KeysJson,
+    Override,
     PartedMember,
     PeerInfo,
     SourceReplica,
@@ -231,7 +232,7 @@ class Front(Protocol):
 
 
 class SourceLink(Protocol):
-    """Connects one remote source with the mesh. A subject is a service and an id."""
+    """Connects one source with the mesh. A subject is a service and an id."""
 
     @property
     def address(self) -> str:
@@ -260,6 +261,15 @@ class SourceLink(Protocol):
 
     def leftover(self, replica: str, subject: tuple[str, str]) -> Instance | None:
         """Return a replica's instance that lookups may show, if this peer does not have it."""
+
+    def rivals(self, subject: tuple[str, str]) -> Sequence[Instance]:
+        """Return other peers' registrations from this source; absent peers' are not `verified`."""
+
+    def inherited_override(self, subject: tuple[str, str]) -> Override | None:
+        """Return the override of an own instance that ended with the peer's earlier life."""
+
+    def override_predates(self, subject: tuple[str, str]) -> bool:
+        """Whether an instance's override was set before this peer registered it."""
 
     async def joined(self) -> None:
         """Return when the peer has joined its mesh."""

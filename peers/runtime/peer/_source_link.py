@@ -1,9 +1,9 @@
-"""Connects a remote source with the states and the instances of its replicas."""
+"""Connects a source with the states and the instances of that source at other peers."""
 
 from collections.abc import Callable, Sequence
 
 from gossamer.gossip import Gossip
-from gossamer.peers.model import Instance, SourceReplica, SourceState
+from gossamer.peers.model import Instance, Override, SourceReplica, SourceState
 from gossamer.peers.state.registry import Registry
 
 from ._durability import wait_for_all
@@ -45,6 +45,15 @@ class PeerSourceLink:
 
     def leftover(self, replica: str, subject: tuple[str, str]) -> Instance | None:
         return self._registry.sources.leftover(self._source, replica, subject, self._life.now)
+
+    def rivals(self, subject: tuple[str, str]) -> Sequence[Instance]:
+        return self._registry.sources.rivals(self._source, subject)
+
+    def inherited_override(self, subject: tuple[str, str]) -> Override | None:
+        return self._registry.sources.inherited_override(subject)
+
+    def override_predates(self, subject: tuple[str, str]) -> bool:
+        return self._registry.sources.override_predates(subject)
 
     async def joined(self) -> None:
         while not self._registry.readiness.joined:

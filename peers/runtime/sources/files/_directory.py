@@ -33,7 +33,6 @@ FILES_MOST = 1024
 _LOOK_EVERY = 1.0
 _APPLY_TIMEOUT = 30.0
 _JOIN_TIMEOUT = 3.0
-_JOIN_POLL = 0.02
 # In bytes. Larger files are parsed in a thread, since they would block the peer for too long.
 _SMALL = 16_384
 _SUFFIXES = (".toml", ".json")
@@ -108,9 +107,8 @@ class FileSource:
             reconciler.lack(self._troubles())
             await nursery.start(reconciler.serve)
             await _await_mesh(catalog, reconciler, ids, services)
-            reviewed = catalog.index(None)
-            await ids.review(services)
-            self._offer(reconciler, ids.place(services))
+            await ids.define(services)
+            self._offer(reconciler, ids.registrations())
             await reconciler.settle()
             self.is_ready = True
             task_status.started()
@@ -120,11 +118,9 @@ class FileSource:
                 is_hurried, self._hurry = self._hurry.is_set(), trio.Event()
                 this_look, self._next_look = self._next_look, trio.Event()
                 if has_changed := await self._look(settled=is_hurried):
-                    services = self._collect()
-                if has_changed or reviewed != catalog.index(None):
-                    reviewed = catalog.index(None)
-                    if await ids.review(services) or has_changed:
-                        self._offer(reconciler, ids.place(services))
+                    await ids.define(self._collect())
+                if has_changed or await ids.review():
+                    self._offer(reconciler, ids.registrations())
                 reconciler.lack(self._troubles())
                 this_look.set()
 
@@ -333,11 +329,10 @@ async def _await_mesh(
     independent = [service for service in services if not ids.needs_mesh(service)]
     if len(independent) == len(services):
         return
-    await ids.review(independent)
-    reconciler.want(map(SourceInstance, ids.place(independent)), complete=False)
+    await ids.define(independent)
+    reconciler.want(map(SourceInstance, ids.registrations()), complete=False)
     with trio.move_on_after(_JOIN_TIMEOUT):
-        while not catalog.condition().joined:  # noqa: ASYNC110 - a catalog has no event for it
-            await trio.sleep(_JOIN_POLL)
+        await ids.joined()
 
 
 def _describe_empty(path: Path) -> str:

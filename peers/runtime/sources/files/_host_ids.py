@@ -1,17 +1,23 @@
 """Registers the services of Consul's files, whose ids belong to their host.
 
-One file may be on many hosts. The instance that lookups show keeps its id in the registry, and the
-other hosts use `ID@PEER`, for as long as they have the definition. Definitions with the same port
-and the same address outside loopback are one instance.
+One file may be on many hosts. One of them keeps the id in the registry, and the others use
+`ID@PEER`, for as long as they have the definition. Definitions with the same port and the same
+address outside loopback are one instance.
 
-A host looks before it registers, since a later registration would take the id and its drain.
-If two hosts register without knowing of each other, the hidden one moves, and keeps its state.
-Until then they share a drain, so a service that brings a maintenance from Consul moves at once.
+All registrations with one id share a drain, which must not pass to another host:
+
+- A host looks before it registers. An absent host keeps the id only while it is drained, so that
+  a replacement gets it.
+- Without a disk, a host finds its drain, and so its id, in the mesh's records of its earlier life.
+- If two hosts register without knowing of each other, the later one moves. If their order is
+  unknown, the hidden one does. It keeps its state, except a drain from before it registered.
+- A service that brings a maintenance from Consul moves at once, if other nodes have its id.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import Protocol
+from functools import cache
+from typing import Protocol, TypeVar
 
 import trio
 
@@ -25,24 +31,21 @@ from gossamer.peers.fronts.consul.codec import (
     operator_override,
     report_first_statuses,
 )
-from gossamer.peers.model import Instance, NotFound, Registration, clean_address, one_name
-from gossamer.peers.model.api import Address, Catalog
+from gossamer.peers.model import IMPORT, Instance, NotFound, Registration, clean_address, one_name
+from gossamer.peers.model.api import SourceCatalog
 from gossamer.peers.state.registry.ownership import default_id
 
 from ._consul import is_consul_service
 
 # The services that are compared before other tasks run.
-_SLICE = 64
+_SLICE = 256
 
 _Subject = tuple[str, str]
+_T = TypeVar("_T")
 
 
-class HostCatalog(Catalog, Protocol):
+class HostCatalog(SourceCatalog, Protocol):
     """The registry of the peer that has the files."""
-
-    @property
-    def address(self) -> Address:
-        """The peer's address, whose host is the default for its services."""
 
     def _withdraw(self, service: str, id: str) -> None:
         """End only this peer's record of an instance."""
@@ -54,50 +57,66 @@ class HostIds:
     def __init__(self, catalog: HostCatalog, peer: str) -> None:
         self._catalog = catalog
         self._peer = peer
+        self._link = catalog._source_link("file")
+        # Each service has a subject if another host's could have the same.
+        self._services: list[tuple[Registration, _Subject | None]] = []
         self._moved: dict[_Subject, str] = {}
         self._former_ids: dict[_Subject, str] = {}
+        self._began_drained: set[_Subject] = set()
 
     def needs_mesh(self, service: Registration) -> bool:
         """Whether registering a service before the peer has joined could hide another host's."""
-        if (subject := self._contestable(service)) is None or self._stored_id(subject):
+        if (subject := self._contestable(service)) is None:
             return False
-        mine = self._find(*subject, owner=self._peer)
-        return mine is None or mine.foreign != service.foreign
+        if mine := self._find(*subject, owner=self._peer):
+            return mine.foreign != service.foreign
+        return not self._find(subject[0], host_id(subject[1], self._peer), owner=self._peer)
 
-    async def review(self, services: Iterable[Registration]) -> bool:
-        """Find the services whose ids other hosts have; return whether that has changed."""
-        moved = {}
-        for number, service in enumerate(services, 1):
-            subject = self._contestable(service)
-            if subject and (new_id := self._moved.get(subject) or self._new_id(subject, service)):
-                moved[subject] = new_id
-            if number % _SLICE == 0:
-                await trio.lowlevel.checkpoint()
-        before, self._moved = self._moved, moved
-        self._former_ids = {(name, new_id): former for (name, former), new_id in moved.items()}
-        return moved != before
+    async def joined(self) -> None:
+        """Return when the peer knows the ids of other hosts."""
+        await self._link.joined()
 
-    def place(self, services: Iterable[Registration]) -> Iterator[Registration]:
+    async def define(self, services: Sequence[Registration]) -> None:
+        """Replace the services, and choose the ids of those that are not registered yet."""
+        registered = {(mine.service, mine.id) async for mine in _sliced(self._catalog.own("file"))}
+        has_copies = cache(self._has_copies_in_maintenance)
+        defined, moved = [], {}
+        async for service in _sliced(services):
+            defined.append((service, subject := self._contestable(service)))
+            if subject is None:
+                continue
+            if earlier_id := self._moved.get(subject) or self._earlier_id(subject, registered):
+                moved[subject] = earlier_id
+            elif has_copies(subject[0]) and self._may_drain_others(subject, service):
+                moved[subject] = self._free_host_id(subject)
+        self._services, self._moved = defined, moved
+        self._began_drained &= registered
+        await self.review()
+
+    async def review(self) -> bool:
+        """Move the services whose ids other hosts have; return whether there were any."""
+        count = len(self._moved)
+        async for service, subject in _sliced(self._services):
+            if subject and subject not in self._moved and self._must_move(subject, service):
+                self._moved[subject] = self._free_host_id(subject)
+        self._former_ids = {(name, new_id): old for (name, old), new_id in self._moved.items()}
+        return len(self._moved) > count
+
+    def registrations(self) -> Iterator[Registration]:
         """Yield the services with the ids of the last review."""
-        for service in services:
-            subject = self._contestable(service)
+        for service, subject in self._services:
             yield replace(service, id=self._moved[subject]) if subject in self._moved else service
 
     def hand_over(self, service: Registration, instance: Instance, is_new: bool) -> None:
         """Give a service that was just registered the state with which it begins."""
         if not is_consul_service(service):
             return
-        kept = kept_fields(service.foreign)
-        former_id = self._former_ids.get((instance.service, instance.id))
-        former = self._find(instance.service, former_id, owner=self._peer) if former_id else None
-        if former is not None:
-            carry_override(self._catalog, former, instance)
-            if not former.checks and former.own_status not in ("UP", "UNKNOWN"):
-                self._catalog.report(
-                    instance.service, instance.id, former.own_status, output=former.output
-                )
-            # A deregistration would also end the other hosts' instances at `localhost`.
-            self._catalog._withdraw(former.service, former.id)
+        kept, subject = kept_fields(service.foreign), (instance.service, instance.id)
+        if operator_override(instance):
+            self._began_drained.add(subject)
+        former = None
+        if former_id := self._former_ids.get(subject):
+            former = self._take_state((instance.service, former_id), instance, is_new)
         if is_new and "id" in kept:
             inherit_from_copy(self._catalog, instance, kept["id"])
         starting = {check.name for check in instance.checks if check.status == "starting"}
@@ -107,6 +126,26 @@ class HostIds:
             if check["type"] == "ttl" and name in starting
         }
         report_first_statuses(self._catalog, instance, ttl_checks, former)
+
+    def _take_state(self, subject: _Subject, moved: Instance, is_new: bool) -> Instance | None:
+        """Give a moved instance the state of its former id; end and return that registration."""
+        former = self._find(*subject, owner=self._peer)
+        if former is None:
+            if is_new and (override := self._link.inherited_override(subject)):
+                carry_override(self._catalog, replace(moved, override=override), moved)
+            return None
+        if not self._has_drain_of_rival(subject, former):
+            carry_override(self._catalog, former, moved)
+        if not former.checks and former.own_status not in ("UP", "UNKNOWN"):
+            self._catalog.report(moved.service, moved.id, former.own_status, output=former.output)
+        # A deregistration would also end the other hosts' instances at `localhost`.
+        self._catalog._withdraw(*subject)
+        return former
+
+    def _has_drain_of_rival(self, subject: _Subject, mine: Instance) -> bool:
+        if subject in self._began_drained or not self._link.override_predates(subject):
+            return False
+        return any(_have_order(mine, rival) for rival in self._link.rivals(subject))
 
     def _contestable(self, service: Registration) -> _Subject | None:
         """Return the names of a service in the registry, if another host's could have them too."""
@@ -118,51 +157,82 @@ class HostIds:
         native_id = service.id or default_id(service.full_name, address, port)
         return one_name(service.full_name), one_name(native_id)
 
-    def _new_id(self, subject: _Subject, service: Registration) -> str | None:
-        shown = self._find(*subject)
-        if shown is not None and shown.owner == self._peer:
-            return None  # the usual case
-        if stored := self._stored_id(subject):
-            return stored
-        must_move = (
-            self._is_of_other_host(shown, service) if shown else self._may_drain_others(service)
-        )
-        if not must_move:
-            return None
-        usual, spare = self._host_ids(subject)
-        return spare if self._find(subject[0], usual, owner=self._peer) else usual
+    def _must_move(self, subject: _Subject, service: Registration) -> bool:
+        rivals = [rival for rival in self._link.rivals(subject) if self._is_other(rival, service)]
+        if not rivals:
+            return False  # the usual case
+        shown, mine = self._find(*subject), self._find(*subject, owner=self._peer)
+        if shown is None:
+            is_drained = any(map(operator_override, rivals))
+            return is_drained and not self._link.inherited_override(subject)
+        return any(_wins(rival, mine, shown) for rival in rivals)
 
-    def _stored_id(self, subject: _Subject) -> str | None:
+    def _earlier_id(self, subject: _Subject, registered: set[_Subject]) -> str | None:
         """Return the id to which a service moved before the peer restarted."""
-        for new_id in self._host_ids(subject):
-            mine = self._find(subject[0], new_id, owner=self._peer)
-            if mine is not None and mine.source == "file":
+        for new_id in () if subject in registered else self._host_ids(subject):
+            earlier = subject[0], new_id
+            if earlier in registered or self._link.inherited_override(earlier):
                 return new_id
         return None
+
+    def _free_host_id(self, subject: _Subject) -> str:
+        usual, spare = self._host_ids(subject)
+        holder = self._find(subject[0], usual, owner=self._peer)
+        return spare if holder and holder.source != "file" else usual
 
     def _host_ids(self, subject: _Subject) -> tuple[str, str]:
         """Return `ID@PEER`, and a spare id, since a client's request may have taken that one."""
         usual = host_id(subject[1], self._peer)
         return usual, host_id(usual, self._peer)
 
-    def _is_of_other_host(self, shown: Instance, service: Registration) -> bool:
-        is_edit_of_mine = kept_fields(shown.foreign).get("host") == self._peer
-        if shown.source != "file" or is_edit_of_mine:
-            return False
-        return is_local(shown.address) or (shown.address, shown.port) != self._place(service)
+    def _is_other(self, rival: Instance, service: Registration) -> bool:
+        """Whether another peer's registration is another host's service."""
+        if kept_fields(rival.foreign).get("host") == self._peer:
+            return False  # an edit of this host's
+        return is_local(rival.address) or (rival.address, rival.port) != self._place(service)
 
-    def _may_drain_others(self, service: Registration) -> bool:
+    def _has_copies_in_maintenance(self, service: str) -> bool:
+        instances = self._catalog.peek(service, lambda outline: outline.status != "UP")
+        return any(instance.source == IMPORT and instance.override for instance in instances)
+
+    def _may_drain_others(self, subject: _Subject, service: Registration) -> bool:
         """Whether Consul has a new service in maintenance, and its id on other hosts too."""
+        if self._find(*subject):
+            return False
         consul_id, place = kept_fields(service.foreign).get("id", ""), self._place(service)
         own, others = find_copies(self._catalog, service.full_name, consul_id, self._peer, place)
         return bool(others) and any(map(operator_override, own))
 
     def _place(self, service: Registration) -> tuple[str, int]:
         address, port = service.place
-        return clean_address(address) if address else self._catalog.address[0], port
+        return clean_address(address) if address else self._link.address, port
 
     def _find(self, service: str, id: str, *, owner: str | None = None) -> Instance | None:
         try:
             return self._catalog.find(service, id, owner=owner)
         except NotFound:
             return None
+
+
+def _wins(rival: Instance, mine: Instance | None, shown: Instance) -> bool:
+    """Whether another host keeps an id; both hosts come to the same result."""
+    if mine is None or not _have_order(mine, rival):
+        return rival.owner == shown.owner
+    return rival.verified and (rival.registered_at, rival.owner) < (mine.registered_at, mine.owner)
+
+
+def _have_order(mine: Instance, rival: Instance) -> bool:
+    """Whether the times of two registrations can decide which one moves.
+
+    Those without a Consul id, from TOML or from 0.16.0, may never move. The registry merges those
+    with one loopback address and port.
+    """
+    is_merged = (mine.address, mine.port) == (rival.address, rival.port)
+    return not is_merged and all("id" in kept_fields(host.foreign) for host in (mine, rival))
+
+
+async def _sliced(items: Iterable[_T]) -> AsyncIterator[_T]:
+    for number, item in enumerate(items, 1):
+        yield item
+        if number % _SLICE == 0:
+            await trio.lowlevel.checkpoint()

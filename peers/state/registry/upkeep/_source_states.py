@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from gossamer.gossip import Reason, Status
-from gossamer.peers.model import OWN_SOURCES, Instance, SourceReplica, SourceState
+from gossamer.peers.model import OWN_SOURCES, Instance, Override, SourceReplica, SourceState
 from gossamer.peers.state.records import (
     SOURCE_STATES,
     InstanceKey,
@@ -20,6 +20,7 @@ from gossamer.peers.state.records import (
     decode_source_state,
     encode_source_state,
     standby_stamp,
+    written_at,
 )
 from gossamer.peers.state.registry.entries import (
     OwnerStatus,
@@ -133,6 +134,25 @@ class Sources:
         """Return the instances of a replica and of this peer."""
         view = self._view
         return list(dict.fromkeys([*view.instances_of(replica), *self._own]))
+
+    def rivals(self, source: str, subject: InstanceKey) -> list[Instance]:
+        """As `SourceLink.rivals`."""
+        entry = self._view.entry(subject)
+        owners = () if entry is None else entry.records
+        others = (self._view.find_at(subject, name) for name in owners if name != self._mesh.name)
+        return [instance for instance in others if instance and instance.source == source]
+
+    def inherited_override(self, subject: InstanceKey) -> Override | None:
+        """As `SourceLink.inherited_override`."""
+        decision = self._own.provenance[subject].inherited
+        return None if decision is None else decision.override
+
+    def override_predates(self, subject: InstanceKey) -> bool:
+        """As `SourceLink.override_predates`."""
+        entry, mine = self._view.entry(subject), self._own.get(subject)
+        if entry is None or mine is None:
+            return False
+        return written_at(entry.decision().stamp) < mine.registered_ms
 
     def copy(self, source: str, replica: str, subject: InstanceKey, now: float) -> bool:
         """Make this peer's record of an instance a standby of a replica's, or withdraw it.

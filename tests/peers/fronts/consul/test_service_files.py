@@ -305,3 +305,69 @@ async def test_a_drain_outlasts_a_crash_without_a_disk(autojump_clock, town, fil
     await town.start(number, services_dir=files)
     await trio.sleep(15)
     assert listed(seed) == before
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("history", "has_disk"),
+    [
+        ("drain 2, stop 2, start 3, start 2", True),
+        ("start 3, drain 2, stop 2, stop 3, start 3, start 2", False),
+        ("start 3, drain 3, stop 2, stop 3, start 3, start 2", False),
+        ("drain 2, start-apart 3", True),
+        ("start 3, drain 3, stop 3, start-apart 3", False),
+    ],
+)
+async def test_neither_an_id_nor_a_drain_passes_to_another_host(
+    autojump_clock, town, files, tmp_path, history, has_disk
+):
+    define(files, NX)
+    seed, peers = await town.start(1), {}
+    ids, statuses = {"2": "nx", "3": "nx@p3"}, {"2": "UP", "3": "UP"}
+    for action, host in map(str.split, f"start 2, {history}".split(",")):
+        if action == "drain":
+            statuses[host] = "OUT_OF_SERVICE"
+            seed.set_status("exp", ids[host], statuses[host])
+        elif action == "stop":
+            await peers[host].leave()
+        else:
+            if action == "start-apart":
+                town.network.cut(["10.0.0.1", "10.0.0.2"], ["10.0.0.3"])
+            data_dir = tmp_path / host if has_disk else None
+            peers[host] = await town.start(int(host), services_dir=files, data_dir=data_dir)
+            town.network.heal()
+            await peers[host].joined()
+        await trio.sleep(5)
+    assert listed(seed) == [(f"p{host}", ids[host], statuses[host]) for host in ids]
+
+
+async def test_a_host_that_replaces_another_gets_its_id(autojump_clock, town, files):
+    define(files, NX)
+    seed, former = await town.start(1), await town.start(2, services_dir=files)
+    await former.leave()
+    await town.start(3, services_dir=files)
+    await trio.sleep(3)
+    assert listed(seed) == [("p3", "nx", "UP")]
+
+
+async def test_a_drain_outlasts_an_upgrade_without_a_disk(autojump_clock, town, files):
+    """The registrations are those of 0.16.0, whose hidden hosts do not move."""
+    peers = await town.start_many(2)
+    for peer in peers:
+        peer.register_or_replace(Registration(service="exp", id="nx", port=9100, source="file"))
+    peers[1].set_status("exp", "nx", "OUT_OF_SERVICE")
+    await trio.sleep(3)
+    await peers[1].leave()
+    define(files, NX)
+    upgraded = await town.start(2, services_dir=files)
+    assert [instance.status for instance in upgraded.own("file")] == ["OUT_OF_SERVICE"]
+
+
+async def test_a_definition_that_is_added_again_gets_the_free_id(autojump_clock, town, files):
+    define(files, NX)
+    first, second = [await town.start(number, services_dir=files) for number in (1, 2)]
+    await first.leave()
+    for services in ([], [NX]):
+        define(files, *services)
+        await trio.sleep(5)
+    assert listed(second) == [("p2", "nx", "UP")]

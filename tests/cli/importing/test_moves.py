@@ -71,3 +71,12 @@ def test_a_move_keeps_maintenance_and_leaves_no_copy(peers, tmp_path, source):
         assert [row[::2] for row in statuses(mesh[0], "db")] == [("file", "UP")]
         result = gossamer("drain", "exp", "nx", http=mesh[0].http)
         assert (result.code, "other hosts have nx@" in result.err) == (0, True)
+
+
+def test_consuls_port_accepts_the_id_that_register_prints_for_a_file(peers, tmp_path):
+    peer, path = peers.start("a", "--consul", "127.0.0.1:0"), tmp_path / "a.json"
+    path.write_text(json.dumps({"service": {"name": "job", "port": 82, "check": {"ttl": "1h"}}}))
+    printed = gossamer("register", "--file", str(path), http=peer.http).out.strip()
+    put(address(peer, "consul"), f"agent/check/pass/{printed}:check", None)
+    put(address(peer, "consul"), f"agent/service/deregister/{printed}", None)
+    assert statuses(peer, "job") == []

@@ -70,6 +70,7 @@ def read_definitions(document: object, peer: str) -> Iterator[tuple[Fields, Fiel
 
     Each is a table, with the fields of its registration that no table has.
     A file with other settings of Consul has none.
+    Without a `peer` they get no Consul ids: `register --file` prints the native ones for scripts.
     """
     document = _unwrap(document, _DEPTH)
     top = read_fields(document, "the file")
@@ -178,7 +179,10 @@ def _service(given: Fields, names: Mapping[Any, Any], peer: str) -> tuple[Fields
         kept["checks"] = _describe_checks(checks, table["checks"], defaults)
         if _starts_up(checks, peer):
             more["status"] = "UP"  # until the checks have a result
-    more["foreign"] = _pack(kept)
+    if peer:
+        more["foreign"] = _pack(kept)
+    elif "tags" in kept:
+        more["foreign"] = pack_foreign({"tags": kept["tags"]})
     return {field: value for field, value in table.items() if value not in (None, "")}, more
 
 

@@ -5,6 +5,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from vendors.consul import open_client
+from virtual.whole_peers import open_town
 
 from gossamer.peers import ConfigError
 from gossamer.peers.model import Registration
@@ -135,8 +137,7 @@ def test_long_tags_a_first_status_and_a_server_name_are_kept(tmp_path: Path) -> 
     check = {"http": "https://localhost:8443/", "tls_server_name": "db.test", "status": "passing"}
     service = {"name": "db", "port": 1, "tags": ["a", "x" * 140], "check": check}
     (found,) = read(tmp_path / "a.json", {"service": service})
-    assert found.tags == ("a",)
-    assert json.loads(found.foreign.removeprefix("consul"))["tags"] == ["x" * 140]
+    assert (found.tags, found.foreign) == (("a",), f'consul{{"tags":["{"x" * 140}"]}}')
     assert found.status == "UP"
     assert [(each["http"], each["server_name"]) for each in found.checks or ()] == [
         ("https://localhost:8443/", "db.test")
@@ -163,10 +164,14 @@ def test_a_list_of_one_object_counts_as_that_object(tmp_path):
         {"check": {"ttl": "5s", "notes": "x" * 60_000}},
     ],
 )
-def test_a_field_that_only_consuls_port_shows_ends_no_service(tmp_path, odd):
+async def test_a_field_that_only_consuls_port_shows_ends_no_service(autojump_clock, tmp_path, odd):
     plain = {"name": "db", "port": 1, "check": {"ttl": "5s"}}
-    path = tmp_path / "a.json"
-    assert read(path, {"service": plain | odd}) == read(path, {"service": plain})
+    (tmp_path / "a.json").write_text(json.dumps({"service": plain | odd}))
+    async with (
+        open_town() as town,
+        open_client(await town.start(1, services_dir=tmp_path)) as client,
+    ):
+        assert list(await client.read("agent/checks")) == ["service:db"]
 
 
 def test_an_invalid_status_and_warning_weight_are_named(tmp_path, caplog):

@@ -136,6 +136,8 @@ class IdIndex:
         )
         if not every:
             raise NotFound(f'Unknown service ID "{shorten(id)}": it is not registered at this peer')
+        if any(map(is_from_file, every)):  # a file's Consul id must not hide a native id
+            every = [instance for instance in every if instance.id == id] or every
         if len(every) > 1 and (not to_change or may_change(every[0])):
             names = " and ".join(each.service for each in every)
             raise HttpError(409, f"{shorten(names)} have a service with the ID {shorten(id)!r}")

@@ -262,8 +262,11 @@ class SourceLink(Protocol):
     def leftover(self, replica: str, subject: tuple[str, str]) -> Instance | None:
         """Return a replica's instance that lookups may show, if this peer does not have it."""
 
-    def rivals(self, subject: tuple[str, str]) -> Sequence[Instance]:
-        """Return other peers' registrations from this source; absent peers' are not `verified`."""
+    def rivals(self, subject: tuple[str, str], not_at: Address | None = None) -> Sequence[Instance]:
+        """Return other peers' registrations from this source, except those at one address.
+
+        Those of absent peers are not `verified`.
+        """
 
     def inherited_override(self, subject: tuple[str, str]) -> Override | None:
         """Return the override of an own instance that ended with the peer's earlier life."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
-from gossamer.gossip import Gossip
+from gossamer.gossip import Address, Gossip
 from gossamer.peers.model import Instance, Override, SourceReplica, SourceState
 from gossamer.peers.state.registry import Registry
 
@@ -46,8 +46,8 @@ class PeerSourceLink:
     def leftover(self, replica: str, subject: tuple[str, str]) -> Instance | None:
         return self._registry.sources.leftover(self._source, replica, subject, self._life.now)
 
-    def rivals(self, subject: tuple[str, str]) -> Sequence[Instance]:
-        return self._registry.sources.rivals(self._source, subject)
+    def rivals(self, subject: tuple[str, str], not_at: Address | None = None) -> Sequence[Instance]:
+        return self._registry.sources.rivals(self._source, subject, not_at)
 
     def inherited_override(self, subject: tuple[str, str]) -> Override | None:
         return self._registry.sources.inherited_override(subject)

@@ -2,7 +2,7 @@
 
 One file may be on many hosts. One of them keeps the id in the registry, and the others use
 `ID@PEER`, for as long as they have the definition. Definitions with the same port and the same
-address outside loopback are one instance.
+address outside loopback are one instance, even if they differed for a while.
 
 All registrations with one id share a drain, which must not pass to another host:
 
@@ -94,13 +94,16 @@ class HostIds:
         await self.review()
 
     async def review(self) -> bool:
-        """Move the services whose ids other hosts have; return whether there were any."""
-        count = len(self._moved)
+        """Follow the registrations of other hosts; return whether any id has changed."""
+        before = dict(self._moved)
         async for service, subject in _sliced(self._services):
-            if subject and subject not in self._moved and self._must_move(subject, service):
+            if subject in self._moved:
+                if self._is_one_instance(subject, service):
+                    del self._moved[subject]
+            elif subject and self._must_move(subject, service):
                 self._moved[subject] = self._free_host_id(subject)
         self._former_ids = {(name, new_id): old for (name, old), new_id in self._moved.items()}
-        return len(self._moved) > count
+        return self._moved != before
 
     def registrations(self) -> Iterator[Registration]:
         """Yield the services with the ids of the last review."""
@@ -158,7 +161,9 @@ class HostIds:
         return one_name(service.full_name), one_name(native_id)
 
     def _must_move(self, subject: _Subject, service: Registration) -> bool:
-        rivals = [rival for rival in self._link.rivals(subject) if self._is_other(rival, service)]
+        if self._link.inherited_override((subject[0], host_id(subject[1], self._peer))):
+            return True  # it may arrive only after the service has registered
+        rivals = self._other_hosts(subject, service)
         if not rivals:
             return False  # the usual case
         shown, mine = self._find(*subject), self._find(*subject, owner=self._peer)
@@ -167,11 +172,18 @@ class HostIds:
             return is_drained and not self._link.inherited_override(subject)
         return any(_wins(rival, mine, shown) for rival in rivals)
 
+    def _is_one_instance(self, subject: _Subject, service: Registration) -> bool:
+        """Whether the id's hosts have this address and port, as when an edit has reached all."""
+        if not service.address or is_local(self._place(service)[0]):
+            return False
+        if any(rival.verified for rival in self._other_hosts(subject, service)):
+            return False
+        return any(rival.verified for rival in self._link.rivals(subject))
+
     def _earlier_id(self, subject: _Subject, registered: set[_Subject]) -> str | None:
         """Return the id to which a service moved before the peer restarted."""
         for new_id in () if subject in registered else self._host_ids(subject):
-            earlier = subject[0], new_id
-            if earlier in registered or self._link.inherited_override(earlier):
+            if (subject[0], new_id) in registered:
                 return new_id
         return None
 
@@ -185,11 +197,11 @@ class HostIds:
         usual = host_id(subject[1], self._peer)
         return usual, host_id(usual, self._peer)
 
-    def _is_other(self, rival: Instance, service: Registration) -> bool:
-        """Whether another peer's registration is another host's service."""
-        if kept_fields(rival.foreign).get("host") == self._peer:
-            return False  # an edit of this host's
-        return is_local(rival.address) or (rival.address, rival.port) != self._place(service)
+    def _other_hosts(self, subject: _Subject, service: Registration) -> list[Instance]:
+        """Return the registrations of an id that are neither this service nor an edit of it."""
+        place = self._place(service)
+        rivals = self._link.rivals(subject, not_at=None if is_local(place[0]) else place)
+        return [rival for rival in rivals if kept_fields(rival.foreign).get("host") != self._peer]
 
     def _has_copies_in_maintenance(self, service: str) -> bool:
         instances = self._catalog.peek(service, lambda outline: outline.status != "UP")

@@ -9,7 +9,7 @@ services then have the reason `source-stale`.
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from gossamer.gossip import Reason, Status
+from gossamer.gossip import Address, Reason, Status
 from gossamer.peers.model import OWN_SOURCES, Instance, Override, SourceReplica, SourceState
 from gossamer.peers.state.records import (
     SOURCE_STATES,
@@ -135,11 +135,15 @@ class Sources:
         view = self._view
         return list(dict.fromkeys([*view.instances_of(replica), *self._own]))
 
-    def rivals(self, source: str, subject: InstanceKey) -> list[Instance]:
+    def rivals(self, source: str, subject: InstanceKey, not_at: Address | None) -> list[Instance]:
         """As `SourceLink.rivals`."""
         entry = self._view.entry(subject)
-        owners = () if entry is None else entry.records
-        others = (self._view.find_at(subject, name) for name in owners if name != self._mesh.name)
+        records = {} if entry is None else entry.records
+        others = (
+            self._view.find_at(subject, name)
+            for name, record in records.items()
+            if name != self._mesh.name and record.place != not_at
+        )
         return [instance for instance in others if instance and instance.source == source]
 
     def inherited_override(self, subject: InstanceKey) -> Override | None:

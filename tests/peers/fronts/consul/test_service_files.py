@@ -316,6 +316,7 @@ async def test_a_drain_outlasts_a_crash_without_a_disk(autojump_clock, town, fil
         ("start 3, drain 3, stop 2, stop 3, start 3, start 2", False),
         ("drain 2, start-apart 3", True),
         ("start 3, drain 3, stop 3, start-apart 3", False),
+        ("start 3, drain 3, stop 2, stop 3, start-apart 3, start 2", False),
     ],
 )
 async def test_neither_an_id_nor_a_drain_passes_to_another_host(
@@ -371,3 +372,30 @@ async def test_a_definition_that_is_added_again_gets_the_free_id(autojump_clock,
         define(files, *services)
         await trio.sleep(5)
     assert listed(second) == [("p2", "nx", "UP")]
+
+
+@pytest.mark.parametrize(("order", "pause"), [("123", 5), ("321", 5), ("123", 0)])
+async def test_one_instance_stays_one_when_each_host_gets_its_new_port(
+    autojump_clock, town, tmp_path, order, pause
+):
+    shared = NX | {"address": "192.0.2.7"}
+    for host in "123":
+        (tmp_path / host).mkdir()
+        define(tmp_path / host, shared)
+        peer = await town.start(int(host), services_dir=tmp_path / host)
+    peer.set_status("exp", "nx", "OUT_OF_SERVICE")
+    for host in order:
+        await trio.sleep(pause)
+        define(tmp_path / host, shared | {"port": 80})
+    await trio.sleep(10)
+    assert [row[1:] for row in listed(peer)] == [("nx", "OUT_OF_SERVICE")]
+    assert peer.find("exp", "nx").port == 80
+
+
+async def test_a_files_consul_id_does_not_hide_a_native_id(autojump_clock, town, files):
+    define(files, {"name": "exp", "port": 80})
+    peer = await town.start(1, services_dir=files)
+    peer.register("exp", id="exp", port=81)
+    async with open_client(peer) as client:
+        await client.done("agent/service/maintenance/exp?enable=true")
+    assert [instance.port for instance in peer.lookup("exp")] == [80]

@@ -330,14 +330,14 @@ class PeerInfo(dict[str, Any]):
             shown["deregistered_services"] = list(self.deregistered_services)
         if self.order_uncertain_until is not None:
             shown["order_uncertain_until"] = show_moment(self.order_uncertain_until)
-        for scalar in ("security", "compare_and_set", "no_live_seed"):
-            if value := getattr(self, scalar):
-                shown[scalar] = value
         for optional in ("refused", "other_meshes", "other_mesh_addresses"):
             if texts := getattr(self, optional):
                 shown[optional] = list(texts)
         if self.regions:
             shown["regions"] = [each.to_json() for each in self.regions]
+        for scalar in ("security", "compare_and_set", "no_live_seed"):
+            if value := getattr(self, scalar):
+                shown[scalar] = value
         return shown
 
 

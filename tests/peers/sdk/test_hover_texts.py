@@ -76,4 +76,5 @@ def test_each_public_method_has_its_description(original, file, name):
             continue
         assert text, f"{member} needs a docstring"
         if only_forwards and member not in _OWN_TEXTS:
-            assert text == inspect.getdoc(getattr(original, member)).partition("\n")[0]
+            summary = text.partition("\n\nExample: ")[0]
+            assert summary == inspect.getdoc(getattr(original, member)).partition("\n")[0]

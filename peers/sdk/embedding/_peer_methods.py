@@ -174,7 +174,7 @@ class PeerMethods(ThreadProxy[Peer], Finder):
     statistics = ProxiedMethod(Peer.statistics)
     """Return the metrics that are numbers, by their keys in `info`."""
     reload = ProxiedMethod(Peer.reload)
-    """Reload the files of services, tokens, certificates and bridge keys; reopen the audit log."""
+    """Reload the files of services, tokens, certificates and keys; reopen the audit log."""
 
     _register = ProxiedWrite(Peer.register)
     _peer = ProxiedProperty[Peer, Peer](lambda peer: peer)

@@ -75,13 +75,17 @@ class SlowestChange:
     """The change that took longest to reach all peers, and the longest hop to the last of them."""
 
     owner: str
+    """The peer that made the change."""
     at: float
+    """When it was made, in seconds from the start."""
     last: str
     """The peer that got it last, or one that still lacked it."""
     arrived: bool
     """Whether `last` got it before the run ended, or one of the two peers stopped."""
     sender: str
+    """The peer at the start of the longest hop."""
     receiver: str
+    """The peer at its end."""
     via: Literal["gossip", "sync"] | None
     """In a datagram, or on a stream. None if the route is unknown; `sender` is then the owner."""
     hop_seconds: float

@@ -278,6 +278,11 @@ class PeerClient:
                 f"The certificate of {self.authority} is not accepted"
                 f" ({error.verify_message.rstrip('.')}); {remedy}."
             )
+        if refusal := api_client.certificate_refusal(error):
+            raise NoPeer(
+                f"The peer at {self.authority} refused the connection: {refusal}; renew the"
+                " certificate, or give another with --cert FILE."
+            )
         if isinstance(error, SSLError) and error.reason == "WRONG_VERSION_NUMBER":
             raise NoPeer(f"The server at {self.authority} does not use TLS; try http:// instead.")
 

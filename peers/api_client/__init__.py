@@ -11,6 +11,7 @@ from ._errors import (
     ErrorKind as ErrorKind,
     NoPeerReached as NoPeerReached,
     ResponseLost as ResponseLost,
+    certificate_refusal as certificate_refusal,
     error_kind as error_kind,
     may_fail_over as may_fail_over,
 )

@@ -63,3 +63,9 @@ def may_fail_over(reply: Reply) -> bool:
     """Return whether the peer has changed nothing, and another one may accept the request."""
     kind = error_kind(reply.status, reply.document)
     return kind in {ErrorKind.FULL_OR_STARTING, ErrorKind.LEAVING}
+
+
+def certificate_refusal(error: BaseException) -> str | None:
+    """Return why a peer has refused the client's certificate, if the error is such a TLS alert."""
+    has_expired = str(getattr(error, "reason", "")).endswith("ALERT_CERTIFICATE_EXPIRED")
+    return "this client's certificate has expired" if has_expired else None

@@ -13,6 +13,7 @@ from typing import Any
 from gossamer import __version__
 from gossamer.peers.inputs import Server
 
+from ._errors import certificate_refusal
 from ._messages import MAX_BODY_BYTES, ApiRequest, Reply, parse_document
 from ._settings import ConnectionSettings
 
@@ -169,5 +170,5 @@ def why(error: Exception) -> str:
     if isinstance(error, TimeoutError):
         return "no response in time"
     if isinstance(error, OSError):
-        return error.strerror or str(error)
+        return certificate_refusal(error) or error.strerror or str(error)
     return "not a Gossamer peer"

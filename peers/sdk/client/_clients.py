@@ -66,7 +66,14 @@ from . import _broadcasts, _kv_requests as kv_requests, _requests as requests
 from ._attachment_state import seconds, too_few
 from ._environment import arguments_from_env
 from ._failover import PeerFailover
-from ._httpx_transport import CurrentContext, authorize, failure_of, reply_of, request_of
+from ._httpx_transport import (
+    ASYNC_ERRORS,
+    CurrentContext,
+    authorize,
+    failure_of,
+    reply_of,
+    request_of,
+)
 from ._watches import (
     AsyncClientBroadcastWatch,
     AsyncClientEventWatch,
@@ -528,7 +535,7 @@ class AsyncClient(_Methods, AsyncHandle):
     async def _send(self, request: ApiRequest[Any], server: Server) -> Reply | Failure:
         try:
             return reply_of(await self._http.request(**request_of(request, server)))
-        except httpx.RequestError as error:
+        except ASYNC_ERRORS as error:
             return failure_of(error)
 
     async def wait_for(

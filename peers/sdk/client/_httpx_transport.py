@@ -2,16 +2,26 @@
 
 import re
 import ssl
+from collections.abc import Iterator
 from typing import Any, Self
 
 import httpx
 
-from gossamer.peers.api_client import ApiRequest, CredentialFiles, Failure, Reply, parse_document
+from gossamer.peers.api_client import (
+    ApiRequest,
+    CredentialFiles,
+    Failure,
+    Reply,
+    certificate_refusal,
+    parse_document,
+)
 from gossamer.peers.inputs import Server, routes
 
 # In seconds: how long a response may take after the peer has waited.
 _AFTER_WAITING = 10.0
 _DOT_SEGMENT = re.compile("/%2E(?=/)")
+# Under asyncio, httpx does not wrap a TLS alert that follows the handshake.
+ASYNC_ERRORS = (httpx.RequestError, ssl.SSLError)
 
 
 class CurrentContext(ssl.SSLContext):
@@ -65,16 +75,24 @@ def reply_of(response: httpx.Response) -> Reply | Failure:
     return Reply(response.status_code, response.headers, document)
 
 
-def failure_of(error: httpx.RequestError) -> Failure:
+def failure_of(error: httpx.RequestError | ssl.SSLError) -> Failure:
     """Return the failure for an error of httpx."""
+    causes = list(_causes(error))
+    if refusal := next(filter(None, map(certificate_refusal, causes)), None):
+        return Failure(refusal, was_sent=False)
     never_sent = httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout
     late = isinstance(error, httpx.TimeoutException)
-    why = "no response in time" if late else str(error) or _silent_cause(error)
+    why = "no response in time" if late else str(error) or _silent_cause(causes)
     return Failure(why, was_sent=not isinstance(error, never_sent))
 
 
-def _silent_cause(error: BaseException | None) -> str:
+def _silent_cause(causes: list[BaseException]) -> str:
     """Return the reason of an error without a message, in which trio wraps those of TLS."""
-    while error is not None and not isinstance(error, ssl.SSLCertVerificationError):
+    reasons = (str(cause) for cause in causes if isinstance(cause, ssl.SSLCertVerificationError))
+    return next(reasons, "it closed the connection")
+
+
+def _causes(error: BaseException | None) -> Iterator[BaseException]:
+    while error is not None:
+        yield error
         error = error.__cause__ or error.__context__
-    return "it closed the connection" if error is None else str(error)

@@ -21,7 +21,7 @@ from gossamer.peers.model import HistoryEvent, KeyValue, Lookup
 from gossamer.peers.model.broadcasts import Broadcast
 
 from ._failover import PeerFailover
-from ._httpx_transport import failure_of, reply_of, request_of
+from ._httpx_transport import ASYNC_ERRORS, failure_of, reply_of, request_of
 from ._kv_requests import value_of
 
 Found = TypeVar("Found")
@@ -267,7 +267,7 @@ class AsyncClientFollowing(_ResumedStream[Found]):
                 return Reply(200, {}, {})
             await self._response.aread()
             return reply_of(self._response)
-        except httpx.RequestError as error:
+        except ASYNC_ERRORS as error:
             return failure_of(error)
 
     async def aclose(self) -> None:

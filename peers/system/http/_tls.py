@@ -8,12 +8,12 @@ milliseconds, in which the peer answers no ping.
 import logging
 import ssl
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
-from typing import Any
+from contextlib import contextmanager, suppress
+from typing import Any, cast
 
 import trio
 
-from ._limits import FairScheduler
+from ._limits import FairScheduler, HttpLimits
 
 _log = logging.getLogger("gossamer.http")
 
@@ -21,6 +21,7 @@ _RECEIVE_BYTES = 16 * 1024
 # The type of a record that belongs to a handshake (RFC 8446, section 5.1).
 _HANDSHAKE = b"\x16"
 _HTTP_2 = b"PRI * HTTP/2"
+_CERT_HAS_EXPIRED = 10  # OpenSSL's code
 # OpenSSL's reasons, in words that help with the client.
 _REASONS = {
     "UNKNOWN_CA": "it does not trust this peer's certificate",
@@ -54,7 +55,13 @@ class TlsStream(trio.abc.HalfCloseableStream):
     ) -> None:
         self.transport = transport
         self._ahead = _ReadAhead(transport)
-        self._tls = trio.SSLStream(self._ahead, context, server_side=True, https_compatible=True)
+        self._context = _TappedContext(context)
+        self._tls = trio.SSLStream(
+            self._ahead,
+            cast(ssl.SSLContext, self._context),
+            server_side=True,
+            https_compatible=True,
+        )
         self._turns = turns
         self._address = address
         self._is_open = False
@@ -72,14 +79,14 @@ class TlsStream(trio.abc.HalfCloseableStream):
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes | bytearray:
         """As in `trio.abc.Stream`."""
+        await self._open()
         with self._explained():
-            await self._open()
             return await self._tls.receive_some(max_bytes)
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
         """As in `trio.abc.Stream`."""
+        await self._open()
         with self._explained():
-            await self._open()
             await self._tls.send_all(data)
 
     async def wait_send_all_might_not_block(self) -> None:
@@ -108,8 +115,27 @@ class TlsStream(trio.abc.HalfCloseableStream):
             raise trio.BrokenResourceError("the client does not speak TLS")
         await self._turns.take_turn()
         self._ahead.first = bytes(opening)
-        await self._tls.do_handshake()
+        try:
+            with self._explained():
+                await self._tls.do_handshake()
+        except trio.BrokenResourceError as error:
+            # Only for this cause, which all peers share: after an alert, an `AsyncClient` before
+            # 0.17.0 does not try its next peer.
+            if getattr(error.__cause__, "verify_code", None) == _CERT_HAS_EXPIRED:
+                await self._send_alert()
+            raise
         self._is_open = True
+
+    async def _send_alert(self) -> None:
+        """Tell the client why the handshake has failed, which trio does not do."""
+        limits = HttpLimits()
+        with trio.move_on_after(limits.linger_time), suppress(trio.BrokenResourceError):
+            await self.transport.send_all(self._context.outgoing.read())
+            await self.transport.send_eof()
+            # Closing with unread input resets the connection, and the client may lose the alert.
+            allowance = limits.linger_bytes
+            while allowance > 0 and (data := await self.transport.receive_some(_RECEIVE_BYTES)):
+                allowance -= len(data)
 
     @contextmanager
     def _explained(self) -> Iterator[None]:
@@ -127,6 +153,21 @@ class TlsStream(trio.abc.HalfCloseableStream):
                     "TLS with %s failed: %s", self._address or "a client", why, extra=extra
                 )
             raise
+
+
+class _TappedContext:
+    """The context of one connection, with access to the bytes that OpenSSL has yet to send."""
+
+    outgoing: ssl.MemoryBIO
+
+    def __init__(self, context: ssl.SSLContext) -> None:
+        self._context = context
+
+    def wrap_bio(
+        self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, **options: Any
+    ) -> ssl.SSLObject:
+        self.outgoing = outgoing
+        return self._context.wrap_bio(incoming, outgoing, **options)
 
 
 class _ReadAhead(trio.abc.Stream):

@@ -1,18 +1,18 @@
-"""The credentials of a long-running client, which follow their files."""
+"""The credentials of a long-running client, which follow their files.
 
-from contextlib import suppress
+Only a peer can tell whether a new token is whole and valid. So until one has accepted it, a request
+that gets 401 is retried with the last accepted token.
+"""
+
 from pathlib import Path
 from time import monotonic
 from typing import TYPE_CHECKING
 
-from gossamer.peers.inputs import BadText, Credentials, at_home, clean_token, decode_text
+from gossamer.peers.inputs import BadText, Credentials, at_home, clean_token, decode_text, routes
 from gossamer.peers.inputs.watched_files import WatchedFiles
 
 if TYPE_CHECKING:
     import ssl
-
-# No peer accepts a shorter token.
-_MIN_TOKEN_LENGTH = 16
 
 
 class CredentialFiles:
@@ -20,6 +20,9 @@ class CredentialFiles:
 
     def __init__(self, given: Credentials) -> None:
         self._given = given
+        self.accepted = given
+        """The credentials with the last token that a peer has accepted, or else the first one."""
+        self._last_refused: Credentials | None = None
         self._tls: WatchedFiles[ssl.SSLContext] | None = None
         self._token: WatchedFiles[Credentials] | None = None
         # Absolute, since the process may change its working directory.
@@ -40,6 +43,32 @@ class CredentialFiles:
         """Return the credentials with the token for the next request."""
         return self._given if self._token is None else self._token.get()
 
+    def confirm(self, sent: Credentials) -> None:
+        """Note that a peer has accepted a token."""
+        if sent == self.current():
+            self.accepted = sent
+
+    def fall_back(self, refused: Credentials) -> Credentials | None:
+        """Return the credentials to try after a peer has refused a token, if there are others."""
+        if refused == self.accepted:
+            return None
+        if refused != self._last_refused:
+            import logging  # commands start without it
+
+            self._last_refused = refused
+            logging.getLogger("gossamer").warning(
+                "the peer does not know the new token in the token file; until it does, the"
+                " previous one stays in use"
+            )
+        return self.accepted
+
+    def after_response(self, sent: Credentials, path: str, status: int) -> Credentials | None:
+        """Learn from a response; return the credentials for a retry, if it needs one."""
+        is_probe = path.endswith((routes.LIVE.path, routes.READY.path))  # they ignore tokens
+        if status < 400 and not is_probe:
+            self.confirm(sent)
+        return self.fall_back(sent) if status == 401 else None
+
     def tls(self) -> "ssl.SSLContext":
         """Return the context for the next connection; raises `ValueError` if none was ever good."""
         if self._tls is None:
@@ -54,15 +83,12 @@ class CredentialFiles:
         return Credentials(None, ca, certificate, key).tls()
 
     def _read_token(self, file: str) -> Credentials:
-        if self._token is None:
-            with suppress(ValueError):
-                return self._given._replace(token=read_token_file(file))
-            return self._given
-        before, token = self._token.content.token or "", read_token_file(file)
-        looks_truncated = len(token) < _MIN_TOKEN_LENGTH or before.startswith(token)
-        if looks_truncated and len(token) < len(before):
-            raise ValueError(f"The token file {file} has only a part of a token")
-        return self._given._replace(token=token)
+        try:
+            return self._given._replace(token=read_token_file(file))
+        except ValueError:
+            if self._token is not None:
+                raise
+            return self._given  # the file was good when the program started
 
 
 def read_token_file(file: str) -> str:

@@ -20,10 +20,6 @@ class ConnectionSettings(NamedTuple):
     server_name: str | None = None
     """The name that the peer's certificate must have, if not the host of its address."""
 
-    def authorization(self) -> dict[str, str]:
-        """Return the header with the current token, if there is one."""
-        return {} if self.credentials is None else self.credentials.current().headers()
-
 
 def address_from_env() -> str:
     """Return the address of the peer, or the addresses, that the environment names."""

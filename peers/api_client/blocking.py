@@ -11,8 +11,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from gossamer import __version__
-from gossamer.peers.inputs import Server
+from gossamer.peers.inputs import Credentials, Server
 
+from ._credential_files import CredentialFiles
 from ._errors import certificate_refusal
 from ._messages import MAX_BODY_BYTES, ApiRequest, Reply, parse_document
 from ._settings import ConnectionSettings
@@ -32,14 +33,22 @@ class Connection:
         self._received = bytearray()
         self.headers: dict[str, str] = {}
         self._status = 0
-        self._authorization: dict[str, str] = {}
+        self._credentials = access.credentials or CredentialFiles(Credentials())
+        self._request: ApiRequest[Any] | None = None
+        self._offered = self.sent_with = self._credentials.current()
+        """The credentials of the last request; those offered first may have been refused."""
         self.is_reusable = True
         host = server.host.encode("ascii" if server.host.isascii() else "idna")
         self._host = f"[{server.host}]" if ":" in server.host else host.decode()
         if (server.scheme, server.port) not in {("http", 80), ("https", 443)}:
             self._host += f":{server.port}"
+        self._address = host, server.port
+        self._connect(timeout)
+
+    def _connect(self, timeout: float | None) -> None:
+        server, access = self.server, self._access
         # Bytes: for a text, the resolver loads the tables of IDNA.
-        self.socket = socket.create_connection((host, server.port), timeout)  # type: ignore[arg-type]
+        self.socket = socket.create_connection(self._address, timeout)  # type: ignore[arg-type]
         try:
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self.local_host: str = self.socket.getsockname()[0]
@@ -58,17 +67,20 @@ class Connection:
 
     def has_old_token(self) -> bool:
         """Return whether the token has changed since the last request."""
-        return self._authorization != self._access.authorization()
+        return self._offered != self._credentials.current()
 
     def send(self, request: ApiRequest[Any]) -> None:
         """Send a request."""
-        body = request.body
-        self._authorization = self._access.authorization()
+        self._request, self._offered = request, self._credentials.current()
+        self._send(request, self._offered)
+
+    def _send(self, request: ApiRequest[Any], credentials: Credentials) -> None:
+        body, self.sent_with = request.body, credentials
         headers = {
             "Host": self._host,
             "User-Agent": f"gossamer/{__version__}",
             **self._access.headers,
-            **self._authorization,
+            **credentials.headers(),
             **request.headers,
         }
         if isinstance(body, dict):
@@ -82,7 +94,22 @@ class Connection:
         self.socket.sendall(head.encode("latin-1") + (body or b""))
 
     def read_head(self) -> int:
-        """Read the head of a response, and return its status."""
+        """Read the head of a response, and return its status; retry if a new token is refused."""
+        status, request = self._read_final_head(), self._request
+        if request is None:
+            return status
+        previous = self._credentials.after_response(self.sent_with, request.line.path, status)
+        if previous is None:
+            return status
+        self.read_body()
+        if not self.is_reusable:
+            timeout = self.socket.gettimeout()
+            self.close()
+            self._connect(timeout)
+        self._send(request, previous)
+        return self._read_final_head()
+
+    def _read_final_head(self) -> int:
         for _ in range(_MAX_INTERIM_RESPONSES + 1):
             if (status := self._read_head()) >= 200:
                 return status

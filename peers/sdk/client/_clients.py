@@ -69,7 +69,7 @@ from ._failover import PeerFailover
 from ._httpx_transport import (
     ASYNC_ERRORS,
     CurrentContext,
-    authorize,
+    CurrentToken,
     failure_of,
     reply_of,
     request_of,
@@ -290,7 +290,7 @@ class _Methods:
             raise BadInput("token", f"token {error}") from None
         self._credentials = CredentialFiles(access)
         self._http = self._open(
-            auth=None if token is None else partial(authorize, self._credentials),
+            auth=None if token is None else CurrentToken(self._credentials),
             timeout=timeout,
             trust_env=False,  # a proxy may not reach the peers
             transport=self._new_pool(self._tls(access)),

@@ -2,7 +2,7 @@
 
 import re
 import ssl
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from typing import Any, Self
 
 import httpx
@@ -42,10 +42,21 @@ class CurrentContext(ssl.SSLContext):
         return self._credentials.tls().wrap_bio(*arguments, **options)
 
 
-def authorize(credentials: CredentialFiles, request: httpx.Request) -> httpx.Request:
-    """Add the current token to a request."""
-    request.headers.update(credentials.current().headers())
-    return request
+class CurrentToken(httpx.Auth):
+    """Gives each request the current token."""
+
+    def __init__(self, credentials: CredentialFiles) -> None:
+        self._credentials = credentials
+
+    def auth_flow(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response]:
+        """Send a request; retry if a new token is refused."""
+        sent = self._credentials.current()
+        request.headers.update(sent.headers())
+        response = yield request
+        previous = self._credentials.after_response(sent, request.url.path, response.status_code)
+        if previous is not None:
+            request.headers.update(previous.headers())
+            yield request
 
 
 def request_of(request: ApiRequest[Any], server: Server) -> dict[str, Any]:

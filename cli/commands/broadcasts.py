@@ -59,7 +59,8 @@ def broadcasts(name: str | None, kept: bool, peer: PeerAt, as_json: bool) -> Non
     With --json, a line with 'missed' marks a gap. Exits with 3 if the connection is lost.
     """
     with _needs_broadcasts():
-        for each in PeerClient(peer).events(routes.broadcasts(name, since="" if kept else None)):
+        line = routes.broadcasts(name, since="" if kept else None)
+        for each in PeerClient(peer).events(line, resumes=True):
             if as_json:
                 print_json(each, indent=None)
             elif each["missed"]:

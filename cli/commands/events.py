@@ -100,7 +100,7 @@ def events(
     if isinstance(seconds := read_duration(since), int | float):
         query |= _start_of_last(seconds, client, query)
     if follow:
-        for event in client.events(routes.events(**query)):
+        for event in client.events(routes.events(**query), resumes=True):
             if as_json:
                 print_json(event, indent=None)
             else:

@@ -269,7 +269,7 @@ def ls(prefix: str, recurse: bool, region: str | None, peer: PeerAt, as_json: bo
 @peer_options
 def watch(prefix: str, peer: PeerAt, as_json: bool) -> None:
     """Print the values under PREFIX, then each change."""
-    for found in _reader(peer).events(routes.kv_value(prefix)):
+    for found in _changes(_reader(peer), prefix):
         if as_json:
             print_json(found, indent=None)
         elif found.get("value") is None:
@@ -278,6 +278,26 @@ def watch(prefix: str, peer: PeerAt, as_json: bool) -> None:
             said = f"{found.get('key')} = {_short(found)}"
             click.echo(f"{click.style('~', fg='yellow')} {harmless(said)}")
         sys.stdout.flush()
+
+
+def _changes(client: PeerClient, prefix: str) -> Iterator[Json]:
+    """Yield each change once, even if the stream begins again."""
+    shown: dict[str, Json] = {}
+
+    def deletions() -> Iterator[Json]:
+        if shown:
+            from gossamer.peers.model import KeyValue
+
+            present = client.ask(routes.kv_items(prefix))["items"]
+            for key in sorted(shown.keys() - {item["key"] for item in present}):
+                yield dict(KeyValue.deleted(key).to_json())
+
+    for change in client.events(routes.kv_value(prefix), missed=deletions):
+        before = shown.pop(change["key"], None)
+        if change.get("value") is not None:
+            shown[change["key"]] = change
+        if change != before:
+            yield change
 
 
 @kv.command(short_help="Show the last values of a key, or restore one.")

@@ -9,7 +9,7 @@ import subprocess
 import sys
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime
 from threading import Condition, Thread
@@ -91,7 +91,7 @@ def watch(
             raise
         note(f"{answer.message} Waiting for it.")  # its bridges may start later
     causes = Causes(client, service)
-    documents = client.events(routes.watch(service, all=every, region=region))
+    documents = _follow(client, service, region, every=every)
     lookups = (_select(found, tags, zone) for found in documents)
     if command is not None:
         with CommandForChanges(command) as run:
@@ -107,6 +107,27 @@ def watch(
             return portless_hint(client, name, line)
 
         _show_each(lookups, causes, service, why_empty, in_regions=region is not None)
+
+
+def _follow(
+    client: PeerClient, service: str | None, region: str | None, *, every: bool
+) -> Iterator[Json]:
+    """Yield lookups; a new stream of all services omits those that have vanished meanwhile."""
+    listed: set[str] = set()
+
+    def vanished() -> Iterator[Json]:
+        for name in sorted(listed):
+            # Unlike a lookup, a stream has a document for an unknown service too.
+            lookup = next(client.events(routes.watch(name, all=every, region=region)))
+            if not lookup["instances"]:
+                yield lookup
+
+    for lookup in client.events(routes.watch(service, all=every, region=region), missed=vanished):
+        if lookup["instances"]:
+            listed.add(lookup["service"])
+        else:
+            listed.discard(lookup["service"])
+        yield lookup
 
 
 def _select(found: Json, tags: tuple[str, ...], zone: str | None) -> Json:

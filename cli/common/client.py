@@ -9,7 +9,7 @@ import os
 import re
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
 from urllib.parse import unquote
@@ -149,17 +149,31 @@ class PeerClient:
         with self._exchange(ApiRequest(line, bool, {"Accept": "*/*"}), self.timeout) as connection:
             return connection.read_body()
 
-    def events(self, line: RequestLine, *, silence: float = STREAM_TIMEOUT) -> Iterator[Json]:
+    def events(
+        self,
+        line: RequestLine,
+        *,
+        silence: float = STREAM_TIMEOUT,
+        missed: Callable[[], Iterable[Json]] | None = None,
+        resumes: bool = False,
+    ) -> Iterator[Json]:
         """Yield the documents of an event stream, which ends only with an exception.
 
         `silence` is the timeout between two lines, in seconds.
+        A peer ends the stream of a revoked token. It continues with a new token if it `resumes`
+        after its last event, or if `missed` returns the deletions that a new stream would not show.
         """
-        stream = EventStream(ApiRequest(line, bool))
-        with self._exchange(stream.begin(), silence) as connection, suppress(ConnectionError):
-            for chunk in connection.pieces():
-                for event in stream.feed(chunk):
-                    if event.document is not None:
-                        yield event.document
+        stream = EventStream(ApiRequest(line, bool), resumes=resumes)
+        while True:
+            with self._exchange(stream.begin(), silence) as connection, suppress(ConnectionError):
+                yield from () if missed is None else missed()
+                for chunk in connection.pieces():
+                    for event in stream.feed(chunk):
+                        if event.document is not None:
+                            yield event.document
+            has_new_token = connection.sent_with != self._credentials.latest()
+            if not (has_new_token and (resumes or missed)):
+                break
         raise NoPeer(
             f"The peer at {self.authority} closed the stream; check whether it still runs, or"
             " watch another with --http HOST:PORT."

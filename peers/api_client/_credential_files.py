@@ -43,6 +43,10 @@ class CredentialFiles:
         """Return the credentials with the token for the next request."""
         return self._given if self._token is None else self._token.get()
 
+    def latest(self) -> Credentials:
+        """As `current`, but read the file even if it was written just now."""
+        return self._given if self._token is None else self._token.latest()
+
     def confirm(self, sent: Credentials) -> None:
         """Note that a peer has accepted a token."""
         if sent == self.current():
@@ -50,6 +54,8 @@ class CredentialFiles:
 
     def fall_back(self, refused: Credentials) -> Credentials | None:
         """Return the credentials to try after a peer has refused a token, if there are others."""
+        if (latest := self.latest()) != refused:
+            return latest
         if refused == self.accepted:
             return None
         if refused != self._last_refused:

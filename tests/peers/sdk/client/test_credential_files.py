@@ -2,12 +2,13 @@
 
 import asyncio
 import logging
+import signal
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 import trio
-from real.command_line import gossamer
+from real.command_line import gossamer, spawn
 from real.ports import free_address
 from real.processes import eventually, throughout
 from samples.certificates import identity
@@ -31,11 +32,11 @@ def allow(*tokens):
     write("tokens.toml", f'[ops]\ntoken = {list(tokens)}\nscopes = ["all"]'.encode())
 
 
-def issue(ca_name, peer_seconds=86_400):
+def issue(ca_name, peer_seconds=86_400, client_seconds=86_400):
     ca = identity(ca_name)
     write("ca.pem", ca.public)
     write("peer.pem", identity("127.0.0.1", ca, peer_seconds).pem)
-    write("client.pem", identity("orders", ca).pem)
+    write("client.pem", identity("orders", ca, client_seconds).pem)
 
 
 @pytest.fixture
@@ -87,7 +88,7 @@ def test_a_client_takes_new_files_and_keeps_the_last_good_ones(config, connect, 
     write("token", NEW.encode())
     with run_in_thread(config):
         eventually(lambda: succeeds(send), LIMIT)
-        for damaged in (b"", b"abc", NEW[:20].encode(), b"two words"):
+        for damaged in (b"", b"abc", NEW[:20].encode(), b"part-of-a-third-token", b"two words"):
             write("token", damaged)
             send()
             send()
@@ -95,7 +96,7 @@ def test_a_client_takes_new_files_and_keeps_the_last_good_ones(config, connect, 
     write("client.pem", Path("client.pem").read_bytes()[:-100])
     with run_in_thread(config):
         eventually(lambda: succeeds(send), LIMIT)
-    assert caplog.text.count("stays in use") == 6
+    assert caplog.text.count("stays in use") == 7
 
 
 def test_an_idle_program_stays_attached_when_its_old_token_is_revoked(config, caplog):
@@ -118,3 +119,68 @@ def test_the_error_says_that_the_certificate_has_expired(config, connect):
         result = gossamer("info", http=f"https://{peer.info().http_address}")
     assert (result.code, "--cacert" in result.err) == (3, False)
     assert "expired); renew" in result.err
+
+
+def test_the_error_says_that_the_clients_own_certificate_has_expired(config, connect):
+    issue("first", client_seconds=-60)
+    with run_in_thread(config) as peer:
+        with pytest.raises(GossamerError, match="this client's certificate has expired"):
+            connect()()
+        result = gossamer("info", http=f"https://{peer.info().http_address}")
+    assert (result.code, "certificate has expired; renew" in result.err) == (3, True)
+
+
+def test_a_client_may_get_its_new_token_before_the_peer(config, connect):
+    allow(OLD)
+    with run_in_thread(config) as peer:
+        send = connect()
+        write("token", NEW.encode())
+        send()
+        allow(NEW)
+        peer.reload()
+        eventually(lambda: succeeds(send), LIMIT)
+        allow("x" * 40)
+        peer.reload()
+        assert not succeeds(send)
+
+
+@pytest.mark.processes
+def test_streaming_commands_continue_with_a_new_token_and_miss_nothing(config):
+    # How often each prints the name that is deleted while it has no stream.
+    deletions = {"watch": 2, "kv watch": 2, "events -f --kind key": 2, "broadcasts --kept": 1}
+
+    def publish(name):
+        peer.register(name, port=80, id="a")
+        peer.kv.put(name, "1")
+        peer.broadcast(name, b"")
+
+    def lines_with(name):
+        outputs = {command: Path(command).read_text().splitlines() for command in deletions}
+        return {command: sum(name in line for line in outputs[command]) for command in outputs}
+
+    with run_in_thread(config) as peer, ExitStack() as stack:
+        publish("unchanged")
+        publish("doomed")
+        processes = []
+        for command in deletions:
+            output = stack.enter_context(Path(command).open("w"))
+            processes.append(stack.enter_context(spawn(*command.split(), stdout=output)))
+            stack.callback(processes[-1].kill)
+        eventually(lambda: all(lines_with("doomed").values()), LIMIT)
+        for process in processes:
+            process.send_signal(signal.SIGSTOP)
+        write("token", NEW.encode())
+        allow(NEW)
+        peer.reload()
+        eventually(lambda: not peer.info().counters["http_connections_open"], LIMIT)
+        peer.deregister("doomed", "a")
+        peer.kv.delete("doomed")
+        publish("latest")
+        for process in processes:
+            process.send_signal(signal.SIGCONT)
+        eventually(lambda: all(lines_with("latest").values()), LIMIT)
+        eventually(lambda: lines_with("doomed") == deletions, LIMIT)
+        assert set(lines_with("unchanged").values()) == {1}
+        allow("x" * 40)
+        peer.reload()
+        assert [process.wait(LIMIT) for process in processes] == [3] * 4

@@ -34,6 +34,7 @@ from gossamer.cli.envoy.proxy_variables import outside_names, read_outside, vari
 from gossamer.cli.envoy.supervised import listening_ports, supervised
 from gossamer.cli.envoy.tls_errors import with_tls_errors
 from gossamer.peers import Instance, Peer, Registration
+from gossamer.peers.api_client import CredentialFiles
 from gossamer.peers.inputs import Credentials
 from gossamer.peers.model import TLS_MARK, format_address, is_loopback, is_wildcard, numeric
 from gossamer.peers.runtime.health import GrpcCheck, HttpCheck, as_check
@@ -154,7 +155,7 @@ async def _run_proxy(
         outside=read_outside(spec.outbound, os.environ),
         # A call to an outside host is plain, and such a name might be that of a service.
         outside_names="" if spec.tls and spec.tls.mode == "required" else outside_names(os.environ),
-        token=spec.access.token,
+        token=_token(peer, spec.access),
         tls=_tls(peer, spec.access),
     )
     certificates = None
@@ -222,6 +223,24 @@ def _warn_of_unfiltered_ports(named: Sequence[NamedPort]) -> None:
                 f"Warning: the port {port.name} passes raw TCP, so callers can forge the header"
                 f" X-Forwarded-Client-Cert there. If it speaks HTTP, name it http-{port.name}."
             )
+
+
+def _token(peer: Peer, access: Credentials) -> str | None:
+    """Return what Envoy sends to its own peer; it cannot follow a token file itself."""
+    authenticator = peer._security.access
+    if access.token_file is None or authenticator is None:
+        return access.token
+    files = CredentialFiles(access)
+
+    def current_token() -> str:
+        credentials = files.current()
+        if authenticator.knows(credentials.token or ""):
+            files.confirm(credentials)
+        else:
+            credentials = files.fall_back(credentials) or credentials
+        return credentials.token or ""
+
+    return authenticator.create_alias(current_token)
 
 
 def _tls(peer: Peer, access: Credentials) -> ClientTls | None:

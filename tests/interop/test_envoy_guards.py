@@ -18,6 +18,7 @@ from urllib.parse import quote
 from urllib.request import Request, urlopen
 
 import pytest
+from real.command_line import gossamer
 from real.ports import free_address, free_port
 from real.processes import GOSSAMER, Peers, eventually
 from samples.certificates import identity
@@ -139,6 +140,35 @@ def test_a_sidecar_uses_tls_and_a_token(tmp_path: Path) -> None:
     with subprocess.Popen([*command, "--token-file", files["token"], "--", *server]) as sidecar:
         try:
             eventually(lambda: "peer.toml" in (through(outbound, "orders") or ""), LIMIT)
+        finally:
+            sidecar.terminate()
+
+
+def test_a_sidecar_follows_its_token_file(peers: Peers, clients: Clients, tmp_path: Path) -> None:
+    """Its Envoy learns of a service that is registered after the first token was revoked."""
+    files, outbound, seed = secure(tmp_path), free_port(), peers.start("seed")
+    config, log = tmp_path / "peer.toml", tmp_path / "sidecar.log"
+    config.write_text(f'http_token_file = "{files["tokens"]}"')
+    flags = ["--config", str(config), "--bind", "127.0.0.1:0", "--join", seed.gossip]
+    flags += ["--outbound", f"127.0.0.1:{outbound}", "--namespace", "staging"]
+    flags += ["--envoy", str(ENVOY), "--token-file", files["token"], "--log-level", "info"]
+    command = [*GOSSAMER, "sidecar", "caller", "--port", "none", *flags, "--", "sleep", "300"]
+
+    def finds_new_service(name: str) -> None:
+        place = ["--address", clients.http.address, "--port", str(clients.http.port)]
+        result = gossamer(
+            "register", name, *place, "--namespace=staging", "--ttl=600", http=seed.http
+        )
+        assert result.code == 0, result.err
+        eventually(lambda: through(outbound, name) == "http", LIMIT)
+
+    with log.open("w") as errors, subprocess.Popen(command, stderr=errors) as sidecar:
+        try:
+            finds_new_service("before")
+            for path in (Path(files["token"]), Path(files["tokens"])):
+                path.write_text(path.read_text().replace(TOKEN, TOKEN.upper()))
+            eventually(lambda: "tokens again" in log.read_text(), LIMIT)
+            finds_new_service("after")
         finally:
             sidecar.terminate()
 

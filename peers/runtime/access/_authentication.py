@@ -2,6 +2,7 @@
 
 import binascii
 import re
+import secrets
 import ssl
 import stat
 from base64 import b64decode
@@ -66,6 +67,7 @@ class Authenticator:
         if (tokens := _path(config.http_token_file)) is not None:
             exposed = bool(config.on and exposed_apis(config))
             self._tokens = watch([tokens], partial(read_tokens, tokens, exposes_handlers=exposed))
+        self._aliases: dict[bytes, Callable[[], str]] = {}
         self._needs_certificate = config.http_client_ca is not None
         self._encryption: WatchedFiles[_Tls] | None = None
         self._authorities = frozenset[bytes]()
@@ -80,9 +82,20 @@ class Authenticator:
 
     def with_token_parameter(self, name: str) -> Self:
         """Return an authenticator with another `token_parameter`, which shares the loaded files."""
+        # Shallow: state that changes later must live in a shared object, not in an attribute.
         other = copy(self)
         other._token_parameter = name
         return other
+
+    def create_alias(self, current_token: Callable[[], str]) -> str:
+        """Return a secret that stands for a changing token, at this peer only."""
+        alias = secrets.token_hex(32)
+        self._aliases[f"Bearer {alias}".encode()] = current_token
+        return alias
+
+    def knows(self, token: str) -> bool:
+        """Return whether the token file has a token."""
+        return self._tokens is not None and self._tokens.get().find(token.encode()) is not None
 
     @property
     def expiry(self) -> "Expiry | None":
@@ -127,6 +140,8 @@ class Authenticator:
         if self._token_parameter and (secret := _in_query(request.query, self._token_parameter)):
             authorization = b"Bearer " + secret
         if authorization:
+            if current_token := self._aliases.get(authorization):
+                authorization = f"Bearer {current_token()}".encode()
             given = _credentials(authorization)
             token = None if given is None else tokens.find(*given)
             if token is None:

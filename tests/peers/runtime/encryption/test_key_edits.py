@@ -258,3 +258,14 @@ async def test_workers_that_share_a_writable_file_rotate_together(fleet, autojum
     await fleet.edit(ring(ONE), peers[0])  # a rollback
     assert states(*peers) == {(2, (2,))}
     assert all("has removed key 1" in problems(peer) for peer in peers)
+
+
+async def test_an_edit_during_a_partition_completes_when_it_heals(fleet, autojump_clock):
+    peers = await fleet.start(ring(ONE))
+    fleet.town.network.cut(["10.0.0.1", "10.0.0.2"], ["10.0.0.3"])
+    await fleet.edit(ring(TWO))
+    await trio.sleep(120)
+    assert (states(*peers), alive(peers[2])) == ({(1, (1, 2))}, 1)
+    fleet.town.network.heal()
+    await until(lambda: states(*peers) == {(2, (2,))}, 120, interval=1)
+    assert [alive(peer) for peer in peers] == [3] * 3

@@ -95,7 +95,8 @@ def clean(document: Document) -> dict[str, Any]:
     kept["dataCenterInfo"] = _clean_center(document.get("dataCenterInfo"))
     lease = _Lease.of(document)
     kept["leaseInfo"] = {"renewalIntervalInSecs": lease.interval or RENEWAL}
-    if lease.is_short:  # its TTL does not show what the client sent
+    # A short lease's TTL does not show what the client sent. Other stored leases have no duration.
+    if lease.is_short and _lease_field(document, "durationInSecs"):
         kept["leaseInfo"]["durationInSecs"] = lease.duration
     changed_at = clean_whole(document.get("lastDirtyTimestamp"), 0, LONG_MOST)
     if changed_at:

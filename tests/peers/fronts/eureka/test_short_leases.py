@@ -1,5 +1,7 @@
 """Eureka's server waits for two leases, so its users set leases that end before a heartbeat."""
 
+from itertools import product
+
 import pytest
 import trio
 from hypothesis import example, given, strategies as st
@@ -26,6 +28,16 @@ def test_a_lease_outlasts_the_stated_interval(duration, interval, form):
 @pytest.mark.parametrize("interval", [None, 0, -1, "soon"])
 def test_a_lease_without_an_interval_keeps_its_length(interval):
     assert read_instance(instance(leaseInfo=lease(5, interval)), "orders").registration.ttl == 5
+
+
+async def test_a_lease_is_shown_as_sent_even_after_a_round_trip(client, peer, autojump_clock):
+    for duration, interval in product([5, 10, 30, 60, 90, 120, 180, 240], repeat=2):
+        document = instance(leaseInfo=lease(duration, interval))
+        for _ in range(2):
+            await client.register(document)
+            document = (await client.instances())[ID]
+            assert document["leaseInfo"].items() >= lease(duration, interval).items()
+            assert peer.choose("orders").ttl == (duration if duration > interval else 2 * interval)
 
 
 @pytest.mark.parametrize(("duration", "interval"), [(5, 5), (20, 30)])

@@ -23,6 +23,18 @@ async def test_broken_everywhere():
 @pytest.mark.parametrize("band", ["trio"])
 def test_broken_without_anyio(band):
     assert False
+
+@pytest.mark.parametrize("anyio_backend", ["trio"])
+async def test_broken_on_its_chosen_backend(anyio_backend):
+    assert False
+
+class TestBothBackends:
+    @pytest.fixture(params=["asyncio", "trio"])
+    def anyio_backend(self, request):
+        return request.param
+
+    async def test_broken_on_trio(self, anyio_backend):
+        assert anyio_backend == "asyncio"
 """
 
 
@@ -53,5 +65,5 @@ def test_the_remedy_is_printed_once_and_works(run_suite, tmp_path):
 
 def test_other_failures_get_no_hint(run_suite):
     output = run_suite("-k", "broken")
-    assert "3 failed" in output
+    assert "5 failed" in output
     assert HINT not in output

@@ -287,7 +287,7 @@ def end(error: BaseException, typed: Sequence[str] = ()) -> int:
     what = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
     what = " ".join(what.split())[:200]
     if advice := upgrade_advice(name for name in FLOORS if name in sys.modules):
-        _say(f"This command failed ({what}). {advice}.")
+        _say(f"This command failed ({what}); GOSSAMER_DEBUG=1 shows the traceback. {advice}.")
         return 1
     _say(
         f"This is a bug in gossamer ({what});"

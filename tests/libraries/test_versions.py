@@ -83,6 +83,7 @@ def test_a_command_that_crashes_names_an_outdated_library(install, monkeypatch):
     outcome = gossamer("--help-all")
     assert outcome.code == 1
     assert re.search(r"AttributeError.*needs click .* \(found 7.1.2\)", outcome.err)
+    assert "GOSSAMER_DEBUG=1" in outcome.err  # the library may not be the cause
 
 
 @pytest.mark.processes

@@ -63,7 +63,9 @@ def test_watch_explains_it_too(monkeypatch: pytest.MonkeyPatch, hidden: list[obj
     """It would wait for ever, though the service has instances."""
     shown = routes.lookup("mail", portless=True).target
     canned_peer(monkeypatch, {shown: {"instances": hidden}, "/v1/events": UserError("no history")})
-    monkeypatch.setattr(PeerClient, "events", lambda *_: [{"service": "mail", "instances": []}])
+    monkeypatch.setattr(
+        PeerClient, "events", lambda *_, **__: [{"service": "mail", "instances": []}]
+    )
     said = gossamer("watch", "mail").err
     assert "waiting for one" in said
     assert ("--portless" in said) == bool(hidden)

@@ -114,6 +114,10 @@ class Tombstones(Component):
                 has_expired = now - row.since >= kept_for and name not in needed
                 if has_expired or len(names) > limit:
                     self._forget(row, now)
+                elif row.definite and now - row.since >= config.left_for:
+                    # As after a leave: any sooner, a restart could let wrong clocks prevail.
+                    # A silent member's clock still counts, since it may be behind a partition.
+                    self._clock.forget(row.name)
         ended = takewhile(lambda each: now - each[1][1] >= config.tombstone_for, tombstones.items())
         for name, _ in list(ended):
             del tombstones[name]

@@ -91,11 +91,13 @@ class ClockStep:
     start: float
     end: float
     seconds: float
+    undone_at: float = inf
+    """When the opposite step began, whose window replaces this one's."""
 
     @property
     def window_end(self) -> float:
         """When order and expiry hold again: after a minute, plus the length of a step back."""
-        return self.end + 60 + max(0, -self.seconds)
+        return min(self.end + 60 + max(0, -self.seconds), self.undone_at)
 
 
 @dataclass

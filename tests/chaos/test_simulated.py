@@ -38,7 +38,9 @@ def test_random_histories_break_no_promise(seed):
 @pytest.mark.long
 @pytest.mark.parametrize("seed", STEP_SEEDS)
 def test_steps_of_most_clocks_break_no_promise_beyond_their_window(seed):
-    assert main([*options_of(seed), "--steps", "--no-shrink"]) == 0
+    breaches, history, _ = run(plan_of(seed, "--steps"))
+    assert not breaches
+    assert max(step.window_end for step in history.steps) < history.rounds[-1].start
 
 
 # Each names its faults, since the faults of a seed change with the generator.

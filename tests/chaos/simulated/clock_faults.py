@@ -7,6 +7,7 @@ the mesh's time yet. A wrong clock at a minority of connected hosts excuses noth
 import signal
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
+from dataclasses import replace
 from random import Random
 
 from tests.chaos.faults import Faults
@@ -159,8 +160,8 @@ class ClockFaults(Faults):
     def stagger(self) -> None:
         """Correct the clocks of all hosts by ten minutes, in two groups.
 
-        If the first group moves the mesh's time, the second follows within a minute: a peer that
-        follows a step later than that is among the bounds that outlast the window.
+        They are minutes apart, unless the first sets the mesh's time back: a peer that notices
+        such a step over a minute late is among the bounds that outlast the window.
         """
         hosts, size = self._random.sample(self._hosts, len(self._hosts)), self._random.randint(2, 4)
         seconds = self._random.choice([600, -600])
@@ -170,15 +171,22 @@ class ClockFaults(Faults):
         (self._step if first_decides else self._set_clocks)(hosts[:size], seconds)
         self._wait(5, 10)
         with self._resting():
-            self._wait(*(20, 35) if first_decides else (100, 130))
-        self._step(hosts[size:], seconds)
+            self._wait(*(20, 35) if first_decides and seconds < 0 else (100, 130))
+        (self._set_clocks if first_decides else self._step)(hosts[size:], seconds)
         self._wait(3, 5)
 
     def outlast_window(self) -> None:
-        """Rest until order and expiry hold again, unless that takes days, as after a leap back."""
-        window_end = max((step.window_end for step in self._history.steps), default=0)
+        """Rest until order and expiry hold again.
+
+        After a leap back that would take days, so the clocks catch up by another leap.
+        """
+        steps = self._history.steps
+        if steps and (leap := steps[-1]).seconds <= -_DAY:
+            steps[-1] = replace(leap, undone_at=self._history.now())
+            self._step(self._hosts, -leap.seconds)
+        window_end = max((step.window_end for step in steps), default=0)
         seconds = window_end + _AFTER_WINDOW - self._history.now()
-        if 0 < seconds < _HOUR:
+        if seconds > 0:
             self._note(f"the clients rest for {seconds:.0f} s, until the window is over")
             with self._resting():
                 self._sleep(seconds)

@@ -363,8 +363,9 @@ class Balancer:
 
     def _finish_dropped(self) -> None:
         while self._dropped:
-            # The time until a collection says nothing about the instance.
-            self._dropped[0].finish(self._clock(), 0.0, None)
+            # A failure status counts, but the time until a collection says nothing.
+            attempt = self._dropped[0]
+            attempt.finish(self._clock(), 0.0, False if attempt.error else None)
             self._dropped.popleft()  # only now, since a signal may interrupt `finish`
 
     def _use(self, results: Results) -> None:

@@ -538,6 +538,22 @@ def test_a_dropped_response_ends_its_call(peer: ThreadedPeer, register: Register
     assert (counters["calls"], counters["outstanding"], counters["failures"]) == (1, 0, 0)
 
 
+def test_a_dropped_response_counts_by_its_status(peer, register):
+    """`raise_for_status` leaves a streamed response unread."""
+    from gossamer.contrib.requests import session
+
+    with http_services("o1", "o2") as services, session(peer, policy="round-robin") as client:
+        register("unread", *services)
+        services[0].status = 503
+        statuses = []
+        for _ in range(20):
+            response = client.get("http://unread/", stream=True)
+            statuses.append(response.status_code)
+            if response.ok:
+                response.close()
+    assert statuses.count(503) == 5
+
+
 @only_requests
 def test_an_adapter_serves_a_session_of_your_own(
     open_client: Open, peer: ThreadedPeer, register: Register

@@ -49,6 +49,10 @@ class Connections:
         notice_fork()
         return self._is_inherited
 
+    def owns(self, transport: Any) -> bool:
+        """Return whether this process has opened a transport, and has not begun to close it."""
+        return transport in self._open and not self.is_inherited()
+
     def take(self, origin: Hashable) -> Any:
         """Return an origin's latest idle transport, so that a surplus expires, or a new one."""
         now, idle, wanted = monotonic(), self._idle.copy(), hash(origin)
@@ -142,7 +146,8 @@ class Loan:
     def _end_dropped(self) -> None:
         transport = self._transport
         self.end()
-        if transport is not None:
+        # Otherwise this thread may hold its lock, or a daemon has reused its descriptor.
+        if self.connections.owns(transport):
             transport.close()  # at once, so that the server stops its work
 
 

@@ -3,6 +3,8 @@
 import gc
 import resource
 import socket
+import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -180,6 +182,25 @@ def test_a_dropped_response_is_closed_without_another_call(library, peer, certif
         assert (site.client.portal.call(send) if "-" in library else send()).is_success
         eventually(lambda: gc.collect() >= 0 and count_open([site.first]) == 0, 30)
         assert site.client.statistics()["outstanding"] == 0
+
+
+def test_a_response_may_be_collected_while_its_client_closes(peer, certificate):
+    def collect_within_the_lock(frame, event, _):
+        if event == "return" and frame.f_code.co_qualname == "ThreadLock.__enter__":
+            responses.clear()
+            gc.collect()
+
+    def close():
+        sys.setprofile(collect_within_the_lock)
+        client.close()
+
+    with open_site("httpx", peer, certificate) as site:
+        client = httpx.Client(transport=transport(peer, namespace=site.namespace), timeout=30)
+        responses = [client.send(client.build_request("GET", "http://orders/"), stream=True)]
+        (closing := threading.Thread(target=close, daemon=True)).start()
+        closing.join(20)
+        assert not responses
+        assert not closing.is_alive()
 
 
 def test_a_body_outlives_its_response(peer, certificate):

@@ -51,6 +51,28 @@ def test_any_first_use_notices_a_fork_without_hooks(http):
     assert run_program("-c", FIRST_USES, http) == ""
 
 
+DAEMON = """
+import gc, os, sys, httpx
+from gossamer.client import attach
+from gossamer.contrib.httpx import transport
+
+client = httpx.Client(transport=transport(attach(sys.argv[1]), trust_env=False))
+response = client.send(client.build_request("GET", f"http://{sys.argv[1]}/"), stream=True)
+if child := os.fork():
+    os._exit(bool(os.waitpid(child, 0)[1]))
+os.closerange(3, 100)
+files = [open(os.devnull) for _ in range(3, 100)]
+del response
+gc.collect()
+client.close()
+os._exit(any(file.read() for file in files))
+"""
+
+
+def test_a_daemon_keeps_the_files_that_reuse_the_descriptors_of_its_parent(http):
+    assert run_program("-W", "ignore", "-c", DAEMON, http) == ""
+
+
 UWSGI = """
 import os, signal, trio, uwsgi
 

@@ -6,14 +6,16 @@ A request with an `inner` transport uses that one's connections and limits; the 
 closes its response if that is dropped, and keeps it from forked processes.
 """
 
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+import sys
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import suppress
 from functools import cache, partial
 from math import inf
 from ssl import SSLContext
 from typing import Any, NamedTuple
 
 from gossamer.peers.inputs.forks import keep_inherited, notice_fork, when_forked
-from gossamer.peers.sdk.loops import running_loop
+from gossamer.peers.sdk.loops import call_soon, running_loop, start_cleanup
 
 from .fair_semaphore import FairSemaphore
 from .httpx_connections import AsyncLoan, Connections, Loan
@@ -178,8 +180,9 @@ class AsyncPool:
     async def aclose(self) -> None:
         """Close all connections of this loop; other loops close their own."""
         notice_fork()
-        state = self._loops.get(_key_of(running_loop()))
-        self._loops = {}
+        state = self._loops.pop(_key_of(running_loop()), None)
+        for loop in list(self._loops):
+            self._remove_loop(loop)
         if state is not None:
             state.connections.discard_all()
             await state.connections.aclose_discarded()
@@ -188,12 +191,18 @@ class AsyncPool:
     async def _add_loop(self, key: Any) -> _LoopState:
         for loop in list(self._loops):
             if loop is not None and not loop.is_running():
-                self._loops.pop(loop, None)
+                self._remove_loop(loop)
         connections = Connections(self._new_transport, self._anyio.Semaphore(_MAX_REQUESTS))
         state = self._loops[key] = _LoopState(connections, _close_with_loop(connections))
         if key is not None:
-            await anext(state.closer)
+            await _begin_without_finalizer(state.closer)
         return state
+
+    def _remove_loop(self, loop: Any) -> None:
+        state = self._loops.pop(loop, None)
+        if state is not None and loop is not None:
+            with suppress(RuntimeError):  # it has ended
+                call_soon(loop, partial(start_cleanup, state.closer.aclose))
 
     async def _wait_for_slot(self, connections: Connections, request: Any) -> None:
         with self._anyio.move_on_after(_pool_timeout(request)):
@@ -218,13 +227,23 @@ def _key_of(loop: Any) -> Any:
 
 
 # Only its own loop can close a connection. asyncio has no hook for a loop's end, but it then closes
-# the generators that have begun, as it does when one is dropped.
+# the generators that have begun.
 async def _close_with_loop(connections: Connections) -> AsyncGenerator[None]:
     try:
         yield
     finally:
         connections.discard_idle()
         await connections.aclose_discarded()
+
+
+# asyncio's finalizer starts a task, and logs an error if the loop is closed before that has run.
+def _begin_without_finalizer(generator: AsyncGenerator[None]) -> Awaitable[None]:
+    hooks = sys.get_asyncgen_hooks()
+    try:
+        sys.set_asyncgen_hooks(finalizer=lambda _: None)
+        return anext(generator)
+    finally:
+        sys.set_asyncgen_hooks(*hooks)
 
 
 def _pool_timeout(request: Any) -> float | None:

@@ -1,5 +1,6 @@
 """Clients reuse their connections to many instances, and bound their number."""
 
+import asyncio
 import gc
 import resource
 import socket
@@ -229,6 +230,27 @@ def test_an_upgraded_connection_outlives_its_response(peer):
             gc.collect()
             connection.sendall(b"frame")
             assert stream.read(5, 30) == b"frame"
+
+
+def test_a_dropped_client_leaves_no_task_in_its_loop(peer):
+    """A program that closes its loop by hand would log "Task was destroyed but it is pending"."""
+
+    async def call():
+        inner = httpx.MockTransport(lambda _: httpx.Response(200))
+        await httpx.AsyncClient(transport=async_transport(peer, inner=inner)).get("http://a.test/")
+        gc.collect()
+
+    with asyncio.Runner() as runner:
+        runner.run(call())
+        assert not asyncio.all_tasks(runner.get_loop())
+
+
+def test_a_client_that_is_closed_in_another_loop_closes_its_connections(peer, certificate):
+    with open_site("httpx2-asyncio", peer, certificate) as site:
+        site.client.call("GET")
+        assert count_open([site.first]) == 1
+        asyncio.run(site.client.session.aclose())
+        eventually(lambda: count_open([site.first]) == 0, 5)
 
 
 def test_a_loop_closes_its_connections_at_its_end(peer, certificate):

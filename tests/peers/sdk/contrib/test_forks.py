@@ -84,6 +84,7 @@ def in_worker():
     os.kill(uwsgi.masterpid(), signal.SIGINT)
     os._exit(0)
 
+signal.signal(signal.SIGINT, signal.SIG_IGN)  # the master passes it on, which would end the hook
 uwsgi.post_fork_hook = in_worker
 from gossamer import PeerConfig, start_peer
 from gossamer.client import attach

@@ -1,14 +1,15 @@
 """Explains the slowest change: its path to the last peer, the longest hop, and the faults there.
 
 A hop lasts from the moment when its sender got the change until its receiver did. A fault is on a
-hop if it was active in that time, and hit one of the two peers or the link between them. A fault
-elsewhere may have caused a detour, but that would be a guess.
+hop if it was active in that time, and hit one of the two peers or the link between them. A fault on
+the link from the owner to that receiver was bypassed. Blaming any other would be a guess.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from collections.abc import Iterator
+from math import inf
+from typing import NamedTuple, TypeGuard
 
 from gossamer.simulations.report import SlowestChange, percent
 from gossamer.simulations.scenario import (
@@ -41,13 +42,16 @@ def explain(ending: Ending, scenario: Scenario, world: World, timeline: Timeline
     zero = world.now - scenario.duration
     hop = max(_path(ending), key=lambda hop: hop.until - hop.since)
     sender, via = hop.source or (ending.origin, None)
-    faults = [
-        fault.what
-        for fault, action, groups in timeline.targets()
-        if zero + fault.at < hop.until
-        and (fault.until is None or zero + fault.until > hop.since)
-        and _hits(action, groups, sender, hop.receiver, both_ways=via != "gossip")
-    ]
+    faults, bypassed = [], []
+    for fault, action, groups in timeline.targets():
+        ended = inf if fault.until is None else zero + fault.until
+        if zero + fault.at >= hop.until or ended <= hop.since:
+            continue
+        sides = {peer: side for side, group in enumerate(groups) for peer in group}
+        if _hits(action, sides, sender, hop.receiver, via):
+            faults.append(fault.what)
+        elif _is_on_links(action) and _hits(action, sides, ending.origin, hop.receiver, "gossip"):
+            bypassed.append(fault.what)
     if scenario.network.loss:
         faults.append(f"{percent(scenario.network.loss)} loss on all links")
     name = world.layout.name
@@ -61,6 +65,7 @@ def explain(ending: Ending, scenario: Scenario, world: World, timeline: Timeline
         via=via,
         hop_seconds=round(hop.until - hop.since, 9),
         faults=list(dict.fromkeys(faults)),
+        bypassed=list(dict.fromkeys(bypassed)),
     )
 
 
@@ -75,13 +80,20 @@ def _path(ending: Ending) -> Iterator[_Hop]:
         receiver, until = sender, since
 
 
+def _is_on_links(action: Action) -> TypeGuard[CutAction | DisturbAction]:
+    return isinstance(action, CutAction) or (isinstance(action, DisturbAction) and bool(action.to))
+
+
 def _hits(
-    action: Action, groups: Sequence[Sequence[int]], sender: int, receiver: int, *, both_ways: bool
+    action: Action, sides: dict[int, int], sender: int, receiver: int, via: str | None
 ) -> bool:
-    """Return whether a fault is on a hop; `both_ways` if that needs packets in both directions."""
-    sides = {peer: side for side, group in enumerate(groups) for peer in group}
-    if isinstance(action, CutAction | DisturbAction) and len(groups) > 1:
-        link = Partition(sides, one_way=action.one_way and not both_ways)
+    """Return whether a fault is on a hop; `sides` has the fault's group of each of its peers."""
+    is_datagram = via == "gossip"
+    if _is_on_links(action):
+        # A stream needs both directions.
+        link = Partition(sides, one_way=action.one_way and is_datagram)
         return link.blocks(sides.get(sender, -1), sides.get(receiver, -1))
+    if is_datagram and isinstance(action, BlockAction) and action.transport == "stream":
+        return False
     hinders = DisturbAction | HoldAction | BlockAction | PauseAction | SlowAction
     return isinstance(action, hinders) and (sender in sides or receiver in sides)

@@ -60,8 +60,9 @@ def _slowest(change: SlowestChange | None) -> str:
     else:
         story = f"{change.last} still lacked {change.owner}'s change after {took}"
     where = "there" if change.via else "between them"
-    faults = f"fault {where}: {listed(change.faults)}" if change.faults else f"no fault {where}"
-    return f"{story}; {faults}"
+    labelled = {f"fault {where}": change.faults, "a detour around": change.bypassed}
+    causes = [f"{label}: {listed(faults)}" for label, faults in labelled.items() if faults]
+    return "; ".join([story, *(causes or [f"no fault {where}"])])
 
 
 def _crashes(report: SimulationReport) -> list[str]:

@@ -92,6 +92,8 @@ class SlowestChange:
     """The time in which the sender had the change, and the receiver did not."""
     faults: list[str]
     """The faults of these two peers, or of their link, in that time."""
+    bypassed: list[str]
+    """Other faults in that time, on the direct link from `owner` to `receiver`."""
 
 
 @has_grown

@@ -54,13 +54,22 @@ def test_a_cut_is_on_the_hop_that_crosses_it(hosts):
 
     assert len(ends & C) == 1
     assert (slowest.via, slowest.faults) == ("sync", ["cut c (2 peers) from the rest (4 peers)"])
+    assert slowest.bypassed == []
 
 
-def test_a_detour_around_a_partial_partition_has_no_fault():
-    slowest, ends = explained({"cut": ["a", "b"], "at": 0, "for": 16})
+@pytest.mark.parametrize("seed", [1, 2])
+def test_a_detour_names_the_partial_partition_that_it_bypassed(seed):
+    cut = {"cut": ["a", "b"], "at": 0, "for": 16}
+    slowest, ends = explained(cut, seed=seed)
 
     assert not (ends & A and ends & B)
     assert slowest.faults == []
+    assert "; a detour around: cut a (2 peers) from b (2 peers)" in str(run(cut, seed=seed)[0])
+
+
+def test_blocked_streams_do_not_delay_a_datagram():
+    slowest, _ = explained({"block": "all", "transport": "stream", "at": 0, "for": 16})
+    assert (slowest.via, slowest.faults) == ("gossip", [])
 
 
 @pytest.mark.parametrize("costs", [None, Costs.builtin()])

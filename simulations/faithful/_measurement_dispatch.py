@@ -18,6 +18,7 @@ from gossamer.gossip import (
 )
 from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Address, Mesh, SimulatedPeer
+from gossamer.simulations.mesh import input_source
 from gossamer.simulations.report import Convergence, Detection
 
 from ._arrivals import Arrivals, ArrivalTimes, ChangeListener, Ending, Source
@@ -241,7 +242,7 @@ class Measures:
             self._changes.begin(owner, self._clock.now, (part.epoch, part.version), keys)
 
     def _source(self, observer: int) -> Source | None:
-        if (source := self._peers[observer].input_source) is None:
+        if (source := input_source(self._peers[observer])) is None:
             return None
         address, via = source
         sender = self._by_address.get(address)

@@ -12,4 +12,8 @@ from ._mesh import (
     Trace as Trace,
     host_address as host_address,
 )
-from ._peer import ProcessState as ProcessState, SimulatedPeer as SimulatedPeer
+from ._peer import (
+    ProcessState as ProcessState,
+    SimulatedPeer as SimulatedPeer,
+    input_source as input_source,
+)

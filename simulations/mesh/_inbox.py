@@ -16,10 +16,9 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final, Literal
 
-from gossamer.simulations.network import FabricClock
+from gossamer.simulations.network import Address, FabricClock
 
 from ._costs import Costs
-from ._stream_exchanges import InputSource
 
 # Linux's default for a socket's receive buffer, in bytes; each datagram has an overhead there.
 RECEIVE_BUFFER: Final = 212_992
@@ -30,6 +29,8 @@ BACKLOG: Final = 128
 _FREE: Final = Costs()
 
 Take = Callable[[int], bool]
+InputSource = tuple[Address, Literal["gossip", "sync"]]
+"""The peer that sent an input, and whether in a datagram or on a stream."""
 
 
 class Processor:

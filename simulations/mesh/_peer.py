@@ -23,8 +23,8 @@ from gossamer.simulations._shared import also_named
 from gossamer.simulations.network import Address, StreamEnd
 
 from ._costs import Costs
-from ._inbox import Inbox, Processor
-from ._stream_exchanges import Conversation, Conversations, InputSource
+from ._inbox import Inbox, InputSource, Processor
+from ._stream_exchanges import Conversation, Conversations
 
 if TYPE_CHECKING:
     from ._mesh import Mesh
@@ -79,8 +79,8 @@ class SimulatedPeer:
         self._seeds: tuple[Address, ...] = ()
         self._wakes_at = inf
         self._ticks = TickGuard()
-        self._conversations = Conversations(self, mesh.fabric)
         self._inbox = Inbox(mesh.fabric.clock, self._run)
+        self._conversations = Conversations(self, self._inbox, mesh.fabric)
 
     # State
 
@@ -110,15 +110,6 @@ class SimulatedPeer:
     def waiting(self) -> tuple[int, int]:
         """The number of packets and timers in the queue, and their bytes in the receive buffer."""
         return len(self._inbox), self._inbox.size
-
-    @property
-    def input_source(self) -> InputSource | None:
-        """Who sent the packet that causes the current events; None for timers and commands."""
-        return self._inbox.source
-
-    @input_source.setter
-    def input_source(self, source: InputSource | None) -> None:
-        self._inbox.source = source
 
     @property
     def running(self) -> bool:
@@ -476,3 +467,9 @@ class TickGuard:
         self._at = now
         if self._here > TICKS_AT_ONE_INSTANT:
             raise RuntimeError(f"{name} requests endless ticks at {now}: this is a bug in the core")
+
+
+# Not an attribute, since those of `SimulatedPeer` are public.
+def input_source(peer: SimulatedPeer) -> InputSource | None:
+    """Return who sent the packet that causes the current events; None for timers and commands."""
+    return peer._inbox.source

@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Literal, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
 from gossamer.gossip import FRAME_LIMIT, Exchange, Gossip
 from gossamer.simulations.network import Address, Fabric, StreamEnd, dial
 
+from ._inbox import Inbox
+
 T = TypeVar("T")
-InputSource = tuple[Address, Literal["gossip", "sync"]]
-"""The peer that sent an input, and whether in a datagram or on a stream."""
 
 
 class ConversationOwner(Protocol):
     """The owner of a conversation."""
 
     address: Address
-    input_source: InputSource | None
 
     @property
     def gossip(self) -> Gossip:
@@ -49,7 +48,11 @@ class Conversation:
     """
 
     def __init__(
-        self, peer: ConversationOwner, end: StreamEnd | None, exchange: Exchange | None = None
+        self,
+        peer: ConversationOwner,
+        inbox: Inbox,
+        end: StreamEnd | None,
+        exchange: Exchange | None = None,
     ) -> None:
         self.end = end
         self._partner = None if exchange is None else exchange.address
@@ -57,6 +60,7 @@ class Conversation:
         if end is not None and isinstance(caller := end.other.handler, Conversation):
             self._partner = caller._peer.address
         self._peer: ConversationOwner = peer
+        self._inbox = inbox
         self._exchange = exchange
         self._opened = end is not None
         self._over = False
@@ -121,7 +125,7 @@ class Conversation:
             self._fail("oversize")
             return
         if self._partner is not None:
-            self._peer.input_source = self._partner, "sync"
+            self._inbox.source = self._partner, "sync"
         self._exchange.receive(frame, self._peer.now)
         self._send()
 
@@ -159,22 +163,23 @@ class Conversations:
     They are the keys of a dict, since the order of a set of objects differs between runs.
     """
 
-    def __init__(self, process: ConversationOwner, fabric: Fabric) -> None:
+    def __init__(self, process: ConversationOwner, inbox: Inbox, fabric: Fabric) -> None:
         self._process = process
+        self._inbox = inbox
         self._fabric = fabric
         self._open: dict[Conversation, None] = {}
         self._called = 0
 
     def answer(self, end: StreamEnd) -> Conversation:
         """Return a new conversation for an inbound stream; its `begin` was not called yet."""
-        conversation = Conversation(self._process, end)
+        conversation = Conversation(self._process, self._inbox, end)
         end.handler = conversation
         self._open[conversation] = None
         return conversation
 
     def call(self, exchange: Exchange, host: str) -> None:
         """Open a stream from a free port of `host` for an exchange."""
-        conversation = Conversation(self._process, None, exchange)
+        conversation = Conversation(self._process, self._inbox, None, exchange)
         self._open[conversation] = None
         local = (host, _FIRST_EPHEMERAL + self._called % _EPHEMERAL_PORTS)
         self._called += 1

@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache, partial
 from heapq import merge
-from math import inf
+from math import inf, nan
 from operator import itemgetter
 from random import Random
 from typing import Final
@@ -178,7 +178,8 @@ class Calls:
             client.skipped.append((now, lookup))
             if lookup.reasons:
                 log.history.doubted.append(now)
-            log.add(now, FIRST, now, is_timed=False)
+            can_be_slow = self._slowest_call >= SHORTEST_OUTAGE
+            log.add(now, FIRST, now, estimate=self._replay(caller, client) if can_be_slow else nan)
             self._outlooks.call_succeeded(caller)
             world.called(caller.peer, caller.service, caller.peer)
             return
@@ -232,22 +233,25 @@ class Calls:
 
     def _succeeds_anywhere(self, caller: Caller, client: _Client) -> bool:
         """Return whether the choice among reachable instances neither matters nor teaches."""
-        limit = min(SHORTEST_OUTAGE, caller.plan.timeout, caller.plan.deadline or inf)
-        is_in_time = self._slowest_call < limit
+        is_in_time = self._slowest_call < min(caller.plan.timeout, caller.plan.deadline or inf)
         is_calm = not self._world.impairments and not client.pool.failures
         return is_in_time and is_calm and (caller.is_direct or self._world.reach.whole)
 
-    def _replay(self, caller: Caller, client: _Client) -> None:
-        """Give a client the successes and connections that its skipped calls would have left."""
-        zone = self._world.zone(caller.place)
+    def _replay(self, caller: Caller, client: _Client) -> float:
+        """Give a client the successes and connections that its skipped calls would have left.
+
+        Returns the duration of the last one at the median latency, or NaN if there is none.
+        """
+        zone, seconds = self._world.zone(caller.place), nan
         while client.skipped:
             began, lookup = client.skipped.popleft()
             with suppress(NoInstanceError):
                 target = client.pool.begin_call(lookup, began, None, (), caller.plan.canary)
                 rtt = self._usual_rtt(zone, target.instance.zone or "")
-                client.take_connection(target, began)
+                seconds = rtt if client.take_connection(target, began) else 2 * rtt
                 client.keep_connection(target, began, Connection(rtt, rtt))
                 client.pool.give(target, began, rtt, True)
+        return seconds
 
     def _attempt(self, call: _Call, lookup: Lookup) -> bool:
         """Begin an attempt; return False if there is no instance for it."""

@@ -12,7 +12,7 @@ from array import array
 from bisect import bisect_left, insort
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from math import inf, nan
+from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -46,11 +46,6 @@ class Trouble(NamedTuple):
     cause: Cause | None
     instance: str | None
 
-    @property
-    def is_slow(self) -> bool:
-        """Whether it succeeded, but late."""
-        return self.outcome != UNREACHED and self.ended - self.began >= SHORTEST_OUTAGE
-
 
 class CallLog:
     """The calls of one caller; all times are those of the mesh's clock."""
@@ -63,6 +58,7 @@ class CallLog:
         "outcomes",
         "reached",
         "seconds",
+        "slow",
         "troubled",
     )
 
@@ -75,6 +71,7 @@ class CallLog:
         self.reached = array("d")
         self.history = OutlookHistory()
         self.failed_over = array("d")
+        self.slow: list[Trouble] = []
         self.troubled: list[Trouble] = []
 
     def add(
@@ -85,17 +82,25 @@ class CallLog:
         cause: Cause | None = None,
         instance: str | None = None,
         *,
-        is_timed: bool = True,
+        estimate: float | None = None,
     ) -> None:
-        """Record a call that is over."""
+        """Record a call that is over.
+
+        One that was certain to succeed ends at once, with an `estimate` of its duration. So latency
+        alone makes it slow, but starts no outage.
+        """
+        ended = now if estimate is None else began + estimate
+        seconds = round(ended - began, 9)
         self.began.append(began)
-        self.seconds.append(now - began if is_timed else nan)
+        self.seconds.append(seconds)
         self.outcomes.append(outcome)
         is_prompt = outcome == FIRST and now - began < SHORTEST_OUTAGE
         if outcome != UNREACHED:
             # A prompt success shows that the service worked when the call began.
             insort(self.reached, began if is_prompt else now)
             self.history.connected_until = now + self.caller.plan.keep_alive
+            if seconds >= SHORTEST_OUTAGE:
+                self.slow.append(Trouble(began, ended, outcome, cause, instance))
         if not is_prompt:
             self.troubled.append(Trouble(began, now, outcome, cause, instance))
 
@@ -137,7 +142,7 @@ def summarize_calls(
     harmed = _harmed(logs, groups)
     hit = _hosts(harmed)
     outcomes = b"".join(log.outcomes for log in logs)
-    slow = _slow_calls(logs)
+    slow = [round(call.ended - call.began, 9) for log in logs for call in log.slow]
     return Reach(
         service=service,
         zone=zone,
@@ -161,21 +166,17 @@ def summarize_calls(
     )
 
 
-def _slow_calls(logs: Sequence[CallLog]) -> list[float]:
-    """Return the duration of each slow call."""
-    calls = (call for log in logs for call in log.troubled if call.is_slow)
-    return [round(call.ended - call.began, 9) for call in calls]
-
-
 def _harmed(logs: Sequence[CallLog], groups: list[list[_Gap]]) -> list[tuple[Caller, Trouble]]:
     """Return the calls that failed, were slow, or stalled in an outage, with their callers."""
     in_outages = {call for group in groups for gap in group for call in gap.calls}
-    return [
+    harmed = [
         (log.caller, call)
         for log in logs
         for call in log.troubled
-        if call.outcome == UNREACHED or call.is_slow or call in in_outages
+        if call.outcome == UNREACHED or call in in_outages
     ]
+    slow = [(log.caller, call) for log in logs for call in log.slow if call not in in_outages]
+    return harmed + slow
 
 
 def _hosts(harmed: Sequence[tuple[Caller, Trouble]]) -> list[str]:

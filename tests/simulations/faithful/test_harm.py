@@ -116,7 +116,11 @@ def test_slow_calls_are_in_the_verdict_and_can_miss_a_limit():
     assert (check.status, check.measured) == ("missed", pytest.approx(share))
 
 
-def test_latency_alone_can_make_calls_slow():
-    network = {"latency": {"kind": "constant", "low_ms": 300}}
+@pytest.mark.parametrize("one_way_ms", [300, 600])
+def test_latency_alone_makes_calls_slow_but_is_no_outage(one_way_ms):
+    network = {"latency": {"kind": "constant", "low_ms": one_way_ms}}
     report, _ = run(duration=5, profile="wan", network=network, **CALLS)
-    assert report.reach[0].slowest == pytest.approx(1.2)
+
+    [row] = report.reach
+    assert row.slowest == pytest.approx(4 * one_way_ms / 1000)
+    assert (row.outage, row.unreached, row.callers_hit) == (0, 0, row.callers)

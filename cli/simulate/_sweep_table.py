@@ -207,16 +207,18 @@ def _legend(rows: Sequence[Row], measures: Sequence[Measure]) -> str:
 
 
 def _useful(rows: Sequence[Row], limits: Sequence[Expectation]) -> list[Measure]:
-    rare = set(_RARE) - {limit.measure for limit in limits}
-    return [
+    usual = [
         measure
         for measure in HEADINGS
         if any(
             row.measures[measure.name].mean is not None
-            and (row.measures[measure.name].mean != 0 or measure.name not in rare)
+            and (row.measures[measure.name].mean != 0 or measure.name not in _RARE)
             for row in rows
         )
     ]
+    # These come last, so that a limit does not move the columns that a script reads.
+    limited = [MEASURE_BY_NAME[limit.measure] for limit in limits if limit.measure in _RARE]
+    return list(dict.fromkeys([*usual, *limited]))
 
 
 def _quantities(

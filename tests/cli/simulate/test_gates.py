@@ -81,6 +81,8 @@ def test_a_sweep_ends_with_the_runs_that_did_not_converge(tmp_path, measure, col
     assert sweep.err.endswith("; 1 of 1 runs did not converge.\n")
     assert sweep.code == code
     assert column in sweep.out
+    if not code:  # only the limit adds this column, so it must not move the others
+        assert sweep.out.index(column) > sweep.out.index("bytes-per-peer")
 
 
 @pytest.mark.extras

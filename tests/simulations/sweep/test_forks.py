@@ -92,6 +92,11 @@ def serve_with_a_thread(pipe):
     serve_and_count(pipe)
 
 
+def serve_without_sigterm(pipe):
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+    SERVE(pipe)
+
+
 @pytest.fixture(autouse=True)
 def _scratch(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
@@ -158,6 +163,22 @@ def test_a_fork_that_dies_fails_its_own_run_and_the_others_end_with_the_caller(f
     pids = children(server.pid)
     running.close()
     assert not any(Path(f"/proc/{pid}").exists() for pid in pids)
+
+
+def test_a_server_that_misses_its_signal_ends_with_the_caller(forks, monkeypatch):
+    monkeypatch.setattr(_forks, "_serve", serve_without_sigterm)
+    running = forks(runs_of({}, {"duration": 8e4}))
+    assert isinstance(next(running), Finished)
+    [server] = active_children()
+    pids = [server.pid, *children(server.pid)]
+    caller = threading.Thread(target=running.close)
+    caller.start()
+    try:
+        eventually(lambda: all(map(has_ended, pids)), 10)
+    finally:
+        if not has_ended(pids[0]):
+            server.kill()
+        caller.join()
 
 
 @outside_ci

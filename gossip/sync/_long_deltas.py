@@ -4,8 +4,8 @@ A delta from a log lacks the replaced values, so it takes effect as a whole, wit
 Its pieces are ordinary deltas; all but the last name the version at which the whole one ends.
 
 After a broken stream, the receiver offers what it has like an unfinished snapshot (_snapshots.py),
-with the version of its last piece and the empty key, which no record has. Any member can go on from
-that version. To an older one, the offer is a snapshot of which nothing has arrived.
+with the version of its last piece and the empty key. Any member can go on from that version.
+To an older one, the offer is a snapshot of which nothing has arrived.
 """
 
 from collections.abc import Iterator, Sequence
@@ -73,6 +73,10 @@ class DeltaAssembler:
         first, last = self._pieces[0], self._pieces[-1]
         if self._store.lacks(first.owner, first.epoch, first.since):
             return None
+        part = self._store.get(first.owner)
+        keys = (key for piece in self._pieces for key, _ in piece.operations)
+        if part is None or "" in part.records or "" in keys:
+            return None  # a snapshot that resumes after the empty key would omit its record
         return Unfinished(Resume(last.owner, *last.head, ""), {}, tuple(self._pieces))
 
     def resume(self, unfinished: Unfinished) -> None:

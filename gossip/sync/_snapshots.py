@@ -81,7 +81,8 @@ class SnapshotAssembler:
     @property
     def unfinished(self) -> Unfinished | None:
         """The incomplete snapshot, if there is one."""
-        if self._whose is None or not self._records:
+        # An offer with the empty key stands for a delta (_long_deltas.py).
+        if self._whose is None or not any(self._records):
             return None
         return Unfinished(Resume(*self._whose, max(self._records)), self._records)
 

@@ -253,6 +253,21 @@ def test_a_delta_is_not_completed_by_a_member_that_is_behind_its_first_sender() 
     assert held(other) == held(behind)
 
 
+@pytest.mark.parametrize("is_in_backlog", [False, True])
+def test_the_empty_key_survives_a_broken_delta_and_a_snapshot(is_in_backlog: bool) -> None:
+    owner, other = filled(size=2_000_000), gossip("other")
+    exchange(other, owner, NOW)
+    owner.publish("", b"kept", NOW)
+    if not is_in_backlog:
+        exchange(other, owner, NOW)
+    rewrite(owner, random.Random(1), 30)
+    broken(other, owner, 2)
+    for seed in range(2):  # now the snapshot is smaller than the delta
+        rewrite(owner, random.Random(seed), 100)
+    exchange(other, owner, NOW)
+    assert held(other) == held(owner)
+
+
 @pytest.mark.parametrize(("changes", "records"), [(30, 30), (60, 100)])
 def test_an_older_peer_gets_one_delta_or_a_snapshot(changes: int, records: int) -> None:
     owner = filled(size=2_000_000)

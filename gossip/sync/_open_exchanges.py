@@ -135,7 +135,6 @@ class Exchanges(Component):
             owners=owners,
         )
         self._outbound[address] = exchange
-        self.arrivals.claim(exchange, exchange.expected, owners or ())
         self._calls.append(exchange)
         self._counters.add(f"exchanges_{purpose}")
         if len(slow) > _SLOW_LIMIT:

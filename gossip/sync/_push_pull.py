@@ -325,6 +325,7 @@ class SyncExchange(Exchange):
         elif self._meet(frame.me, now):
             self._note_capabilities(update)
             self._begin_transfer(now)
+            self._claim_owners(now)
             self._ask(share)
             self._members.answer()
         else:
@@ -348,6 +349,17 @@ class SyncExchange(Exchange):
         return True
 
     # Request and answer
+
+    def _claim_owners(self, now: float) -> None:
+        """Claim the parts of a fetch; postpone those that another exchange has claimed by now."""
+        if not self.owners:
+            return
+        owners, left_out = self.owners, self._left_out(self.purpose, now)
+        self.owners = [owner for owner in owners if owner not in left_out]
+        self._sync_context.arrivals.claim(self, self._parts.peer, self.owners)
+        for owner in owners:
+            if owner in left_out:
+                self._signals.part_wanted(owner, self.expected, now)
 
     def _ask(self, share: Share) -> None:
         replicas = self._sync_context.replicas

@@ -1,5 +1,6 @@
 """Fetches of parts from the peer that announced them."""
 
+import pytest
 from virtual.cores import (
     EPOCH,
     NOW,
@@ -39,30 +40,53 @@ def test_what_comes_while_fetching_is_fetched_next() -> None:
     assert call.owners == ["o1", "o2"]  # type: ignore[attr-defined]
 
 
-def fetching_from_a() -> Bench:
+def announce(bench, source, version):
+    """Return the fetches that a member's new head starts."""
+    bench.hear(source, updates=[encode_head("o", EPOCH, version)])
+    return bench.calls("fetch")
+
+
+def greet(bench, call, source):
+    """Carry a fetch up to its request, and return the responder's side."""
+    called = gossip(source).accept(bench.core.address, NOW)
+    for sender, receiver in ((call, called), (called, call)):
+        while sender.outbox:
+            receiver.receive(sender.outbox.pop(0), bench.now)
+    return called
+
+
+@pytest.fixture
+def bench():
     bench = Bench(probe_interval=1000.0, probe_timeout=500.0)
     bench.meet("a", "b")
-    bench.hear("a", updates=[encode_head("o", EPOCH, 1)])
     return bench
 
 
-def test_a_part_is_fetched_from_one_peer_at_a_time() -> None:
-    bench = fetching_from_a()
-    bench.hear("b", updates=[encode_head("o", EPOCH, 2)])
-    [call] = bench.calls("fetch")
-    converse(call, gossip("a").accept(bench.core.address, NOW), bench.now)
+def test_a_part_is_fetched_from_one_peer_at_a_time(bench) -> None:
+    [call] = announce(bench, "a", 1)
+    called = greet(bench, call, "a")
+    assert not announce(bench, "b", 2)
+    converse(call, called, bench.now)
     assert [call.address for call in bench.calls("fetch")] == [address_of("b")]
 
 
-def test_a_stalled_fetch_delays_the_next_by_three_seconds() -> None:
-    bench = fetching_from_a()
-    bench.hear("b", updates=[encode_head("o", EPOCH, 2)])
+def test_the_peer_that_responds_first_is_asked_first(bench) -> None:
+    [slow], [fast] = announce(bench, "a", 2), announce(bench, "b", 1)
+    called = greet(bench, fast, "b")
+    converse(slow, greet(bench, slow, "a"), bench.now)
+    assert (fast.owners, slow.owners) == (["o"], [])
+    converse(fast, called, bench.now)
+    assert [call.address for call in bench.calls("fetch")] == [address_of("a")]
+
+
+def test_a_stalled_fetch_delays_the_next_by_three_seconds(bench) -> None:
+    greet(bench, *announce(bench, "a", 1), "a")
+    assert not announce(bench, "b", 2)
     bench.run(3.1)
-    assert [call.address for call in bench.calls("fetch")] == [address_of("a"), address_of("b")]
+    assert [call.address for call in bench.calls("fetch")] == [address_of("b")]
 
 
-def test_a_near_peer_does_not_wait_for_a_far_one() -> None:
-    bench = fetching_from_a()
+def test_a_near_peer_does_not_wait_for_a_far_one(bench) -> None:
+    greet(bench, *announce(bench, "a", 1), "a")
     bench.core.members["a"].rtt, bench.core.members["b"].rtt = 0.1, 0.001
-    bench.hear("b", updates=[encode_head("o", EPOCH, 2)])
-    assert [call.address for call in bench.calls("fetch")] == [address_of("a"), address_of("b")]
+    assert [call.address for call in announce(bench, "b", 2)] == [address_of("b")]

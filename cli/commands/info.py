@@ -116,8 +116,9 @@ def _diagnose(client: PeerClient, document: Json) -> _Findings:
     if blockage := document.get("compare_and_set"):
         clauses.append(f"compare-and-set is {blockage}")
         advice = (
-            "most members that count are dead; only if they are gone for good, and never during"
-            f" a partition, run: {suggest('forget', dead=True)}"
+            f"{blockage}: most members that count are dead or cut off; never forget them during a"
+            " partition, or both sides accept conflicting writes; only if they are gone for good,"
+            f" run: {suggest('forget', dead=True)}"
         )
         (troubles if blockage == "refused" else notes).append(("compare-and-set", advice))
     for region in document.get("regions", ()):

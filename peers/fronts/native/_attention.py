@@ -76,9 +76,10 @@ _COMPONENTS = {
     "key file": "does not match its key file",
     "certificate": "needs a new certificate",
 }
+_NEVER_FORGET = "Never forget members during a partition, or both sides accept conflicting writes."
 _OUTVOTED = (
-    "Most members that count are dead. Only if they are gone for good, and never during a"
-    " partition, run 'gossamer forget --dead'."
+    f"Most members that count are dead or cut off. {_NEVER_FORGET} Only if they are gone for good,"
+    " run 'gossamer forget --dead'."
 )
 _NO_LIVE_SEED = (
     "No seed is a live member, so a peer without a disk cannot join. Start a seed, or put a live"
@@ -275,6 +276,8 @@ def _partition_problem(
         cause += f" Most probes fail, so {info.name} is probably the one that is cut off."
     elif info.reasons:
         cause += " Responses may be out of date."
+    if info.compare_and_set:
+        cause += f" Compare-and-set is {info.compare_and_set}. {_NEVER_FORGET}"
     if any(member.status == "dead" for member in group):
         cause += _advise_on_deaths(group, lost)
     since = _earliest([past.first("suspected", _names(group)), group[0].since])

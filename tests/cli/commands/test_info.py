@@ -116,4 +116,6 @@ def test_a_mesh_that_blocks_compare_and_set_is_not_well(answers, blockage):
     answers["/v1/info"] = {**INFO, "compare_and_set": blockage}
     sentence, line, *_ = gossamer("info").out.splitlines()
     assert sentence.endswith(f"; compare-and-set is {blockage}.")
-    assert line.endswith("never during a partition, run: gossamer forget --dead")
+    assert f"{blockage}: " in line  # the first sentence of a degraded peer does not say it
+    assert "never forget them during a partition" in line
+    assert line.endswith("only if they are gone for good, run: gossamer forget --dead")

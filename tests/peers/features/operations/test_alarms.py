@@ -211,6 +211,8 @@ async def test_a_refusal_is_no_alarm_in_a_later_partition(autojump_clock):
             await until(lambda: peer.info().compare_and_set, 600)
             assert peer.info().compare_and_set == "blocked"
             assert await compare_and_set_levels(peer) == []  # the partition is the problem
+            partition, *_ = await problems(peer)
+            assert "Compare-and-set is blocked. Never forget members" in partition["cause"]
             with pytest.raises(Unavailable):
                 await peer.kv.put("k", "x", cas=0)
             assert peer.info().compare_and_set == "refused"

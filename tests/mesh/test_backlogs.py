@@ -97,9 +97,9 @@ class Storm:
             delay = max(delay, *map(self.delay, self.mesh))
         return delay, (self.received() - before) / writes / (len(self.mesh) - 1)
 
-    def trigger(self):
+    def trigger(self, typical_seconds):
         owner, *others = self.mesh
-        seconds = self.rng.uniform(0.5, 2) * self.case.copy_seconds
+        seconds = self.rng.uniform(0.5, 2) * typical_seconds
         match self.case.trigger:
             case "cut":
                 self.mesh.cut([owner], others)
@@ -124,7 +124,7 @@ def test_traffic_and_delay_return_to_what_they_were(seed):
     storm = Storm(case, seed)
     delay_before, bytes_before = storm.run(10)
 
-    storm.trigger()
+    storm.trigger(case.copy_seconds)
     seconds = 10 + 3 * case.copy_seconds
     _, bytes_meanwhile = storm.run(seconds)
     repair_bytes = (bytes_meanwhile - bytes_before) * seconds / storm.interval
@@ -134,3 +134,24 @@ def test_traffic_and_delay_return_to_what_they_were(seed):
     assert delay <= delay_before + 1, case
     assert bytes_after <= 1.25 * bytes_before + OVERHEAD, case
     assert not [reason for peer in storm.mesh for reason in peer.gossip.reasons], case
+
+
+@pytest.mark.long
+def test_a_small_part_is_not_fetched_from_several_members_over_a_very_slow_link():
+    case = Case(
+        trigger="cut",
+        replicas=4,
+        state_bytes=30_000,
+        copy_seconds=2,
+        load=1 / 3,
+        value_bytes=8000,
+        busy_keys=2,
+        is_downlink=True,
+    )
+    storm = Storm(case, seed=4)
+    storm.run(10)
+    storm.trigger(typical_seconds=10)
+    storm.run(30)
+    delay, bytes_after = storm.run(15)
+    assert delay <= 1
+    assert bytes_after <= case.value_bytes + OVERHEAD

@@ -2,7 +2,8 @@
 
 - A file is read again only if its inode, size or timestamps have changed. Links are followed, so
   this includes a secret that Kubernetes has swapped.
-- Half a file may be valid, so a change is read only after `POLL_INTERVAL` without a write.
+- Half a file may be valid, so a change is read only after `POLL_INTERVAL` without a write,
+  unless the files are `urgent`.
 - A missing or invalid file leaves the last good content in use, with one log line.
 """
 
@@ -35,6 +36,7 @@ class WatchedFiles(Generic[Content]):
         invalid: type[Exception],
         clock: Callable[[], float],
         peer: str | None = None,
+        urgent: bool = False,
     ) -> None:
         """Read the files. `read` raises `invalid` for a bad one; only this call passes that on."""
         self._paths = paths
@@ -42,6 +44,7 @@ class WatchedFiles(Generic[Content]):
         self._invalid = invalid
         self._clock = clock
         self._peer = peer
+        self._urgent = urgent
         self._state = self._seen = self._look()
         self.content = read()
         """The last good content."""
@@ -59,6 +62,8 @@ class WatchedFiles(Generic[Content]):
 
     def poll(self) -> Content:
         """Return the current content, or the previous one while a file is being written."""
+        if self._urgent:
+            return self.latest()
         if self.is_settled() and self._seen != self._state:
             self.reload()
         return self.content

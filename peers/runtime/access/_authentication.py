@@ -62,7 +62,10 @@ class Authenticator:
         self._token_parameter = token_parameter
         peer = str(config.name)
         self._caller = partial(Caller, peer=peer, audit=None if audit is None else audit.write)
-        watch = partial(WatchedFiles, invalid=ConfigError, clock=trio.current_time, peer=peer)
+        # Urgent, or frequent writes would delay a revocation without limit.
+        watch = partial(
+            WatchedFiles, invalid=ConfigError, clock=trio.current_time, peer=peer, urgent=True
+        )
         self._tokens: WatchedFiles[Tokens] | None = None
         if (tokens := _path(config.http_token_file)) is not None:
             exposed = bool(config.on and exposed_apis(config))

@@ -124,6 +124,25 @@ async def test_a_changed_file_is_read_again(
     assert (allows(gatekeeper, second), allows(gatekeeper, third)) == (False, True)
 
 
+async def test_the_first_request_to_an_idle_peer_sees_an_edit(tmp_path, autojump_clock):
+    path = write(tmp_path / "tokens.toml", GOOD)
+    authenticator = Authenticator(PeerConfig(http_token_file=path))
+    await trio.sleep(6)
+    authenticator.poll()
+    write(path, GOOD.replace(SECRET, SECRET.upper()))
+    assert (allows(authenticator, SECRET), allows(authenticator, SECRET.upper())) == (False, True)
+
+
+async def test_a_file_that_is_written_every_second_revokes_a_token(tmp_path, autojump_clock):
+    path = write(tmp_path / "tokens.toml", GOOD)
+    authenticator = Authenticator(PeerConfig(http_token_file=path))
+    for second in range(6):
+        await trio.sleep(1)
+        write(path, GOOD.replace(SECRET, SECRET.upper()) + "\n" * second)
+        authenticator.poll()
+    assert not allows(authenticator, SECRET)
+
+
 @pytest.mark.parametrize("front", ["http", "consul", "nacos"])
 async def test_a_peer_with_exposed_handlers_refuses_all_for_anonymous(tmp_path, front):
     path = tmp_path / "tokens.toml"

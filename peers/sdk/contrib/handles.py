@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, runtime_checkable
 
+from gossamer.gossip import NAME_LIMIT
 from gossamer.peers.model import ConfigError
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.system.log import logger
@@ -107,7 +108,8 @@ def await_registry(peer: "ThreadedPeer", limit: float) -> None:
 
 def name_for_process(name: str | None) -> str:
     """Append the process id; by its eight digits, peers know a name that will not return."""
-    return f"{name}-{os.getpid():08}"
+    padded = f"{name}-{os.getpid():08}"
+    return padded if len(padded.encode()) <= NAME_LIMIT else f"{name}-{os.getpid()}"
 
 
 def start_own_peer(config: PeerConfig, role: Role) -> "ThreadedPeer":

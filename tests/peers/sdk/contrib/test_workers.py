@@ -118,6 +118,21 @@ def test_the_name_of_a_commands_peer_tells_others_that_it_will_not_return(seed):
     assert is_generated_name(name)  # so it blocks no key rotation
 
 
+@pytest.mark.parametrize(
+    ("name", "digits"),
+    [("w" * 119, 8), ("w" * 120, 1), ("é" * 60, 1)],
+    ids=["fits", "too-long", "too-many-bytes"],
+)
+def test_a_process_id_is_padded_only_if_the_name_has_room(seed, tmp_path, name, digits):
+    program = _FLASK.replace("PeerConfig(", f"PeerConfig(name={name!a}, ")
+    (tmp_path / "web.py").write_text(program)
+    output = python("-c", "import os, web; os.wait() if os.fork() else web.call()")
+    assert "instances 1" in output
+    (guest,) = (member.name for member in seed.members() if member.name not in ("seed", name))
+    pid = int(guest.rpartition("-")[2])
+    assert guest == f"{name}-{pid:0{digits}}"
+
+
 def test_a_django_project_without_register_is_told_where_it_belongs(seed, tmp_path):
     (tmp_path / "shop/wsgi.py").write_text("")
     assert "register has not been called in shop.wsgi" in shell("import shop.calls as c; c.call()")

@@ -1,10 +1,11 @@
 """How a running peer follows an edit of its key file.
 
-An edit takes the steps of a rotation, each as soon as its command would succeed without force:
+An edit takes the steps of a rotation, each as soon as it is safe:
 
 1. A new key is accepted at once.
 2. A key is used when all members accept it.
-3. A key, or plain text, is dropped when no member uses it.
+3. A key, or plain text, is dropped when no member uses it, and none that has it is silent: behind
+   a partition, another edit may have switched to it.
 
 Before the join, only step 3 waits: the new key may be the only one that the mesh accepts.
 No edit brings back plain text, or a key that the mesh has removed.
@@ -34,10 +35,11 @@ def follow_edit(
             objections.append(objection)
         else:
             ring = ring.using(stored.use)
-    for key_id, _ in sorted(ring.accepted.items() - stored.accepted.items()):
+    for key_id, fingerprint in sorted(ring.accepted.items() - stored.accepted.items()):
         if key_id == ring.use:
             continue
-        if objection := others.objection_to_removal(key_id):
+        in_use = others.objection_to_removal(key_id)
+        if objection := in_use or others.objection_of_silent((key_id, fingerprint)):
             objections.append(objection)
         else:
             with suppress(SettingError):  # it is the last key

@@ -172,21 +172,26 @@ class KeysOfOthers:
 
     def objection_to_use(self, key: Named) -> str | None:
         """Return a sentence with the members that sealing with a key would lock out, if any."""
-        names = self._name_some(lambda record: not record.accepts_key(key))
+        names = self._name_some(lambda _, record: not record.accepts_key(key))
         return f"{key_label(key[0])} is not accepted yet by {names}" if names else None
 
     def objection_to_removal(self, key_id: int) -> str | None:
         """Return a sentence with the members that refusing a key would lock out, if any."""
         if not self._mesh.joined:
             return f"{key_label(key_id)} may be needed to join the mesh"
-        names = self._name_some(lambda record: record.use == key_id)
+        names = self._name_some(lambda _, record: record.use == key_id)
         return f"{key_label(key_id)} is still needed by {names}" if names else None
 
-    def _name_some(self, objects: Callable[[KeyRecord], bool]) -> str:
+    def objection_of_silent(self, key: Named) -> str | None:
+        """Return a sentence with the members that may have switched to a key unheard, if any."""
+        names = self._name_some(lambda member, last: _is_silent(member) and last.accepts_key(key))
+        return f"{key_label(key[0])} may be in use at {names}" if names else None
+
+    def _name_some(self, objects: Callable[[Member, KeyRecord], bool]) -> str:
         names = [
             _describe(self._mesh.members[name], record)
             for name, record in self.known()
-            if record is None or objects(record)
+            if record is None or objects(self._mesh.members[name], record)
         ]
         if len(names) > _NAMED_AT_ONCE:
             names[_NAMED_AT_ONCE:] = [f"{len(names) - _NAMED_AT_ONCE} more"]
@@ -215,6 +220,10 @@ class KeysOfOthers:
         except Exception as error:  # noqa: BLE001 - one record must not keep others from their keys
             self._quarantine.set_aside(error, "keys", member.name, KEYS_RECORD, part.version)
             return None
+
+
+def _is_silent(member: Member) -> bool:
+    return member.status in (Status.SUSPECT, Status.DEAD) and not member.definite
 
 
 def _describe(member: Member, said: KeyRecord | None) -> str:

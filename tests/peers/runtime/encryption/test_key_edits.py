@@ -272,17 +272,15 @@ async def test_an_edit_during_a_partition_completes_when_it_heals(fleet, autojum
 
 
 @pytest.mark.parametrize("agreed", [ONE, TWO], ids=["old", "new"])
-async def test_opposite_edits_across_a_partition_heal_when_the_files_agree(
-    fleet, autojump_clock, agreed
-):
+async def test_opposite_edits_across_a_partition_lock_out_nobody(fleet, autojump_clock, agreed):
     peers = await fleet.start(ring(ONE, TWO))
     fleet.town.network.cut(["10.0.0.1", "10.0.0.2"], ["10.0.0.3"])
     await trio.sleep(60)
     await fleet.edit(ring(TWO), *peers[:2])
     await fleet.edit(ring(ONE), peers[2])
+    assert "key 2 may be in use at p1 (dead), p2 (dead)" in problems(peers[2])
     fleet.town.network.heal()
-    await trio.sleep(120)
+    await until(lambda: all(alive(peer) == 3 for peer in peers), 120, interval=1)
     assert "key 1 is still needed by p3" in problems(peers[0])
     await fleet.edit(ring(agreed))
-    await until(lambda: all(alive(peer) == 3 for peer in peers), 120, interval=1)
     await until(lambda: states(*peers) == {(agreed.id, (agreed.id,))}, 30, interval=1)

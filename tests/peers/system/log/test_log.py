@@ -342,6 +342,7 @@ def test_all_loggers_of_the_library_have_the_limits() -> None:
     }
     # An attached program loads no peer, and logs only when its own state changes.
     made.remove("gossamer.client")
+    made.remove("zeroconf")  # we only filter it
     assert made == set(LOGGERS) - {"trio.serve_listeners"}
     for name in LOGGERS:
         assert len(logging.getLogger(name).filters) == 1

@@ -5,7 +5,8 @@ On a slow link, each further copy delays the first one, while the backlog grows.
 - A fetch claims its parts once its member responds, so that an unreachable one delays nothing.
   Another exchange claims the large parts that differ, and any part that begins to arrive in pieces.
 - Other exchanges leave out a claimed part, unless their member is much nearer: then it is not
-  behind the same slow link. A join leaves out nothing, because its end makes a peer ready.
+  behind the same slow link.
+- A join leaves out nothing, nor does any exchange of a newcomer: its end makes a peer ready.
 - A claim does not count while its stream stalls before the transfer has begun. Later it lasts until
   the stream times out, because only then can another exchange resume the transfer.
 """

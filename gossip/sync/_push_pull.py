@@ -449,7 +449,7 @@ class SyncExchange(Exchange):
 
     def _left_out(self, purpose: Purpose, now: float) -> set[str]:
         """Return the owners whose parts other exchanges are bringing."""
-        if purpose == "join":
+        if purpose == "join" or not self._first_copy.has_joined():
             return set()
         return self._sync_context.arrivals.claimed(self._parts.peer, now)
 

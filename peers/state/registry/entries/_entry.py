@@ -341,10 +341,22 @@ class Entry:
         """Whether a record's override counts: its instance continues, perhaps at another owner."""
         if not self.has_ended(record):
             return True
-        return not self.is_deregistered(record) and any(
-            other.registered_ms == record.registered_ms and not self.has_ended(other)
-            for other in self.records.values()
+        return not self.is_deregistered(record) and bool(self._continuing(record))
+
+    def has_unshared_status(self, record: Record) -> bool:
+        """Whether a record has a report or an override that another of its instance lacks."""
+        return any(
+            record.report_stamp > other.report_stamp or record.override_stamp > other.override_stamp
+            for other in self._continuing(record)
         )
+
+    def _continuing(self, record: Record) -> list[Record]:
+        """Return the records of the same instance that no removal ends."""
+        return [
+            other
+            for other in self.records.values()
+            if other.registered_ms == record.registered_ms and not self.has_ended(other)
+        ]
 
     def is_deregistered(self, record: Record) -> bool:
         """Whether a user's removal ends a record, and not only the expiry of a lease."""

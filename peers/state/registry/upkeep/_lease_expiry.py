@@ -93,7 +93,15 @@ class LeaseExpiry:
             edited_ms = min(written_at(mine.stamp), mine.updated_ms)
             was_edited = 0 < self._own.leases.renewed_ms(subject) < edited_ms
             self._notify(Lapsed(*subject, ttl=mine.ttl_ms / 1000, was_edited=was_edited), now)
+        self._withdraw(subject, now)
+
+    def _withdraw(self, subject: InstanceKey, now: float) -> None:
+        """Withdraw a record; the reconciler passes on a status that only this record has."""
+        entry, mine = self._view.entry(subject), self._own.get(subject)
+        is_unshared = entry is not None and mine is not None and entry.has_unshared_status(mine)
         self._own.withdraw(subject, now)
+        if is_unshared:
+            self._own.provenance.set(subject, deregistered=mine)
 
     # A record may come to be shown just before its lease ends, while the heartbeats went to the
     # former owner. That peer forwards the next one; or its lease ends too, and it withdraws.

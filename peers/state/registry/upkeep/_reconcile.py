@@ -502,8 +502,10 @@ class OwnRecordReconciler:
 
 
 def _has_status_after_removal(entry: Entry, record: Record) -> bool:
-    """Whether a deregistered record has an override or a report from after its deregistration."""
+    """Whether a record has an override or a report that outlasts its deregistration or expiry."""
     removals = [
         op.stamp for op in entry.remote_ops.values() if op.ends(record) and not op.is_expiry
     ]
-    return bool(removals) and max(record.override_stamp, record.report_stamp) > max(removals)
+    if not removals:
+        return entry.has_unshared_status(record)
+    return max(record.override_stamp, record.report_stamp) > max(removals)

@@ -100,6 +100,21 @@ def test_a_lease_that_moved_here_ends_on_time_and_tells_an_absent_former_owner(f
     assert (bench.now, bool(bench.remote_op())) == (TTL, former != "back without it")
 
 
+@pytest.mark.parametrize("status", ["UP", "DOWN", "OUT_OF_SERVICE"])
+def test_an_expired_lease_leaves_its_status_to_the_owner_that_continues_it(status):
+    """That owner hears nothing from this peer, whose record has the only copy."""
+    bench = _register()
+    bench.run(5)
+    if status == "OUT_OF_SERVICE":
+        bench.set_status()
+    else:
+        bench.report(status)
+    bench.put("a", _lease(1, registered_ms=ms(0)))
+    _lifetime(bench)
+    assert (bench.shown().owner, bench.shown().status) == ("a", status)
+    assert bool(bench.remote_op() or bench.remote_report()) == (status != "UP")
+
+
 def test_an_expiry_without_room_for_the_values_still_has_place_and_time():
     bench = RegistryBench()
     bench.put("a", _lease(ttl=20))

@@ -145,6 +145,7 @@ def test_a_repeated_registration_does_not_displace_an_equal_record():
         (removal(5), record(2), False),
         (removal(5), record(10, report_stamp=stamp(25), **overridden(25, None)), False),
         (expiry(record(5, ttl=60), 5), record(10, ttl=60), False),
+        (expiry(record(5, ttl=60), 5), record(10, ttl=60, registered_ms=ms(0)), True),
     ],
 )
 def test_later_changes_of_a_removed_record_go_to_the_new_registration(ended_by, successor, is_sent):

@@ -26,6 +26,7 @@ of a TTL depend on how fast peers are. What the manual does not promise is excus
   cut or after an outage, since it cannot know what it lacks.
 - An instance may be missing while its owner is away, or if its lease may have ended (`_may_lack`).
   An instance that may have ended in that way may have lost its override, its status and its edits.
+- After an outage, a heartbeat may continue an expired lease that a disk still has (`_continued`).
 - In a partition, an instance that ends on one side may show the earlier values of the other side.
   It keeps them only if the peer that had the later ones has restarted.
 - A service's earlier address may show for one TTL, and in a partition (`_is_overdue`).
@@ -49,6 +50,8 @@ HARMLESS = frozenset({"overloaded", "path", "disk"})
 
 # The manual says 50 ms; a busy machine takes longer.
 _ON_DISK_AFTER = 3.0
+# Seconds by which a disk's copy of other peers' instances may be behind.
+_DISK_LAG = 60.0
 # Seconds beyond a TTL: a forwarded heartbeat may wait for one, and the expiry must spread.
 _EXPIRY_DELAY = 2.0 + SKEW
 # Seconds until six peers have declared a silent one dead.
@@ -293,6 +296,8 @@ class _Case:
             ]
         else:
             writes = self._writes_of("write") + self._registrations
+            if self._round.outage and not shown:
+                writes += self._continued()
             edits = self._writes_of("edit")
             writes += map(_optional, edits) if self._may_have_ended(start) else edits
         if field == "override":
@@ -310,6 +315,25 @@ class _Case:
                 for x in writes
             ]
         return [_Write(shown.get(field), start, end), *writes]
+
+    def _continued(self) -> Iterator[_Write]:
+        """Return the heartbeats that may continue the last registration from a peer's disk."""
+        since = self._round.start
+        renewed = max((time for time in self._renewals if time < since), default=-inf)
+        if renewed + self._subject.ttl + _DISK_LAG < since:
+            return
+        for heartbeat in self._heartbeats:
+            life = self._lives[heartbeat.life or ""]
+            if not (heartbeat.is_acknowledged and life.from_disk and life.began >= since):
+                continue
+            decisions = [
+                write
+                for write in self._registrations + self._removals
+                if write.is_acknowledged and write.start <= heartbeat.end
+            ]
+            last = max(decisions, key=lambda write: write.start, default=None)
+            if last in self._registrations and last.start < since:
+                yield _optional(replace(heartbeat, value=last.value))
 
     def _has_exited(self, write: _Write) -> bool:
         return self._lives[write.life or ""].ended <= self._round.end

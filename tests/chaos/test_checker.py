@@ -393,3 +393,23 @@ def test_peers_must_agree_even_in_the_window():
     story.history.steps = [ClockStep(12, 13, -600)]
     story.round.unrest = "a shows x as v1, and b as v2"
     assert story.broken() == [checker.AGREE]
+
+
+@pytest.mark.parametrize(
+    "flaw",
+    [None, "deregister", "drain", "replaced", "refused", "no disk", "no outage", "long expired"],
+)
+def test_only_a_heartbeat_at_a_recent_disk_continues_an_expired_lease(flaw):
+    story = Story("leased", ttl=3)
+    story.history.requests.clear()
+    story.ask(-60 if flaw == "long expired" else 1, "a", "register", "v1")
+    if flaw in {"deregister", "drain"}:
+        story.ask(3, "a", flaw)
+    elif flaw == "replaced":
+        story.ask(3, "a", "register", "v2")
+    story.history.rounds[0].final = [story.answer(8, "a", None)]
+    story.round.outage = flaw != "no outage"
+    story.restart(20, "a", lose_disk=flaw == "no disk")
+    for time in range(21, 50):
+        story.ask(time, "a2", "heartbeat", outcome=flaw if flaw == "refused" else "acknowledged")
+    assert (checker.STAYS_ENDED in story.broken_if_it_ends_with("v1")) == bool(flaw)

@@ -102,6 +102,26 @@ def test_a_full_successor_tries_again_after_a_minute(limit):
     assert bench.seconds_until(bench.mine) == 59
 
 
+_LOSES_OVERRIDE = pytest.mark.xfail(
+    raises=AssertionError,
+    strict=True,
+    reason="a copy in no part is dropped with its override as soon as there is a holder",
+)
+
+
+@pytest.mark.parametrize("heals_after", [1, pytest.param(0.125, marks=_LOSES_OVERRIDE)])
+def test_an_override_outlasts_its_holders_disk_and_a_registration_behind_a_partition(heals_after):
+    """The partition heals after or before the takeover; `b` has never seen the override."""
+    bench = RegistryBench()
+    bench.put("a", _permanent(**overridden(-50)))
+    bench.fail("a")
+    bench.run(heals_after)
+    bench.restart("a")
+    bench.put("b", _permanent(0))
+    bench.run(120)
+    assert (bench.shown().owner, bench.shown().status) == ("b", OUT.status)
+
+
 def test_a_successor_replaces_its_copy_of_an_earlier_registration():
     bench = RegistryBench()
     bench.resume(_permanent())

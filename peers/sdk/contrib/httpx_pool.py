@@ -25,6 +25,8 @@ _MAX_REQUESTS = 100
 _POOL_IS_FULL = f"all {_MAX_REQUESTS} connections of the client are in use"
 _SWITCHING_PROTOCOLS = 101
 
+_Trace = Callable[[str, dict[str, Any]], Awaitable[None]]
+
 
 class _LentStream:
     """The body of a response, which ends its loan when it is closed, fails, or is dropped."""
@@ -160,6 +162,7 @@ class AsyncPool:
         key = _key_of(loop)
         connections, _ = self._loops.get(key) or await self._add_loop(key)
         loan = AsyncLoan(connections, loop)
+        extensions = request.extensions
         try:
             if inner is None:
                 if connections.slots.value:
@@ -168,12 +171,17 @@ class AsyncPool:
                     await self._wait_for_slot(connections, request)
                 loan.has_slot = True
                 inner = loan.take_transport(request.url)
+                if request.url.scheme in ("https", "wss"):
+                    trace = _discard_failed_handshake(connections, extensions.get("trace"))
+                    request.extensions = {**extensions, "trace": trace}
             if connections.discarded:
                 await connections.aclose_discarded()
             response = await inner.handle_async_request(request)
         except BaseException:
             loan.end()
             raise
+        finally:
+            request.extensions = extensions
         response.stream = self._stream_class(self._library, response, loan)
         return response
 
@@ -219,6 +227,24 @@ def transport_factory(library: Any, plain: Any, tls: SSLContext | None) -> Calla
     """Return the `new_transport` of a pool, for the library's class of transports."""
     limits = library.Limits(keepalive_expiry=None)  # the pool expires them
     return partial(plain, verify=tls, limits=limits)
+
+
+# If a TLS handshake is cancelled, httpcore neither closes the TCP stream nor keeps it. The loop may
+# still refer to it, so the garbage collector does not close it either.
+def _discard_failed_handshake(connections: Connections, users_trace: _Trace | None) -> _Trace:
+    """Return a `trace` extension that discards the TCP stream if its handshake does not finish."""
+    tcp_stream = None
+
+    async def trace(event: str, info: dict[str, Any]) -> None:
+        nonlocal tcp_stream
+        if event == "connection.connect_tcp.complete":
+            tcp_stream = info["return_value"]
+        elif event == "connection.start_tls.failed" and tcp_stream is not None:
+            connections.discarded.append(tcp_stream)
+        if users_trace is not None:
+            await users_trace(event, info)
+
+    return trace
 
 
 def _key_of(loop: Any) -> Any:

@@ -10,6 +10,7 @@ import pytest
 import trio
 from click.testing import CliRunner
 from real.command_line import gossamer
+from real.processes import eventually
 
 from gossamer import PeerConfig, TooLarge, Unavailable, run_in_thread
 from gossamer.cli import main
@@ -83,6 +84,9 @@ def test_the_next_peer_repeats_none_and_loses_none(start, connect):
     second = start("b", join=["{}:{}".format(*first.address)])
     second.joined(20)
     with connect([http(first), http(second)]) as program, program.broadcasts() as watch:
+        # A newcomer's time lags by milliseconds, so its broadcasts could seem older than the watch.
+        began = first.condition().time
+        eventually(lambda: second.condition().time > began, 30)
         assert second.broadcast("flush", "1").id == next(watch).id
         first.crash()
         sent = second.broadcast("flush", "2")

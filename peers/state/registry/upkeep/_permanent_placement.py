@@ -8,7 +8,8 @@ The holder is the owner that is here and has had its copy for the longest time. 
   Lookups show the copy of the absent owner meanwhile.
 - A new holder whose checks fail asks others to take over; see `ownership/_permanent_trial.py`.
 - If a part ends with the only copy, or only this peer's disk has one, the record stays in memory
-  under the owner `NO_PEER`, until there is a holder.
+  under the owner `NO_PEER`, until there is a holder. If only that record has the latest override,
+  the next peer publishes the override in a spare copy.
 - Other copies, as after a partition or a restart, take the holder's results, and are withdrawn.
   A peer at which the instance was registered again keeps its copy: it has acknowledged that.
 - A removal stays for two days (`ANY_PEER`). `_old_disk.py` decides about older disks.
@@ -203,7 +204,7 @@ class PermanentInstances:
             return
         self._has_seen_one = True
         best = self._best(subject, entry)
-        if NO_PEER in entry.records and (best is None or self._is_holder(best[0])):
+        if NO_PEER in entry.records and (best is None or not self._is_uncovered(subject, best[0])):
             self._view.drop_orphan(subject, now)
         self._plan(subject, best, now)
         mine = entry.records.get(self._me)
@@ -239,8 +240,21 @@ class PermanentInstances:
         owner = self._view.owner(name)
         return owner is not None and owner.is_verified
 
-    def _needs_successor(self, owner: str, record: Record) -> bool:
-        return not self._is_holder(owner) or is_asked(self._me, owner, record)
+    def _is_uncovered(self, subject: InstanceKey, owner: str) -> bool:
+        """Whether the instance has no holder, or its override is in no part."""
+        return not self._is_holder(owner) or self._has_orphaned_override(subject)
+
+    def _has_orphaned_override(self, subject: InstanceKey) -> bool:
+        """Whether only the copy in no part has the latest decision on the override."""
+        entry = self._view.entry(subject)
+        if entry is None or NO_PEER not in entry.records or subject in self._old:
+            return False
+        if self._tombstones.ending(subject, NO_PEER, entry.records[NO_PEER]):
+            return False
+        return entry.decision().stamp > entry.decision(without=(NO_PEER,)).stamp
+
+    def _needs_copy(self, subject: InstanceKey, best: tuple[str, Record]) -> bool:
+        return self._is_uncovered(subject, best[0]) or is_asked(self._me, *best)
 
     def _delay(self, subject: InstanceKey, owner: str, record: Record, now: float) -> float:
         if not self._is_holder(owner):
@@ -259,7 +273,7 @@ class PermanentInstances:
         return self._is_holder(best[0]) and not is_promised
 
     def _plan(self, subject: InstanceKey, best: tuple[str, Record] | None, now: float) -> None:
-        if best is None or not self._needs_successor(*best):
+        if best is None or not self._needs_copy(subject, best):
             self._vacant.discard(subject)
         elif subject not in self._vacant:
             self._vacant.set(subject, now + _FIRST + self._delay(subject, *best, now))
@@ -280,7 +294,7 @@ class PermanentInstances:
         self, subject: InstanceKey, entry: Entry, best: tuple[str, Record], now: float
     ) -> None:
         (owner, theirs), mine = best, self._own.get(subject)
-        if not self._needs_successor(owner, theirs):
+        if not self._needs_copy(subject, best):
             return
         # An unread record may be the holder's copy, or a removal.
         if not self._has_read_all(now):
@@ -294,7 +308,8 @@ class PermanentInstances:
         with suppress(RecordTooLarge):  # else the report's writer keeps it
             record = with_report(record, entry.report(theirs.place, theirs) or theirs.report)
         # The oldest copy wins, so the successor of a live holder must seem to be earlier.
-        since = theirs.held_since - 1 if self._is_holder(owner) else self._mesh.clock.time(now)
+        replaces_holder = self._is_holder(owner) and is_asked(self._me, owner, theirs)
+        since = theirs.held_since - 1 if replaces_holder else self._mesh.clock.time(now)
         record = on_trial(held_from(with_owner(record, owner, self._me), since), owner, theirs)
         try:
             self._own.check_capacity(subject)

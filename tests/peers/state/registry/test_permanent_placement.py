@@ -1,5 +1,6 @@
 """When a peer copies a permanent instance, drops its copy, or asks others to try the checks."""
 
+from itertools import permutations
 from math import inf
 from zlib import crc32
 
@@ -102,24 +103,41 @@ def test_a_full_successor_tries_again_after_a_minute(limit):
     assert bench.seconds_until(bench.mine) == 59
 
 
-_LOSES_OVERRIDE = pytest.mark.xfail(
-    raises=AssertionError,
-    strict=True,
-    reason="a copy in no part is dropped with its override as soon as there is a holder",
+@pytest.mark.parametrize("gap", [0, 0.125, 1])
+@pytest.mark.parametrize(
+    "events", list(permutations(["fail", "restart", "register"])), ids="-".join
 )
-
-
-@pytest.mark.parametrize("heals_after", [1, pytest.param(0.125, marks=_LOSES_OVERRIDE)])
-def test_an_override_outlasts_its_holders_disk_and_a_registration_behind_a_partition(heals_after):
-    """The partition heals after or before the takeover; `b` has never seen the override."""
+@pytest.mark.parametrize("registered_at", [-100, 0])
+def test_an_override_outlasts_its_holders_disk_until_the_next_holder_has_it(
+    events, gap, registered_at
+):
+    """`b` was behind a partition, and has never seen the override."""
     bench = RegistryBench()
     bench.put("a", _permanent(**overridden(-50)))
-    bench.fail("a")
-    bench.run(heals_after)
-    bench.restart("a")
-    bench.put("b", _permanent(0))
+    for event in events:
+        if event == "register":
+            bench.put("b", _permanent(registered_at))
+        else:
+            getattr(bench, event)("a")
+        bench.run(gap)
+        assert bench.shown().status == OUT.status
     bench.run(120)
-    assert (bench.shown().owner, bench.shown().status) == ("b", OUT.status)
+    assert (bench.shown().owner, bench.mine().override) == ("b", OUT)
+
+    bench.put("b", _permanent(registered_at, **overridden(-50)))
+    bench.run(20)
+    assert (bench.shown().status, bench.mine()) == (OUT.status, None)
+
+
+@pytest.mark.parametrize("case", ["old disk", "cleared", "removed"])
+def test_a_disk_revives_no_override(case):
+    bench = RegistryBench()
+    _recover(bench, 3 * DAY if case == "old disk" else 0, a=_permanent(**overridden(-50)))
+    if case == "removed":
+        bench.put("c", removal(-10, ANY_PEER))
+    bench.put("b", _permanent(0, override_stamp=stamp(-10) if case == "cleared" else 0))
+    bench.run(120)
+    assert (bench.shown().status, bench.count("taken_over")) == ("UP", 0)
 
 
 def test_a_successor_replaces_its_copy_of_an_earlier_registration():

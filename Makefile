@@ -107,7 +107,8 @@ helm:
 samples: $(VENV)/.installed
 	@$(BIN)/python tests/support/simulator_samples.py
 
-BY_FILE := --dist loadfile --no-loadscope-reorder
+# A new worker would repeat the test that crashed or hung.
+BY_FILE := --dist loadfile --no-loadscope-reorder --max-worker-restart 0
 # Tests with real peers wait most of the time, so more of them run at once than there are CPUs.
 WAITING := -n 5 $(BY_FILE)
 # `make test DURATIONS=FOLDER` prints the slowest tests, and writes the time of each.

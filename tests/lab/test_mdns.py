@@ -113,8 +113,11 @@ def test_groups_with_two_peers_on_a_host_merge_when_a_cable_is_plugged_in(lab):
     assert not any(peer.logged("(?i)warn") for peer in peers)
     cable.set_carrier(True)
     everywhere(peers, lambda peer: peer.is_calm(4), 30)
-    for peer in peers:
-        assert peers[0].member(peer.name)["address"].startswith(peer.host.addresses[-1])
+
+    def has_moved_to_lan(peer):
+        return peers[0].member(peer.name)["address"].startswith(peer.host.addresses[-1])
+
+    everywhere(peers, has_moved_to_lan, 10)
 
 
 @outside_ci

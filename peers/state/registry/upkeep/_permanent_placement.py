@@ -204,7 +204,7 @@ class PermanentInstances:
             return
         self._has_seen_one = True
         best = self._best(subject, entry)
-        if NO_PEER in entry.records and (best is None or not self._is_uncovered(subject, best[0])):
+        if NO_PEER in entry.records and (best is None or self._is_covered(subject, best[0])):
             self._view.drop_orphan(subject, now)
         self._plan(subject, best, now)
         mine = entry.records.get(self._me)
@@ -240,9 +240,9 @@ class PermanentInstances:
         owner = self._view.owner(name)
         return owner is not None and owner.is_verified
 
-    def _is_uncovered(self, subject: InstanceKey, owner: str) -> bool:
-        """Whether the instance has no holder, or its override is in no part."""
-        return not self._is_holder(owner) or self._has_orphaned_override(subject)
+    def _is_covered(self, subject: InstanceKey, owner: str) -> bool:
+        """Whether the instance has a holder, and its override is in a part."""
+        return self._is_holder(owner) and not self._has_orphaned_override(subject)
 
     def _has_orphaned_override(self, subject: InstanceKey) -> bool:
         """Whether only the copy in no part has the latest decision on the override."""
@@ -254,7 +254,7 @@ class PermanentInstances:
         return entry.decision().stamp > entry.decision(without=(NO_PEER,)).stamp
 
     def _needs_copy(self, subject: InstanceKey, best: tuple[str, Record]) -> bool:
-        return self._is_uncovered(subject, best[0]) or is_asked(self._me, *best)
+        return not self._is_covered(subject, best[0]) or is_asked(self._me, *best)
 
     def _delay(self, subject: InstanceKey, owner: str, record: Record, now: float) -> float:
         if not self._is_holder(owner):

@@ -162,7 +162,6 @@ class AsyncPool:
         key = _key_of(loop)
         connections, _ = self._loops.get(key) or await self._add_loop(key)
         loan = AsyncLoan(connections, loop)
-        extensions = request.extensions
         try:
             if inner is None:
                 if connections.slots.value:
@@ -172,16 +171,14 @@ class AsyncPool:
                 loan.has_slot = True
                 inner = loan.take_transport(request.url)
                 if request.url.scheme in ("https", "wss"):
-                    trace = _discard_failed_handshake(connections, extensions.get("trace"))
-                    request.extensions = {**extensions, "trace": trace}
+                    trace = _discard_failed_handshake(connections, request.extensions.get("trace"))
+                    request = _with_trace(request, trace)
             if connections.discarded:
                 await connections.aclose_discarded()
             response = await inner.handle_async_request(request)
         except BaseException:
             loan.end()
             raise
-        finally:
-            request.extensions = extensions
         response.stream = self._stream_class(self._library, response, loan)
         return response
 
@@ -245,6 +242,14 @@ def _discard_failed_handshake(connections: Connections, users_trace: _Trace | No
             await users_trace(event, info)
 
     return trace
+
+
+def _with_trace(request: Any, trace: _Trace) -> Any:
+    """Return a copy, since other tasks may be sending the same request."""
+    # The constructor would rebuild the URL, and `copy` would drop the body.
+    traced = object.__new__(type(request))
+    vars(traced).update(vars(request), extensions={**request.extensions, "trace": trace})
+    return traced
 
 
 def _key_of(loop: Any) -> Any:

@@ -304,3 +304,19 @@ def test_calls_work_without_a_trace_event(missing, peer, certificate, monkeypatc
     monkeypatch.delitem(httpx_progress._HANDLERS, missing)
     with open_site("httpx", peer, certificate, tls=True) as site:
         assert [site.client.call("GET") for _ in range(2)] == [b"first"] * 2
+
+
+def test_tasks_can_share_an_https_request(peer):
+    async def send(client, request):
+        with pytest.raises(httpx.ConnectTimeout):
+            await client.send(request)
+
+    async def main(url):
+        async with httpx.AsyncClient(transport=async_transport(peer), timeout=0.05) as client:
+            request = client.build_request("GET", url)
+            extensions = dict(request.extensions)
+            await asyncio.gather(*(send(client, request) for _ in range(5)))
+            assert request.extensions == extensions
+
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        asyncio.run(main(f"https://127.0.0.1:{silent.getsockname()[1]}/"))

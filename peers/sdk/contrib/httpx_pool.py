@@ -238,6 +238,7 @@ def _discard_failed_handshake(connections: Connections, users_trace: _Trace | No
             tcp_stream = info["return_value"]
         elif event == "connection.start_tls.failed" and tcp_stream is not None:
             connections.discarded.append(tcp_stream)
+            start_cleanup(connections.aclose_discarded)
         if users_trace is not None:
             await users_trace(event, info)
 

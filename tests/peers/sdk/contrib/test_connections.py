@@ -320,3 +320,21 @@ def test_tasks_can_share_an_https_request(peer):
 
     with socket.create_server(("127.0.0.1", 0)) as silent:
         asyncio.run(main(f"https://127.0.0.1:{silent.getsockname()[1]}/"))
+
+
+@pytest.mark.parametrize("backend", ["asyncio", "trio"])
+def test_a_cancelled_handshake_closes_its_socket_without_another_call(backend, peer):
+    async def main(silent):
+        async with httpx.AsyncClient(transport=async_transport(peer)) as client:
+            async with anyio.create_task_group() as tasks:
+                tasks.start_soon(client.get, f"https://127.0.0.1:{silent.getsockname()[1]}/")
+                connection, _ = await anyio.to_thread.run_sync(silent.accept)
+                connection.settimeout(5)
+                assert await anyio.to_thread.run_sync(connection.recv, 65536)
+                tasks.cancel_scope.cancel()
+            with connection:
+                assert await anyio.to_thread.run_sync(connection.recv, 65536) == b""
+
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        silent.settimeout(5)
+        anyio.run(main, silent, backend=backend)

@@ -17,6 +17,7 @@ from urllib.request import urlopen
 
 import pytest
 from manual import manual_page
+from real.command_line import gossamer
 from real.ports import free_port
 from real.processes import eventually
 from real.web_servers import documented
@@ -44,6 +45,14 @@ def seed() -> Iterator[ThreadedPeer]:
     """A peer in the test's own process, which the servers' peers join."""
     with run_in_thread(PeerConfig(name="seed", bind="127.0.0.1:0")) as peer:
         peer.register("payments", port=9, address="10.1.2.3")
+        yield peer
+
+
+@pytest.fixture
+def encrypted_seed(tmp_path: Path) -> Iterator[ThreadedPeer]:
+    key_file = str(tmp_path / "mesh.key")
+    assert gossamer("keygen", key_file).code == 0
+    with run_in_thread(PeerConfig(name="seed", bind="127.0.0.1:0", key_file=key_file)) as peer:
         yield peer
 
 
@@ -204,7 +213,8 @@ def test_celerys_processes_leave_with_the_worker(tmp_path: Path, seed: ThreadedP
 
 
 @pytest.mark.long
-def test_celerys_main_process_has_the_settings_that_a_helper_ignores(tmp_path, seed):
+def test_celerys_main_process_has_the_settings_that_a_helper_ignores(tmp_path, encrypted_seed):
+    seed = encrypted_seed
     write(tmp_path, "Probes and handlers in a task worker", seed)
     port = free_port()
     program = tmp_path / "tasks.py"

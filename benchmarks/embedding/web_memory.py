@@ -58,7 +58,7 @@ def serving(helper: str, peer: ThreadedPeer) -> Iterator[Path]:
     program = APPLICATION.format(helper=helper.format(port=port, seed=seed, http=http))
     options = [f"--workers={WORKERS}", f"--bind=127.0.0.1:{port}", "--log-level=warning"]
     with TemporaryDirectory() as name:
-        directory = Path(name)
+        directory = Path(name).resolve()
         (directory / "shop.py").write_text(program)
         command = [sys.executable, "-m", "gunicorn", *options, "shop:app"]
         with subprocess.Popen(command, cwd=directory) as server:

@@ -113,7 +113,7 @@ def stamp_at(time_ms: int) -> int:
 
 
 def standby_stamp(active: int, present: int = 1) -> int:
-    """For a copy of the active registration; the `present` stamp of the copy never decreases."""
+    """For a record that yields to the active registration; its `present` stamp never decreases."""
     return max(active - 1, present)
 
 

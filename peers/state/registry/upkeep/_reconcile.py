@@ -28,6 +28,7 @@ from gossamer.peers.state.records import (
     instance_record_key,
     read_tail,
     renewed,
+    standby_stamp,
     surviving_override_stamp,
     survivor_stamp,
     tie_break_stamp,
@@ -240,7 +241,7 @@ class OwnRecordReconciler:
         facts = self._facts(subject, entry, removal, report)
         match decide(facts):
             case Action.REPUBLISH:
-                self._republish(subject, mine, facts.provenance.repeated, now)
+                self._republish(subject, entry, facts.provenance.repeated, now)
             case Action.SURVIVE_EXPIRY:
                 assert removal is not None
                 self._survive(subject, facts, removal, now)
@@ -440,7 +441,13 @@ class OwnRecordReconciler:
             self._own.unpublished += 1
         return self._own.get(subject) or mine
 
-    def _republish(self, subject: InstanceKey, mine: Record, stamp: int, now: float) -> None:
+    def _republish(self, subject: InstanceKey, entry: Entry, stamp: int, now: float) -> None:
+        mine, provenance = entry.records[self._me], self._own.provenance
+        rivals = (other for other in entry.records.values() if not other.has_same_values(mine))
+        if any(rival.stamp == stamp for rival in rivals):
+            # That registration has won the tie so far, and the owners' names must not reverse this.
+            stamp = standby_stamp(stamp, mine.stamp)
+            provenance.set(subject, repeated=min(stamp, provenance[subject].repeated))
         tail = mine.tail
         if 0 < read_tail(tail).report_stamp < stamp:  # a registration counts as a report
             tail = write_tail(tail, report_stamp=0)

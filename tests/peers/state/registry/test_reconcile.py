@@ -5,6 +5,7 @@ from math import inf
 
 import pytest
 from virtual.registry_bench import (
+    BORN,
     HOST,
     ONE,
     OUT,
@@ -127,6 +128,40 @@ def test_a_repeated_registration_counts_as_a_report(reported_at, report_stamp):
     bench.report("DOWN")
     bench.put("a", removal(10))
     assert (bench.mine().stamp, bench.mine().report_stamp) == (stamp(30), stamp(report_stamp))
+
+
+@pytest.mark.parametrize("rival", ["a", "z"])
+@pytest.mark.parametrize("rival_at", [19, 20, 21])
+@pytest.mark.parametrize("ttl", [None, 60])
+@pytest.mark.parametrize("earlier", [removal(10), expiry(record(10, ttl=60), 10), report(10)])
+def test_publishing_a_repeated_registration_does_not_change_the_winner(
+    rival, rival_at, ttl, earlier
+):
+    bench = _owner(ttl=ttl)
+    bench.core.add("z", epoch=BORN)
+    bench.register(ttl=ttl)
+    bench.run(2)
+    bench.put(rival, record(rival_at, port=81, ttl=ttl))
+    winner = "me" if rival_at < 20 else rival
+    assert bench.shown().owner == winner
+    bench.put("b", earlier)
+    bench.run(2)
+    assert bench.shown().owner == winner
+    assert bench.mine().stamp > stamp(19)
+
+
+def test_a_repeat_that_lost_a_tie_adopts_an_override_behind_the_winners_standby():
+    bench = _owner()
+    bench.core.add("z", epoch=BORN)
+    bench.register()
+    winner = record(20, port=81)
+    bench.put("a", winner)
+    bench.put("z", replace(winner, stamp=winner.stamp - 1))
+    bench.put("b", removal(10))
+    bench.fail("a")
+    bench.run(2)
+    bench.put("c", decision(22))
+    assert bench.mine().override == OUT
 
 
 def test_a_repeated_registration_does_not_displace_an_equal_record():

@@ -1,12 +1,16 @@
 """Measures how long the peers need to agree again, after partitions and after any fault."""
 
 from collections.abc import Callable, Sequence
+from math import inf
 
 from gossamer.simulations import FabricClock, Mesh, SimulatedPeer
 from gossamer.simulations.report import Durations, HealingTimes, Spread
 
 # The interval at which digests are compared after a partition, and so the precision of the result.
 _CHECK_INTERVAL = 0.01
+# In seconds before the end of a run. Peers also write by themselves, as for the earlier values
+# of keys, so a healthy mesh may have a change in flight at any one moment.
+_FINAL_CHECKS = (1.0, 0.75, 0.5, 0.25)
 
 
 class HealingTimer:
@@ -35,6 +39,7 @@ class HealingTimer:
         self._is_partitioned = False
         # Two peers that differed at the last check; checked first, since mostly they still do.
         self._last_different = (0, 0)
+        self._agreed_at = -inf
 
     def healed(self) -> None:
         """Start a measurement, because the last partition has ended."""
@@ -63,6 +68,20 @@ class HealingTimer:
         # Back-to-back partitions are one.
         waited = self._mesh.now - self._healed_at
         return [waited] if self._under_way and waited else []
+
+    def schedule_final_checks(self, quiet_from: float, ends_at: float) -> None:
+        """Compare the digests shortly before the end, once the workload makes no changes."""
+        for seconds in _FINAL_CHECKS:
+            if ends_at - seconds >= quiet_from:
+                self._mesh.clock.call_at(ends_at - seconds, self._note_agreement, None)
+
+    def has_converged(self, calm_since: float) -> bool:
+        """Whether the digests are equal, or were at a final check after the last event."""
+        return self._agreed_at > calm_since or self.equal()
+
+    def _note_agreement(self, _: None) -> None:
+        if self.equal():
+            self._agreed_at = self._mesh.now
 
     def equal(self) -> bool:
         """Return whether all running peers have equal digests."""

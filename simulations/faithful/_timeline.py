@@ -120,6 +120,7 @@ class Timeline:
         self._entries: list[_TimelineEntry] = []
         self._open: dict[int, _OpenEvent] = {}
         self._opened = 0
+        self._last_step_at = zero
         self._drawn: dict[int, list[list[int]]] = {}
         self._zones = {f"p{peer}": world.zone(peer) for peer in range(world.capacity)}
         self.restarting = 0
@@ -155,14 +156,23 @@ class Timeline:
         return [entry for entry in entries if not isinstance(entry.action, SkewAction | _Operation)]
 
     @property
+    def calm_since(self) -> float:
+        """The last time at which an event took a step, or a fault was active."""
+        return self._world.now if self.active_faults() else self._last_step_at
+
+    @property
     def _seconds(self) -> float:
         return self._world.now - self._zero
 
     def _at(self, seconds: float, action: Undo) -> None:
-        self._world.mesh.clock.call_at(self._zero + seconds, _call, action)
+        self._world.mesh.clock.call_at(self._zero + seconds, self._step, action)
 
     def _after(self, seconds: float, action: Undo) -> None:
-        self._world.mesh.clock.call_at(self._world.now + seconds, _call, action)
+        self._world.mesh.clock.call_at(self._world.now + seconds, self._step, action)
+
+    def _step(self, action: Undo) -> None:
+        self._last_step_at = self._world.now
+        action()
 
     def _happen(self, number: int, event: Event) -> None:
         entry = _TimelineEntry(number, event.action, self._seconds)
@@ -495,10 +505,6 @@ class Timeline:
     @staticmethod
     def _numbers(chosen: Sequence[bool]) -> list[int]:
         return [peer for peer, is_chosen in enumerate(chosen) if is_chosen]
-
-
-def _call(action: Undo) -> None:
-    action()
 
 
 def _groups(action: _NetworkAction) -> Sequence[Group]:

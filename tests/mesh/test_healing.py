@@ -122,7 +122,7 @@ def measure(conditions):
 
 CONDITIONS = {
     "loss": Conditions(loss=0.2),
-    "slow link": Conditions(seeds=3, records=1000, bits_per_second=256e3),
+    "slow link": Conditions(seeds=16, records=1000, bits_per_second=256e3),
     "large registry": Conditions(peers=20, seeds=2, records=50_000),
     "flapping link": Conditions(flaps=((0.3, 2), (0.5, 1), (1, 14))),
     "older peers": Conditions(older_share=0.5),

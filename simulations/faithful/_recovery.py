@@ -8,8 +8,8 @@ from gossamer.simulations.report import Durations, HealingTimes, Spread
 
 # The interval at which digests are compared after a partition, and so the precision of the result.
 _CHECK_INTERVAL = 0.01
-# In seconds before the end of a run. Peers also write by themselves, as for the earlier values
-# of keys, so a healthy mesh may have a change in flight at any one moment.
+# In seconds before the end of a run. Peers also write by themselves, such as the history of keys,
+# so a healthy mesh may have a change in flight at any one moment.
 _FINAL_CHECKS = (1.0, 0.75, 0.5, 0.25)
 
 
@@ -75,9 +75,9 @@ class HealingTimer:
             if ends_at - seconds >= quiet_from:
                 self._mesh.clock.call_at(ends_at - seconds, self._note_agreement, None)
 
-    def has_converged(self, calm_since: float) -> bool:
+    def has_converged(self, last_event_at: float) -> bool:
         """Whether the digests are equal, or were at a final check after the last event."""
-        return self._agreed_at > calm_since or self.equal()
+        return self._agreed_at > last_event_at or self.equal()
 
     def _note_agreement(self, _: None) -> None:
         if self.equal():

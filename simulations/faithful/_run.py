@@ -265,7 +265,7 @@ def _report(
             keys=keys,
             writes=world.write_totals(world.now - scenario.duration),
             broadcasts=timeline.operations.broadcast_totals(),
-            converged=measures.heals.has_converged(timeline.calm_since),
+            converged=measures.heals.has_converged(timeline.last_event_at),
             digest=fingerprint.hexdigest(),
             processor=processor,
             work=Work(

@@ -156,7 +156,7 @@ class Timeline:
         return [entry for entry in entries if not isinstance(entry.action, SkewAction | _Operation)]
 
     @property
-    def calm_since(self) -> float:
+    def last_event_at(self) -> float:
         """The last time at which an event took a step, or a fault was active."""
         return self._world.now if self.active_faults() else self._last_step_at
 

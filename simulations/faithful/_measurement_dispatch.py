@@ -25,7 +25,7 @@ from ._arrivals import Arrivals, ArrivalTimes, ChangeListener, Ending, Source
 from ._detection import AccusationCounter, CrashTracker, Incarnation
 from ._lookup_accuracy import AnswerChecks
 from ._propagation import Propagation
-from ._recovery import HealingTimer, RecoveryTimer
+from ._recovery import FinalChecks, HealingTimer, RecoveryTimer
 from ._truth import ALIVE, DEAD, SUSPECT, UNKNOWN, GroundTruth, MemberViews, Reachability
 
 
@@ -60,6 +60,7 @@ class Measures:
         self.returns = HealingTimer(mesh, peers, present, reach.meshes)
         """As `heals`, from the latest start of a peer."""
         self.recovery = RecoveryTimer(self._clock, self._is_recovered)
+        self.final_checks = FinalChecks(self._clock, self._is_healthy)
         self._changes = Arrivals(ArrivalTimes(), reach.path, present, reach.meshes)
         # If all peers start together, their joins count as changes.
         self._first_joins = Arrivals(self._changes.times, reach.path, present, reach.meshes)
@@ -171,6 +172,10 @@ class Measures:
         """The change that took longest, of those whose observation is over."""
         return self._changes.times.slowest
 
+    def has_converged(self, last_event_at: float) -> bool:
+        """Whether the digests are equal, or the mesh passed a final check after the last event."""
+        return self.heals.equal() or self.final_checks.passed_at > last_event_at
+
     def find_silent_arrivals(self) -> None:
         """Look for changes that caused no event, since a later one had undone them."""
         for observer, owner in self._changes.waits():
@@ -212,6 +217,10 @@ class Measures:
         sizes = Counter(compress(self._reach.meshes, self._present))
         pairs = sum(size * (size - 1) for size in sizes.values())
         return self.views.totals[ALIVE] == pairs and self.heals.equal()
+
+    # Before the first change, peers agree even if no packet arrives.
+    def _is_healthy(self) -> bool:
+        return self.changes_made > 0 and self._is_recovered()
 
     def _update_view(self, observer: int, event: Event) -> int:
         member = event.member  # type: ignore[union-attr]

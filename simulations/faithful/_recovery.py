@@ -39,7 +39,6 @@ class HealingTimer:
         self._is_partitioned = False
         # Two peers that differed at the last check; checked first, since mostly they still do.
         self._last_different = (0, 0)
-        self._agreed_at = -inf
 
     def healed(self) -> None:
         """Start a measurement, because the last partition has ended."""
@@ -68,20 +67,6 @@ class HealingTimer:
         # Back-to-back partitions are one.
         waited = self._mesh.now - self._healed_at
         return [waited] if self._under_way and waited else []
-
-    def schedule_final_checks(self, quiet_from: float, ends_at: float) -> None:
-        """Compare the digests shortly before the end, once the workload makes no changes."""
-        for seconds in _FINAL_CHECKS:
-            if ends_at - seconds >= quiet_from:
-                self._mesh.clock.call_at(ends_at - seconds, self._note_agreement, None)
-
-    def has_converged(self, last_event_at: float) -> bool:
-        """Whether the digests are equal, or were at a final check after the last event."""
-        return self._agreed_at > last_event_at or self.equal()
-
-    def _note_agreement(self, _: None) -> None:
-        if self.equal():
-            self._agreed_at = self._mesh.now
 
     def equal(self) -> bool:
         """Return whether all running peers have equal digests."""
@@ -149,3 +134,22 @@ class RecoveryTimer:
             self._since = None
         else:
             self._clock.call_at(self._clock.now + _CHECK_INTERVAL, self._check, None)
+
+
+class FinalChecks:
+    """Evaluates `is_healthy` a few times shortly before the end of a run."""
+
+    def __init__(self, clock: FabricClock, is_healthy: Callable[[], bool]) -> None:
+        self._clock = clock
+        self._is_healthy = is_healthy
+        self.passed_at = -inf
+
+    def schedule(self, quiet_from: float, ends_at: float) -> None:
+        """Schedule the checks, except those at which the workload may still make changes."""
+        for seconds in _FINAL_CHECKS:
+            if ends_at - seconds >= quiet_from:
+                self._clock.call_at(ends_at - seconds, self._check, None)
+
+    def _check(self, _: None) -> None:
+        if self._is_healthy():
+            self.passed_at = self._clock.now

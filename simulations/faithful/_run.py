@@ -128,7 +128,7 @@ def run_faithful(
     timeline = Timeline(world, scenario, zero, chapters, workload)
     workload.schedule_until(zero + scenario.duration)
     workload.writers.schedule_until(workload.quiet_from)
-    measures.heals.schedule_final_checks(workload.quiet_from, zero + scenario.duration)
+    measures.final_checks.schedule(workload.quiet_from, zero + scenario.duration)
     probes = Probes(world, scenario)
     if progress is not None:
         progress(Progress(0.0, f"mesh of {scenario.peers} peers is ready"))
@@ -265,7 +265,7 @@ def _report(
             keys=keys,
             writes=world.write_totals(world.now - scenario.duration),
             broadcasts=timeline.operations.broadcast_totals(),
-            converged=measures.heals.has_converged(timeline.last_event_at),
+            converged=measures.has_converged(timeline.last_event_at),
             digest=fingerprint.hexdigest(),
             processor=processor,
             work=Work(

@@ -656,7 +656,7 @@ class SimulationReport:
     timeline: list[Happening]
     series: Series
     converged: bool
-    """Whether all running peers agreed at the end, or just before it if no event followed."""
+    """Whether all running peers agreed at the end, or just before it in a healthy mesh."""
     digest: str
     """Fingerprint of every delivery and event: the same seed gives the same digest."""
     work: Work

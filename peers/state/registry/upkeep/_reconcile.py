@@ -443,10 +443,11 @@ class OwnRecordReconciler:
 
     def _republish(self, subject: InstanceKey, entry: Entry, stamp: int, now: float) -> None:
         mine, provenance = entry.records[self._me], self._own.provenance
-        rivals = (other for other in entry.records.values() if not other.has_same_values(mine))
-        if any(rival.stamp == stamp for rival in rivals):
+        differing = (other for other in entry.records.values() if not other.has_same_values(mine))
+        if any(other.stamp == stamp for other in differing):
             # That registration has won the tie so far, and the owners' names must not reverse this.
             stamp = standby_stamp(stamp, mine.stamp)
+            # A repeat that stayed ahead of the record would be published again.
             provenance.set(subject, repeated=min(stamp, provenance[subject].repeated))
         tail = mine.tail
         if 0 < read_tail(tail).report_stamp < stamp:  # a registration counts as a report

@@ -1,4 +1,4 @@
-"""Measures how long the peers need to agree again, after partitions and after any fault."""
+"""Measures when the peers agree: after partitions, after any fault, and at the end of a run."""
 
 from collections.abc import Callable, Sequence
 from math import inf
@@ -137,11 +137,11 @@ class RecoveryTimer:
 
 
 class FinalChecks:
-    """Evaluates `is_healthy` a few times shortly before the end of a run."""
+    """Evaluates `condition` a few times shortly before the end of a run."""
 
-    def __init__(self, clock: FabricClock, is_healthy: Callable[[], bool]) -> None:
+    def __init__(self, clock: FabricClock, condition: Callable[[], bool]) -> None:
         self._clock = clock
-        self._is_healthy = is_healthy
+        self._condition = condition
         self.passed_at = -inf
 
     def schedule(self, quiet_from: float, ends_at: float) -> None:
@@ -151,5 +151,5 @@ class FinalChecks:
                 self._clock.call_at(ends_at - seconds, self._check, None)
 
     def _check(self, _: None) -> None:
-        if self._is_healthy():
+        if self._condition():
             self.passed_at = self._clock.now

@@ -656,7 +656,7 @@ class SimulationReport:
     timeline: list[Happening]
     series: Series
     converged: bool
-    """Whether all running peers agreed at the end, or just before it in a healthy mesh."""
+    """Whether all running peers agreed at the end, apart from their own last writes."""
     digest: str
     """Fingerprint of every delivery and event: the same seed gives the same digest."""
     work: Work

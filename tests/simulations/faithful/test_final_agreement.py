@@ -45,7 +45,7 @@ def _converges(folder, write_times, settings="", *, peers=3, duration=20):
         ("{ at = 19.9, join = 1 }", False),
     ],
 )
-def test_only_an_event_makes_a_last_write_a_divergence(event, converges, written_at, tmp_path):
+def test_a_late_event_makes_a_last_write_a_divergence(event, converges, written_at, tmp_path):
     assert _converges(tmp_path, [5, written_at], f"event = [{event}]") == converges
 
 
@@ -54,7 +54,26 @@ def test_agreement_does_not_count_while_the_workload_may_write(tmp_path):
 
 
 def test_agreement_does_not_count_while_a_crash_is_undetected(tmp_path):
-    assert not _converges(tmp_path, [5, 19.9], 'event = [{ at = 18, crash = "p2" }]')
+    assert not _converges(tmp_path, [5, 19.9], 'event = [{ at = 18, crash = "p2", host = true }]')
+
+
+def test_agreement_does_not_count_if_a_false_suspicion_follows(tmp_path):
+    path = tmp_path / "scenario.toml"
+    path.write_text("""
+        peers = 4
+        duration = 20
+        seed = 5
+        workload = { instances = 2, lookups = 0, probes = 3 }
+        network.loss = 0.15
+        [settings]
+        stream_probes = false
+        witnesses = false
+        nacks = false
+        eager = false
+        rounds = false
+        tell_suspects = false
+    """)
+    assert not run_faithful(load_scenario(path), "").converged
 
 
 @pytest.mark.parametrize("duration", [5, 12, 40])

@@ -25,7 +25,7 @@ from ._arrivals import Arrivals, ArrivalTimes, ChangeListener, Ending, Source
 from ._detection import AccusationCounter, CrashTracker, Incarnation
 from ._lookup_accuracy import AnswerChecks
 from ._propagation import Propagation
-from ._recovery import FinalChecks, HealingTimer, RecoveryTimer
+from ._recovery import HealingTimer, RecoveryTimer
 from ._truth import ALIVE, DEAD, SUSPECT, UNKNOWN, GroundTruth, MemberViews, Reachability
 
 
@@ -60,7 +60,6 @@ class Measures:
         self.returns = HealingTimer(mesh, peers, present, reach.meshes)
         """As `heals`, from the latest start of a peer."""
         self.recovery = RecoveryTimer(self._clock, self._is_recovered)
-        self.final_checks = FinalChecks(self._clock, self._has_spread_changes)
         self._changes = Arrivals(ArrivalTimes(), reach.path, present, reach.meshes)
         # If all peers start together, their joins count as changes.
         self._first_joins = Arrivals(self._changes.times, reach.path, present, reach.meshes)
@@ -172,11 +171,13 @@ class Measures:
         """The change that took longest, of those whose observation is over."""
         return self._changes.times.slowest
 
-    def has_converged(self, last_event_at: float) -> bool:
-        """Whether the digests are equal, or differ only by writes after a final check."""
-        if self.heals.equal():
-            return True
-        return self.final_checks.passed_at > last_event_at and self._has_correct_member_lists()
+    def has_correct_member_lists(self) -> bool:
+        """Whether the running peers list each other as alive, and suspect nobody."""
+        if self.views.totals[SUSPECT]:
+            return False
+        sizes = Counter(compress(self._reach.meshes, self._present))
+        pairs = sum(size * (size - 1) for size in sizes.values())
+        return self.views.totals[ALIVE] == pairs
 
     def find_silent_arrivals(self) -> None:
         """Look for changes that caused no event, since a later one had undone them."""
@@ -214,18 +215,7 @@ class Measures:
 
     # Equal digests are not enough: peers also agree while none of them has noticed a crash.
     def _is_recovered(self) -> bool:
-        return self._has_correct_member_lists() and self.heals.equal()
-
-    def _has_correct_member_lists(self) -> bool:
-        if self.views.totals[SUSPECT]:
-            return False
-        sizes = Counter(compress(self._reach.meshes, self._present))
-        pairs = sum(size * (size - 1) for size in sizes.values())
-        return self.views.totals[ALIVE] == pairs
-
-    # Before the first change, peers agree even if no packet arrives.
-    def _has_spread_changes(self) -> bool:
-        return self.changes_made > 0 and self.heals.equal()
+        return self.has_correct_member_lists() and self.heals.equal()
 
     def _update_view(self, observer: int, event: Event) -> int:
         member = event.member  # type: ignore[union-attr]

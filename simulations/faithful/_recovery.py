@@ -1,16 +1,12 @@
-"""Measures when the peers agree: after partitions, after any fault, and at the end of a run."""
+"""Measures how long the peers need to agree again, after partitions and after any fault."""
 
 from collections.abc import Callable, Sequence
-from math import inf
 
 from gossamer.simulations import FabricClock, Mesh, SimulatedPeer
 from gossamer.simulations.report import Durations, HealingTimes, Spread
 
 # The interval at which digests are compared after a partition, and so the precision of the result.
 _CHECK_INTERVAL = 0.01
-# In seconds before the end of a run. Peers also write by themselves, such as the history of keys,
-# so a healthy mesh may have a change in flight at any one moment.
-_FINAL_CHECKS = (1.0, 0.75, 0.5, 0.25)
 
 
 class HealingTimer:
@@ -134,22 +130,3 @@ class RecoveryTimer:
             self._since = None
         else:
             self._clock.call_at(self._clock.now + _CHECK_INTERVAL, self._check, None)
-
-
-class FinalChecks:
-    """Evaluates `condition` a few times shortly before the end of a run."""
-
-    def __init__(self, clock: FabricClock, condition: Callable[[], bool]) -> None:
-        self._clock = clock
-        self._condition = condition
-        self.passed_at = -inf
-
-    def schedule(self, quiet_from: float, ends_at: float) -> None:
-        """Schedule the checks, except those at which the workload may still make changes."""
-        for seconds in _FINAL_CHECKS:
-            if ends_at - seconds >= quiet_from:
-                self._clock.call_at(ends_at - seconds, self._check, None)
-
-    def _check(self, _: None) -> None:
-        if self._condition():
-            self.passed_at = self._clock.now

@@ -26,6 +26,7 @@ from gossamer.simulations.report import (
 from gossamer.simulations.scenario import Layout, Scenario
 
 from ._blind_spots import assumptions, theory_warning
+from ._final_agreement import FinalAgreement
 from ._measurement_dispatch import Measures
 from ._network_model import network_rules
 from ._probes import Probes
@@ -119,16 +120,16 @@ def run_faithful(
         if scenario.start != "settled":
             measures.all_join()
             workload.prepare()
-    zero = world.now
+    zero, ends_at = world.now, world.now + scenario.duration
     meter = TrafficMeter(world.mesh, _zones(scenario))
     sampler = Sampler(world, measures, meter, zero, scenario.duration)
     chapters = EventPeriods(
         measures.answers, measures.accusations, world.mesh.fabric, lambda: world.now, zero
     )
     timeline = Timeline(world, scenario, zero, chapters, workload)
-    workload.schedule_until(zero + scenario.duration)
+    workload.schedule_until(ends_at)
     workload.writers.schedule_until(workload.quiet_from)
-    measures.final_checks.schedule(workload.quiet_from, zero + scenario.duration)
+    agreement = FinalAgreement(world.mesh.clock, measures, workload.quiet_from, ends_at)
     probes = Probes(world, scenario)
     if progress is not None:
         progress(Progress(0.0, f"mesh of {scenario.peers} peers is ready"))
@@ -136,7 +137,17 @@ def run_faithful(
 
     def finish(observed: Scenario) -> SimulationReport:
         report = _report(
-            observed, reason, world, workload, probes, measures, meter, sampler, timeline, chapters
+            observed,
+            reason,
+            world,
+            workload,
+            probes,
+            measures,
+            meter,
+            sampler,
+            timeline,
+            chapters,
+            agreement,
         )
         if recorder is not None:
             recorder.finish(timeline, workload.calls)
@@ -144,7 +155,7 @@ def run_faithful(
 
     try:
         with _few_collections():
-            world.mesh.clock.run_until(zero + scenario.duration)
+            world.mesh.clock.run_until(ends_at)
     except KeyboardInterrupt:
         passed = round(world.now - zero, 3)
         # It can arrive in the middle of a measurement; then there is no report.
@@ -216,6 +227,7 @@ def _report(
     sampler: Sampler,
     timeline: Timeline,
     chapters: EventPeriods,
+    agreement: FinalAgreement,
 ) -> Callable[[float, float], SimulationReport]:
     joins = measures.joins.result()
     convergence = measures.finish_changes(with_joins=scenario.start == "together")
@@ -265,7 +277,7 @@ def _report(
             keys=keys,
             writes=world.write_totals(world.now - scenario.duration),
             broadcasts=timeline.operations.broadcast_totals(),
-            converged=measures.has_converged(timeline.last_event_at),
+            converged=agreement.has_converged(timeline.last_event_at),
             digest=fingerprint.hexdigest(),
             processor=processor,
             work=Work(

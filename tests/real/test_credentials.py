@@ -159,6 +159,8 @@ class Site:
             if self._program is not None:
                 self._program.close()
             self._program, self._session = program, self._stack.enter_context(session(program))
+            # requests would iterate over os.environ while a command in another thread changes it.
+            self._session.trust_env = False
 
     def call(self):
         with self._calling:

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 import trio
+from real.processes import eventually
 
 from gossamer import (
     BadInput,
@@ -141,7 +142,8 @@ def test_answers_are_the_objects_that_the_peer_has(peer: ThreadedPeer, client: C
     assert (made.id, made.metadata, made.ports) == (shown.id, shown.metadata, shown.ports)
     assert made.registered_at == pytest.approx(shown.registered_at, abs=0.001)
     assert client.services() == tuple(peer.services())
-    assert client.members() == tuple(peer.members())
+    # A tick between the two reads takes the wall clock anew, which can shift `since`.
+    eventually(lambda: client.members() == tuple(peer.members()), 5)
     assert (client.info().name, client.info().root) == ("a", peer.info().root)
 
     client.heartbeat("orders", "o?1 ü")

@@ -212,11 +212,10 @@ def _register(
 def _warn_if_misplaced(instances: list[Json]) -> None:
     from gossamer.peers.system.local_ports import ListenerTable, misplaced_warning
 
-    table = None
+    table = ListenerTable()
     for instance in instances:
         service, address = instance.get("service", ""), instance.get("address", "")
         if port := instance.get("port"):
-            table = table or ListenerTable()
             with suppress(OSError):
                 if warning := misplaced_warning(service, address, port, table):
                     note(f"Warning: {warning}.")

@@ -33,18 +33,18 @@ def accepts(address: str, port: int, timeout: float = _CONNECT_TIMEOUT) -> bool:
 
 
 class ListenerTable:
-    """A snapshot of this host's TCP listeners; taking one costs a millisecond or more.
+    """A snapshot of this host's TCP listeners, taken at its first use, since it costs milliseconds.
 
     It shows neither NAT rules, nor whether a listener at `::` also accepts IPv4.
     """
 
     def __init__(self) -> None:
-        self._bound: set[tuple[str, int]] = set()
-        with suppress(OSError):
-            self._bound = {(str(listener.address), listener.port) for listener in tcp_listeners()}
+        self._bound: set[tuple[str, int]] | None = None
 
     def is_open(self, address: str, port: int) -> bool:
         """Return whether a port of this host is open; connect only if no listener shows that."""
+        if self._bound is None:
+            self._bound = _listening_addresses()
         is_listed = (address, port) in self._bound or (_wildcard(address), port) in self._bound
         return is_listed or accepts(address, port)
 
@@ -132,6 +132,13 @@ class ServerAddress:
             if listener is not None and not _opens_soon(default, port, probe):
                 self.other = listener
                 self.is_settled = True
+
+
+def _listening_addresses() -> set[tuple[str, int]]:
+    try:
+        return {(str(listener.address), listener.port) for listener in tcp_listeners()}
+    except OSError:
+        return set()  # without a table, a connection decides
 
 
 def _opens_soon(address: str, port: int, probe: Callable[[str, int], bool]) -> bool:

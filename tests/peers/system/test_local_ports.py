@@ -4,11 +4,12 @@ import select
 import socket
 import subprocess
 import sys
+from unittest.mock import Mock
 
 import pytest
 
 from gossamer.peers.system import local_ports
-from gossamer.peers.system.local_ports import ServerAddress, misplaced_warning
+from gossamer.peers.system.local_ports import ListenerTable, ServerAddress, misplaced_warning
 
 only_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs the socket table")
 
@@ -56,6 +57,18 @@ def test_a_port_that_the_table_does_not_show_is_found_by_connecting(monkeypatch)
         port = server.getsockname()[1]
         assert misplaced_warning("orders", "::1", port) is None
         assert "only at ::1" in misplaced_warning("orders", "127.0.0.1", port)
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize(("address", "reads"), [("127.0.0.1", 1), ("orders.example", 0)])
+def test_the_table_is_read_once_and_only_for_this_host(monkeypatch, address, reads):
+    tcp_listeners = Mock(wraps=local_ports.tcp_listeners)
+    monkeypatch.setattr(local_ports, "tcp_listeners", tcp_listeners)
+    with listen("127.0.0.1") as first, listen("127.0.0.1") as second:
+        table = ListenerTable()
+        for server in (first, second):
+            assert misplaced_warning("orders", address, server.getsockname()[1], table) is None
+    assert tcp_listeners.call_count == reads
 
 
 @pytest.mark.processes

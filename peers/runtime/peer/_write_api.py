@@ -113,6 +113,8 @@ class Actions(Changing, Operator):
     def register(self, service: str, **fields: Unpack[ServiceFields]) -> Instance:
         """Register an instance, or replace it.
 
+        Example: `peer.register("orders", port=8080, tags=["v2"])`
+
         The same registration again renews the lease, and changes nothing.
         With `check` or `checks` the instance stays `STARTING` until they have passed, and is `DOWN`
         while one fails. A later registration without checks removes them.

@@ -33,7 +33,7 @@ def accepts(address: str, port: int, timeout: float = _CONNECT_TIMEOUT) -> bool:
 
 
 class ListenerTable:
-    """A snapshot of this host's TCP listeners, taken at its first use, since it costs milliseconds.
+    """A snapshot of this host's TCP listeners, taken on first use: reading them is slow.
 
     It shows neither NAT rules, nor whether a listener at `::` also accepts IPv4.
     """

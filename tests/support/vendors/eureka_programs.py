@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, TypeVar
-from urllib.error import URLError
+from urllib.error import HTTPError, URLError
 from urllib.request import Request, urlopen
 
 from real.ports import free_port
@@ -104,6 +104,9 @@ class Spring(Program):
             with urlopen(request, timeout=10) as answer:
                 text: str = answer.read().decode()
                 return text
+        except HTTPError as response:
+            response.close()
+            return None
         except (URLError, ConnectionError, TimeoutError):
             return None
 

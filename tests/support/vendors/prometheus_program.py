@@ -4,7 +4,7 @@ import json
 from functools import partial
 from pathlib import Path
 from typing import Any
-from urllib.error import URLError
+from urllib.error import HTTPError, URLError
 from urllib.parse import urlencode
 from urllib.request import urlopen
 
@@ -44,6 +44,9 @@ class PrometheusServer(Program):
             fetch = partial(urlopen, url, timeout=20)
             with self._host.call(fetch) if self._host else fetch() as answer:
                 return json.load(answer)["data"]
+        except HTTPError as response:
+            response.close()  # or its socket's warning fails a later test
+            return {}
         except (URLError, ConnectionError):
             return {}
 

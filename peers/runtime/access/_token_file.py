@@ -26,6 +26,7 @@ from gossamer.peers.model import BadInput, ConfigError, check_text, check_visibl
 from gossamer.peers.runtime.settings import place_of
 from gossamer.peers.system.files import SecretFiles
 from gossamer.peers.system.http import Scopes
+from gossamer.peers.system.standard_tls import StandardContext
 
 ANONYMOUS = "anonymous"
 # An override of a status names its author with as many characters.
@@ -226,7 +227,7 @@ def read_certificates(certificate: Path, key: Path, client_ca: Path | None) -> s
     """
     _check_readable("http_cert", certificate)
     _check_readable("http_key", key)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context = StandardContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])
     try:
@@ -248,7 +249,7 @@ def _explain(certificate: Path, key: Path, error: Exception) -> ConfigError:
             f"http_key {key} does not belong to http_cert {certificate}: give the key with which"
             " the certificate was made; the server's own certificate must come first in its file",
         )
-    _load_authority(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), "http_cert", certificate)
+    _load_authority(StandardContext(ssl.PROTOCOL_TLS_SERVER), "http_cert", certificate)
     return ConfigError(
         "http_key",
         f"http_key {key} has no usable private key: it must be in PEM, without a passphrase",

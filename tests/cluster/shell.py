@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-LAST_RELEASE = "c275ffa4"
+LAST_RELEASE = "04f9cde6"
 
 
 class Failure(Exception):

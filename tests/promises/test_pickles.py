@@ -16,12 +16,13 @@ from gossamer._moved import _PATHS
 
 _PUBLIC = ["gossamer", "gossamer.asyncio", "gossamer.balance", "gossamer.client"]
 _PUBLIC += ["gossamer.testing"]
+_STORED = Path(__file__).parent / "stored"
 
 
-@pytest.fixture(params=["b654ab5f", "6fc8d742", "7790b951", "3008464a", "4ceb4eca", "c275ffa4"])
+@pytest.fixture(params=sorted(path.stem for path in _STORED.glob("*.pickle")))
 def stored(request):
     """Return what tests/support/releases/pickles.py wrote for a version."""
-    return pickle.loads((Path(__file__).parent / "stored" / f"{request.param}.pickle").read_bytes())
+    return pickle.loads((_STORED / f"{request.param}.pickle").read_bytes())
 
 
 def _without_new_fields(now: Any, then: Any) -> Any:
@@ -47,7 +48,7 @@ def test_stored_values_equal_those_made_today(stored) -> None:
 
     values = [pickle.loads(data) for _, data, _ in stored]
     assert gossamer.HttpCheck("/health", headers={"X-A": "b"}) in values
-    assert load_scenario(Path(__file__).parent / "stored" / "calls.toml") in values
+    assert load_scenario(_STORED / "calls.toml") in values
 
 
 def test_no_file_is_loaded_twice() -> None:

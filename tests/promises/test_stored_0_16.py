@@ -11,7 +11,7 @@ from contextlib import closing
 
 import pytest
 from real.command_line import gossamer
-from releases.stored import assert_preserved, open_recorded_peers, unpack
+from releases.stored import assert_preserved, assert_same_keys, open_recorded_peers, unpack
 from virtual.backups import merge
 from virtual.registry_bench import RegistryBench
 
@@ -30,11 +30,6 @@ def _restart(directory, recorded):
     return open_recorded_peers(directory, settings, at=recorded["written_at"] + 1)
 
 
-def _assert_same_keys(peer, recorded):
-    items = recorded["answers"]["/v1/kv?recurse=true"]["items"]
-    assert_preserved([item.to_json() for item in peer.kv.items()], items)
-
-
 async def test_a_restart_keeps_the_keys_and_the_lingering_lease(recorded, tmp_path, autojump_clock):
     instances = recorded["answers"]["/v1/services/orders?all=true"]["instances"]
     async with _restart(tmp_path, recorded) as (peer,):
@@ -42,7 +37,7 @@ async def test_a_restart_keeps_the_keys_and_the_lingering_lease(recorded, tmp_pa
         # That field follows from the owner's status, which no disk has.
         assert_preserved(listed, instances, ignored={"handover"})
         await peer.joined()
-        _assert_same_keys(peer, recorded)
+        assert_same_keys(peer, recorded)
 
 
 async def test_the_snapshot_merges_without_force(recorded, tmp_path, autojump_clock):
@@ -50,7 +45,7 @@ async def test_the_snapshot_merges_without_force(recorded, tmp_path, autojump_cl
     async with _restart(tmp_path, recorded) as (peer,):
         await peer.joined()
         merge(peer, tmp_path / "a.snap")
-        _assert_same_keys(peer, recorded)
+        assert_same_keys(peer, recorded)
 
 
 def test_a_stored_page_settles_only_the_accepted_death(recorded, tmp_path):

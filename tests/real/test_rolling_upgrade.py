@@ -16,12 +16,14 @@ from releases.versions import earlier_version
 pytestmark = [pytest.mark.processes, pytest.mark.long]
 
 _RELEASES = {
+    "04f9cde6": "0.17.0",
     "c275ffa4": "0.16.0",
     "4ceb4eca": "0.15.0",
     "3008464a": "0.14.0",
     "7790b951": "0.13.0",
     "6fc8d742": "0.12.0",
 }
+_LATEST, *_, _OLDEST = _RELEASES
 _SOON = 60.0
 _INSTANCES = "/v1/services/db/instances"
 
@@ -85,9 +87,7 @@ def _status(peer, method, path, body):
         return None  # it is restarting
 
 
-@pytest.mark.parametrize(
-    "commit", sampled(_RELEASES, in_ci=["c275ffa4", "4ceb4eca", "3008464a", "7790b951"])
-)
+@pytest.mark.parametrize("commit", sampled(_RELEASES, in_ci=[_LATEST, _OLDEST]))
 def test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback(commit, tmp_path):
     old = earlier_version(tmp_path / "old", commit)
     addresses = {name: (free_address(), free_address()) for name in "abc"}

@@ -8,6 +8,7 @@ An entry is a file, a test, or one case of a test, relative to `tests/`.
 
 import os
 from collections.abc import Generator
+from pathlib import Path
 
 import pytest
 from real.namespaces import unavailable
@@ -18,7 +19,10 @@ _ORDERS = "mesh/test_small_worlds.py::test_no_order_of_events_breaks_a_promise"
 _ROLLING_UPGRADES = [
     "real/test_rolling_upgrade.py"
     f"::test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback[{commit}]"
-    for commit in ("7790b951", "3008464a", "4ceb4eca", "c275ffa4")
+    for commit in ("6fc8d742", "04f9cde6")
+]
+_STORED = [
+    f"promises/{path.name}" for path in Path(__file__).parents[1].glob("promises/test_stored*.py")
 ]
 
 # The first five are those of docs/explanation/failure-model.md.
@@ -62,12 +66,7 @@ GUARDS = {
     "Stored data opens, and released versions run in one mesh": (
         *_ROLLING_UPGRADES,
         "promises/test_pickles.py",
-        "promises/test_stored.py",
-        "promises/test_stored_0_15.py",
-        "promises/test_stored_3008464a.py",
-        "promises/test_stored_6fc8d742.py",
-        "promises/test_stored_7790b951.py",
-        "promises/test_stored_b654ab5f.py",
+        *_STORED,
         "real/test_upgrades.py",
         "real/test_versions.py",
     ),
@@ -79,12 +78,7 @@ _NEVER_RETRIED = (
     "peers/features/keys/test_compare_and_set.py",
     "peers/features/keys/test_group_commit.py",
     "peers/sdk/contrib/test_used_clients.py",
-    "promises/test_stored.py",
-    "promises/test_stored_0_15.py",
-    "promises/test_stored_3008464a.py",
-    "promises/test_stored_6fc8d742.py",
-    "promises/test_stored_7790b951.py",
-    "promises/test_stored_b654ab5f.py",
+    *_STORED,
     "real/test_moves_and_drains.py",
     "real/test_restarts.py",
     "real/test_rolling_upgrade.py",

@@ -3,6 +3,7 @@
 import json
 import tarfile
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import cache
 from pathlib import Path
 
 import trio
@@ -29,9 +30,10 @@ async def open_recorded_peers(directory, settings_by_name, *, at):
         return at + trio.current_time()
 
     async with memory_mesh(0) as mesh, AsyncExitStack() as stack:
-        host, peers = mesh.host("127.0.0.1"), []
+        host_at, peers = cache(mesh.host), []
         for name, settings in settings_by_name.items():
             config = PeerConfig(name=name, data_dir=directory / name, **settings)
+            host = host_at(settings["bind"].rpartition(":")[0])
             peers.append(
                 await stack.enter_async_context(open_peer(config, network=host, wall=wall))
             )
@@ -44,3 +46,8 @@ def assert_preserved(values, recorded, ignored=()):
         expected = {name: before[name] for name in before if name not in ignored}
         actual = {name: value.get(name) for name in expected}
         assert actual == expected, f"{actual} is not {expected}"
+
+
+def assert_same_keys(peer, recorded):
+    items = recorded["answers"]["/v1/kv?recurse=true"]["items"]
+    assert_preserved([item.to_json() for item in peer.kv.items()], items)

@@ -18,8 +18,11 @@ from ._member import MemberInfo
 from ._validation import check_pair, check_text, one_name
 
 
-# To add a filter, also add it to `Filter`, to the parameters in `fronts/native/_read_routes.py`,
-# and to `lookup` in `client/_requests.py`.
+# To add a filter, also add it to:
+# - `Filter`, as its last field, since pickles store them by position; its `is_subset` and `__str__`
+# - the parameters in `fronts/native/_read_routes.py`, and `lookup` in `inputs/routes.py`
+# - `lookup` in `client/_requests.py`, and `_LOCAL_FILTERS` in `client/_attached.py`
+# - the options of `gossamer lookup` and its `_filter_flags`, or an empty result advises `--all`
 class FilterFields(TypedDict, total=False):
     """The keyword arguments that filter a lookup, as in `peer.lookup("orders", tag="v2")`.
 

@@ -27,13 +27,14 @@ def stored(request):
 
 def _without_new_fields(now: Any, then: Any) -> Any:
     if isinstance(then, dict):
+        if now.get("(named)"):  # a named tuple may gain fields at its end
+            now = {**now, "(items)": now["(items)"][: len(then["(items)"])]}
         return {name: _without_new_fields(now[name], each) for name, each in then.items()}
     if isinstance(then, list):
         return [_without_new_fields(*pair) for pair in zip(now, then, strict=True)]
     return now
 
 
-@pytest.mark.long
 def test_stored_values_load_whole(stored) -> None:
     """Each has its class and its earlier values; `contents` also reads the fields added since."""
     for name, data, then in stored:

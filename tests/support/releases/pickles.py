@@ -35,6 +35,7 @@ def contents(value: Any) -> Any:
     found = {name: contents(getattr(value, name)) for name in names}
     if isinstance(value, tuple):
         found["(items)"] = contents(list(value))
+        found["(named)"] = hasattr(value, "_fields")
     if isinstance(value, Exception):
         found["(text)"] = str(value)
     return found

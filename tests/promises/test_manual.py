@@ -18,6 +18,8 @@ from typing import Any
 import pytest
 import trio
 from real.http_services import http_services
+from real.ports import free_port
+from real.web_servers import servers_in
 from virtual.whole_peers import until
 from virtual.whole_regions import open_regions
 
@@ -47,7 +49,11 @@ def _programs(version: str) -> dict[str, list[str]]:
 
 
 _PAGES = _programs("f97a7a7") | _programs("b654ab5f")
-_PAGES |= {f"6fc8d742/{page}": programs for page, programs in _programs("6fc8d742").items()}
+_PAGES |= {
+    f"{version}/{page}": programs
+    for version in ("6fc8d742", "3008464a")
+    for page, programs in _programs(version).items()
+}
 
 
 @pytest.fixture(scope="module")
@@ -94,6 +100,7 @@ async def _go(fragment: str, **names: Any) -> None:
         ("using.md", 2, "port=9000"),
         ("6fc8d742/attach.md", 0, "http://127.0.0.1:9000"),
         ("6fc8d742/clients.md", 0, '"path": "/health"'),
+        ("3008464a/clients.md", 0, '"path": "/health"'),
     ],
 )
 def test_whole_programs(
@@ -206,6 +213,26 @@ def test_the_service_of_the_readme(seed: ThreadedPeer) -> None:
     asyncio.run(serve())
 
 
+@pytest.mark.extras
+@pytest.mark.processes
+def test_a_service_that_is_its_own_seed_in_a_range_of_ports(tmp_path, monkeypatch, capsys):
+    first, http = free_port(), str(free_port())
+    service, caller = (
+        re.sub(r"794(\d)", lambda port: str(first + int(port[1])), program)
+        .replace(f', "127.0.0.1:{first + 1}"', "")  # another test may have that port
+        .replace("PeerConfig(join", 'PeerConfig(bind="127.0.0.1:0", join')
+        for program in _PAGES["3008464a/README.md"]
+    )
+    (tmp_path / "orders.py").write_text(service)
+    monkeypatch.setenv("UVICORN_PORT", http)
+    with servers_in(tmp_path) as start:
+        start("uvicorn", "orders:app")
+        names = {}
+        exec(caller, names)
+        names["client"].close()
+        assert capsys.readouterr().out == '"hello"\n'
+
+
 async def test_balancers_by_distance_and_region(autojump_clock) -> None:
     async with open_regions(eu=1, us=1) as world:
         (peer,), (abroad,) = world["eu"], world["us"]
@@ -241,18 +268,34 @@ def test_the_tests_of_the_manual_pass(tmp_path: Path) -> None:
         (tmp_path / f"test_{number}.py").write_text(block)
     (scenario,) = re.findall(r"^```toml\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
     (tmp_path / "shop.toml").write_text(scenario)
-    (tmp_path / "pytest.ini").write_text("[pytest]\ntrio_mode = true\nfilterwarnings = error\n")
+    _assert_tests_pass(tmp_path, 8)
+
+
+@pytest.mark.processes
+@pytest.mark.extras
+def test_the_tests_of_applications_pass(tmp_path):
+    """Their helpers get a peer of the test mesh, where later manuals pass settings."""
+    application, its_test = _PAGES["3008464a/first-calls.md"]
+    (tmp_path / "orders.py").write_text(application)
+    tests = [its_test, *_PAGES["3008464a/testing.md"]]
+    for number, block in enumerate(tests):
+        (tmp_path / f"test_{number}.py").write_text(block)
+    _assert_tests_pass(tmp_path, 3)
+
+
+def _assert_tests_pass(directory, count):
+    (directory / "pytest.ini").write_text("[pytest]\ntrio_mode = true\nfilterwarnings = error\n")
     options = ["-q", "--strict-markers", "-p", "no:cacheprovider", "-p", "gossamer", "-p", "trio"]
     done = subprocess.run(
         [sys.executable, "-m", "pytest", *options],
-        cwd=tmp_path,
+        cwd=directory,
         env={**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
         capture_output=True,
         text=True,
         timeout=300,
         check=False,
     )
-    assert "8 passed" in done.stdout, done.stdout
+    assert f"{count} passed" in done.stdout, done.stdout
 
 
 def _ring() -> Any:

@@ -31,7 +31,7 @@ make pictures  take the dashboard screenshots (ALL=FOLDER: every view)
 More tests:
   release-check  all that CI leaves out: slow cases, third-party clients, versions (as root)
   outside-ci   the surplus seeds, variants and slow cases that CI runs only at night
-  behavior     the tests of earlier releases' public behavior, against this code
+  behavior     the tests of the latest release's public behavior, against this code
   long         only the tests of test-all on a virtual clock
   real         only the tests of test-all with real processes or sockets
   lowest       some tests with the lowest supported dependency versions, and with older ones

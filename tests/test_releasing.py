@@ -1,9 +1,10 @@
 """The tests and benchmarks know each release in the table of RELEASING.md."""
 
 import re
+import tomllib
 from pathlib import Path
 
-from guarantees import ENTRIES
+import pytest
 
 import gossamer
 
@@ -25,11 +26,30 @@ def test_the_changelog_has_this_version_and_each_numbered_release():
     assert sections == [version for version in dict.fromkeys(versions) if version[0].isdigit()]
 
 
-def test_the_latest_release_is_the_one_to_compare_with():
-    assert any(entry.endswith(f"rollback[{_LATEST}]") for entry in ENTRIES)
-    assert (_ROOT / f"tests/promises/stored/{_LATEST}.pickle").exists()
-    for file in ("benchmarks/support/checkouts.py", "benchmarks/README.md"):
-        assert _LATEST in (_ROOT / file).read_text(), file
+@pytest.mark.parametrize("suffix", ["pickle", "tar.xz"])
+def test_the_latest_release_has_stored_data(suffix):
+    assert (_ROOT / f"tests/promises/stored/{_LATEST}.{suffix}").exists()
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        "benchmarks/README.md",
+        "benchmarks/support/checkouts.py",
+        "tests/cluster/shell.py",
+        "tests/deploy/test_chart.py",
+        "tests/promises/test_stored_*.py",
+        "tests/real/test_rolling_upgrade.py",
+        "tests/support/guarantees.py",
+    ],
+)
+def test_the_latest_release_is_the_one_to_compare_with(pattern):
+    assert any(_LATEST in path.read_text() for path in _ROOT.glob(pattern))
+
+
+def test_only_the_suite_of_the_latest_release_runs():
+    suites = tomllib.loads((_ROOT / "tests/promises/behavior/releases.toml").read_text())
+    assert list(suites) == [_LATEST]
 
 
 def test_the_workflow_runs_each_stage():

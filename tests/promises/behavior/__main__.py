@@ -1,6 +1,6 @@
-"""Runs the tests of earlier releases' public behavior against this code.
+"""Runs the tests of the latest release's public behavior against this code.
 
-Names and fields can all stay while a program breaks. So each release's own tests, manual and
+Names and fields can all stay while a program breaks. So that release's own tests, manual and
 examples are unpacked from the git history, with today's source in place of the release's.
 `releases.toml` selects the tests, and lists those that must fail; `earlier_tests.py` applies it.
 """
@@ -54,28 +54,24 @@ def run(release, table, paths, options):
         "CI": "true",  # the same examples in each run, and no campaigns
         "PYTHONPATH": os.pathsep.join([str(tree / "src"), str(HERE)]),
     }
-    command = [sys.executable, "-m", "pytest", "-p", "earlier_tests", f"--release={release}"]
+    command = [sys.executable, "-m", "pytest", "-p", "earlier_tests"]
     command += ["--continue-on-collection-errors", *END_IF_HANGING, *options]
-    for path in paths or table["tests"]:
-        command += sorted(tree.glob(path)) if "*" in path else [path]
+    command += paths or table["tests"]
     sys.stderr.write(f"The tests of {release}, in {tree}:\n")
     return subprocess.run(command, cwd=tree, env=environment, check=False).returncode == 0
 
 
 def main():
-    releases = tomllib.loads((HERE / "releases.toml").read_text())
+    [(release, table)] = tomllib.loads((HERE / "releases.toml").read_text()).items()
     parser = argparse.ArgumentParser(
         prog="python -m tests.promises.behavior",
         description=__doc__,
         epilog="Other options go to pytest.",
         allow_abbrev=False,
     )
-    parser.add_argument("--release", choices=releases, help="only this release")
     parser.add_argument("--only", nargs="+", metavar="PATH", help="only these tests of its tree")
     given, options = parser.parse_known_args()
-    chosen = [given.release] if given.release else releases
-    results = [run(name, releases[name], given.only, options) for name in chosen]
-    return 0 if all(results) else 1
+    return 0 if run(release, table, given.only, options) else 1
 
 
 if __name__ == "__main__":

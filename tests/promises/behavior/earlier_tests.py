@@ -50,13 +50,9 @@ class MovedModules:
 sys.meta_path.append(MovedModules())
 
 
-def pytest_addoption(parser):
-    parser.addoption("--release", help="the table of releases.toml")
-
-
-def pytest_collection_modifyitems(config, items):
+def pytest_collection_modifyitems(items):
     releases = tomllib.loads(Path(__file__).with_name("releases.toml").read_text())
-    release = releases[config.getoption("release")]
+    [release] = releases.values()
     for item in items:
         for pattern, reason in release.get("private", {}).items():
             if fnmatchcase(item.nodeid, pattern):

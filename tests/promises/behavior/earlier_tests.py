@@ -1,8 +1,8 @@
 """The pytest plugin for the tests of an earlier release that run against today's source.
 
 Those tests also use private names, which may change. A test that needs one that is gone says
-nothing about behavior: it is skipped, and the summary names what it lacks. That excuses no public
-name, since `test_surfaces.py` checks those, and no error that is raised inside the source.
+nothing about behavior: it is skipped, and the summary names what it lacks. Only a name that
+begins with an underscore counts as private, and an error inside the source is never excused.
 """
 
 import importlib
@@ -20,9 +20,13 @@ import pytest
 _TREE = Path.cwd()
 _SOURCE = _TREE / "src"
 _PRIVATE = "needs private code that has changed: "
-_SIGNATURE = re.compile(
-    r"unexpected keyword|required (positional|keyword-only)|takes \d+ positional"
-)
+# What the message of each error says about a private name; `__enter__` and its like are public.
+_PRIVATE_NAMES = {
+    ModuleNotFoundError: r"'gossamer[\w.]*\._(?!_)",
+    ImportError: r"name '_(?!_)\w+' from 'gossamer|from 'gossamer[\w.]*\._(?!_)",
+    AttributeError: r"^(?!'NoneType').* has no attribute '_(?!_)",
+    TypeError: r"\b_(?!_)\w+\(\) (got an unexpected keyword|missing \d+ required|takes )",
+}
 
 
 class MovedModules:
@@ -63,7 +67,7 @@ def pytest_collection_modifyitems(items):
 
 
 def _missing_private_name(error):
-    """Return the message of an error that a test got for a name or signature; else None."""
+    """Return the message of an error that a test got for a private name; else None."""
     while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
         error = error.exceptions[0]
     if isinstance(error, pytest.Collector.CollectError):
@@ -72,14 +76,8 @@ def _missing_private_name(error):
     if not frames or Path(frames[-1].filename).is_relative_to(_SOURCE):
         return None
     message = str(error).partition(" (/")[0]
-    match error:
-        case ImportError(name=str(module)) if module.startswith("gossamer."):
-            return message
-        case AttributeError() if "'NoneType'" not in message:
-            return message
-        case TypeError() if _SIGNATURE.search(message):
-            return message
-    return None
+    pattern = _PRIVATE_NAMES.get(type(error))
+    return message if pattern and re.search(pattern, message) else None
 
 
 def _skip_if_private(report, call, path):

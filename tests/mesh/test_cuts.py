@@ -3,6 +3,7 @@
 import pytest
 from real.needed import sampled
 from virtual.cuts import FORMS, survive
+from virtual.healing import Conditions, heal
 from virtual.seeds import SOAK, trial_seeds
 
 # Cases that take minutes of processor time; the campaign of `make soak` includes them.
@@ -51,3 +52,12 @@ def test_ten_minutes_of_a_small_mesh(form: str) -> None:
 def test_three_hours(form: str, count: int) -> None:
     """After the records of dead owners were forgotten, all converge within 15 s of healing."""
     survive(form, count, 3 * HOURS, 15.0, 1)
+
+
+@pytest.mark.long
+@pytest.mark.outside_ci
+@pytest.mark.parametrize("seed", range(2))
+def test_a_large_mesh_heals_in_a_second(seed):
+    """Above 128 members, the flood of refutations has a smaller fanout, and misses more peers."""
+    seconds, _ = heal(Conditions(peers=130), seed)
+    assert seconds < 1

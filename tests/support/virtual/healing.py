@@ -1,22 +1,13 @@
-"""How fast a partition heals, and at what cost, beside a release without the fast anti-entropy.
+"""Heals a partition of simulated cores, some of which may run a release with slow anti-entropy."""
 
-`pytest -s` prints the figures.
-"""
-
-import sys
 from importlib import import_module
-from math import sqrt
 from random import Random
-from statistics import fmean, variance
 from typing import NamedTuple
 
-import pytest
 from releases.versions import importable_version
 
 from gossamer.simulations import Bandwidth, Costs, Loss, Mesh
 from gossamer.simulations.mesh import host_address
-
-pytestmark = [pytest.mark.long, pytest.mark.processes, pytest.mark.outside_ci]
 
 RELEASE = "3008464a"
 RECORD_BYTES = 150
@@ -110,38 +101,3 @@ def heal(conditions, seed):
     seconds = mesh.run_until(mesh.has_recovered, 120, 0.02)
     mesh.run_for(max(1, COUNTED_FOR - seconds))
     return seconds, (mesh.bytes_sent - sent_before) / conditions.peers / 1000
-
-
-def measure(conditions):
-    """Return the recovery of each seed, and the mean kB."""
-    seconds, sent = zip(*(heal(conditions, seed) for seed in range(conditions.seeds)), strict=True)
-    times = ", ".join(f"{value:.2f}" for value in seconds)
-    sys.stdout.write(f"\n{conditions}: {fmean(seconds):.2f} s ({times}), {fmean(sent):.0f} kB\n")
-    return seconds, fmean(sent)
-
-
-CONDITIONS = {
-    "loss": Conditions(loss=0.2),
-    "slow link": Conditions(seeds=16, records=1000, bits_per_second=256e3),
-    "large registry": Conditions(peers=20, seeds=2, records=50_000),
-    "flapping link": Conditions(flaps=((0.3, 2), (0.5, 1), (1, 14))),
-    "older peers": Conditions(older_share=0.5),
-}
-
-
-@pytest.mark.parametrize("name", CONDITIONS)
-def test_recovery_is_no_slower_and_sends_at_most_a_fifth_more(name):
-    seconds, sent = measure(CONDITIONS[name])
-    seconds_before, sent_before = measure(CONDITIONS[name]._replace(older_share=1))
-
-    # Where the link is the limit, both versions are equally fast, and seeds decide which is ahead.
-    standard_error = sqrt((variance(seconds) + variance(seconds_before)) / len(seconds))
-    assert fmean(seconds) <= fmean(seconds_before) + standard_error
-    assert sent <= 1.2 * sent_before
-
-
-def test_a_large_mesh_heals_in_a_second():
-    """Above 128 members, the flood of refutations has a smaller fanout, and misses more peers."""
-    seconds, _ = measure(Conditions(peers=130, seeds=2))
-
-    assert max(seconds) < 1

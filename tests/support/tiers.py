@@ -11,8 +11,7 @@
 4. In CI, a test in real time that fails is repeated once, and is named as flaky if it then passes.
    A test on a virtual clock is never repeated: if its result varies, that is a fault.
    Neither is one that looks for lost writes or swapped responses; see `guarantees.py`.
-5. CI skips the tests that are marked `outside_ci`. `make outside-ci` runs them, every night and in
-   the release check.
+5. CI skips the tests that are marked `outside_ci`. The release check runs them.
 6. `--real-files` imports only the files that can have tests in real time, to start sooner.
    Every other run fails if that would miss a test.
 """

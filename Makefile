@@ -29,8 +29,8 @@ make samples   regenerate the simulator's output in the README and the Start pag
 make pictures  take the dashboard screenshots (ALL=FOLDER: every view)
 
 More tests:
-  release-check  all that CI leaves out: slow cases, third-party clients, versions (as root)
-  outside-ci   the surplus seeds, variants and slow cases that CI runs only at night
+  release-check  all that CI leaves out (as root; CHECKS=lowest runs only that part)
+  outside-ci   the surplus seeds, variants and slow cases that CI leaves to the release check
   behavior     the tests of the latest release's public behavior, against this code
   long         only the tests of test-all on a virtual clock
   real         only the tests of test-all with real processes or sockets
@@ -114,9 +114,16 @@ WAITING := -n 5 $(BY_FILE)
 # `make test DURATIONS=FOLDER` prints the slowest tests, and writes the time of each.
 TIMED = $(if $(DURATIONS),--durations-file=$(DURATIONS)/$@.csv)
 
-# It continues after a failure, so that one run shows all of them.
+CHECKS := docs newest behavior outside-ci-files outside-ci-lab interop-all lowest macos
+
+# It continues after a failure, so that one run shows all of them, and adds a line for each part to
+# build/release-check.txt.
 release-check:
-	@env -u CI $(MAKE) --no-print-directory --keep-going behavior outside-ci interop-all lowest newest macos docs
+	@mkdir -p build; failed=0; for check in $(CHECKS); do \
+		began=$$(date +%s); commit=$$(git describe --always --dirty); result=passed; \
+		env -u CI $(MAKE) --no-print-directory --keep-going $$check || { result=FAILED; failed=1; }; \
+		echo "$$commit $$check $$result in $$(($$(date +%s) - began)) s" >> build/release-check.txt; \
+	done; cat build/release-check.txt; exit $$failed
 
 .PHONY: behavior
 behavior: $(VENV)/.installed-test-all
@@ -131,7 +138,7 @@ outside-ci-files: $(VENV)/.installed-test-all
 
 # These mostly wait, and one file has most of them.
 outside-ci-lab: $(VENV)/.installed-test-all
-	env -u CI $(BIN)/pytest -n 8 --dist load --maxschedchunk 1 -m outside_ci tests/lab
+	env -u CI $(BIN)/pytest -n 8 --dist load --maxschedchunk 1 --max-worker-restart 0 -m outside_ci tests/lab
 
 long: $(VENV)/.installed-test-all
 	$(BIN)/pytest -n auto $(BY_FILE) $(TIMED) -m "not quick and not (processes or sockets)"

@@ -25,6 +25,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from gossamer._libraries import needs
 from gossamer.cli.envoy.parts import EXTENSIONS
 from gossamer.peers.system.files.certificates import expiry_notice, first_to_expire, show_time
+from gossamer.peers.system.standard_tls import StandardContext
 
 with needs("cryptography"):
     _ = x509.Certificate.not_valid_after_utc
@@ -230,7 +231,7 @@ def _shake_hands(own: str, trusted: str, folder: Path) -> None:
         file.write(own)
         file.flush()
         for is_server in (False, True):
-            context = ssl.SSLContext(
+            context = StandardContext(
                 ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT
             )
             context.check_hostname = False

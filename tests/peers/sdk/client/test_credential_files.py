@@ -6,6 +6,7 @@ import signal
 from contextlib import ExitStack
 from pathlib import Path
 
+import anyio
 import pytest
 import trio
 from real.command_line import gossamer, spawn
@@ -97,6 +98,18 @@ def test_a_client_takes_new_files_and_keeps_the_last_good_ones(config, connect, 
     with run_in_thread(config):
         eventually(lambda: succeeds(send), LIMIT)
     assert caplog.text.count("stays in use") == 7
+
+
+def test_an_async_client_connects_while_the_applications_threads_are_busy(config):
+    async def get_info():
+        threads = anyio.to_thread.current_default_thread_limiter()
+        while threads.available_tokens:
+            threads.acquire_on_behalf_of_nowait(object())
+        async with AsyncClient.from_env() as client:
+            return await client.info()
+
+    with run_in_thread(config) as peer:
+        assert asyncio.run(get_info()).name == peer.name
 
 
 def test_an_idle_program_stays_attached_when_its_old_token_is_revoked(config, caplog):

@@ -104,7 +104,9 @@ def _protect(logger: logging.Logger) -> None:
 
     The logger stays the same object, of the class that the program may have set.
     """
-    handle, make, call_handlers = logger.handle, logger.makeRecord, logger.callHandlers
+    handle = _late_bound(logger, "handle")
+    make = _late_bound(logger, "makeRecord")
+    call_handlers = _late_bound(logger, "callHandlers")
 
     def try_to(step: Callable[[logging.LogRecord], None], record: logging.LogRecord) -> None:
         try:
@@ -135,6 +137,12 @@ def _protect(logger: logging.Logger) -> None:
     vars(logger).update(
         handle=partial(try_to, handle), makeRecord=make_record, callHandlers=call_in_thread
     )
+
+
+# Sentry patches the class of loggers, usually after this module is imported.
+def _late_bound(logger: logging.Logger, name: str) -> Callable[..., Any]:
+    """Return the logger's own override of a method, or else what its class has at each call."""
+    return vars(logger).get(name) or (lambda *args: getattr(type(logger), name)(logger, *args))
 
 
 def _report(error: Exception, record: logging.LogRecord) -> None:

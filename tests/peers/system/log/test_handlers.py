@@ -9,7 +9,7 @@ from real.processes import eventually
 
 from gossamer import PeerConfig, run_in_thread
 from gossamer.peers.system.log import log_thread
-from gossamer.peers.system.log._handlers import QUEUE_LIMIT
+from gossamer.peers.system.log._handlers import LOGGERS, QUEUE_LIMIT
 
 _PATIENCE = 60.0
 
@@ -79,3 +79,26 @@ def test_a_line_is_written_before_the_peer_goes_on(
     with log_thread():
         logging.getLogger("gossamer").info("a line")
         assert handler.lines == ["a line"]
+
+
+@pytest.mark.parametrize("name", LOGGERS)
+@pytest.mark.parametrize("method", ["makeRecord", "handle", "callHandlers"])
+def test_a_later_patch_of_the_class_is_called_and_may_fail(name, method, monkeypatch):
+    def hook(logger, *_):
+        called.append(logger.name)
+        raise RuntimeError
+
+    called = []
+    monkeypatch.setattr(logging.Logger, method, hook)
+    logging.getLogger(name).error("a line")
+    assert called == [name]
+
+
+def test_a_later_hook_that_hangs_does_not_block_the_peer(handler, monkeypatch):
+    monkeypatch.setattr(logging.Logger, "callHandlers", lambda _, record: handler.emit(record))
+    logging.getLogger("gossamer").removeHandler(handler)
+    with log_thread():
+        logging.getLogger("gossamer").error("a line")
+        assert not handler.lines
+        handler.released.set()
+    eventually(lambda: handler.lines == ["a line"], _PATIENCE)

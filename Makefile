@@ -321,7 +321,8 @@ $(VENV)-lowest/.installed: pyproject.toml tests/floors.py tests/libraries/older.
 
 $(VENV)-lowest/.installed-all: $(VENV)-lowest/.installed
 	@$(LOWEST_PIP) --constraint $(VENV)-lowest/floors.txt \
-		--editable '.[examples,httpx2,mdns,sim-dask,xds]' 'anyio[trio]' opentelemetry-instrumentation-httpx uvloop
+		--editable '.[examples,httpx2,mdns,sim-dask,xds]' 'anyio[trio]' opentelemetry-instrumentation-httpx uvloop \
+		freezegun sentry-sdk truststore
 	@grep -v -e '^#' -e '| CI$$' tests/libraries/older.txt | $(INSTALL_OLDER)
 	@touch $@
 

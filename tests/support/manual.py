@@ -31,6 +31,15 @@ def code_blocks(page: Path, language: str) -> list[str]:
     return [block for name, block in blocks if name == language]
 
 
+def named_files(page: Path) -> dict[str, str]:
+    """Return the Python blocks that begin with a comment such as `# shop.py`, by that name."""
+    return {
+        heading[1]: block
+        for block in code_blocks(page, "python")
+        if (heading := re.match(r"# (\S+\.py)\n", block))
+    }
+
+
 def known_differences(name: str) -> set[str]:
     """Return the patterns of all differences; fail if the page's table has other subjects."""
     text = (DOCS.parent / "tests/interop/differences.toml").read_text("utf-8")

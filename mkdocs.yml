@@ -70,6 +70,7 @@ nav:
       - Integrate:
           - DNS: guides/integrate/dns.md
           - Gateways: guides/integrate/gateways.md
+          - Find a database: guides/integrate/databases.md
           - Eureka clients: guides/integrate/eureka.md
           - Consul clients: guides/integrate/consul.md
           - Nacos clients: guides/integrate/nacos.md

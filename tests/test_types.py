@@ -85,7 +85,9 @@ def test_only_the_wrong_calls_are_rejected(checker, tmp_path):
             saved_as = re.match(r"# (\w+\.py)\n", block)
             if saved_as and not (tmp_path / saved_as[1]).exists():
                 (tmp_path / saved_as[1]).write_text(block)
-    (tmp_path / "pandas.py").write_text(ANY_MODULE)  # no extra installs it
+    (tmp_path / "sqlalchemy").mkdir()
+    for module in "pandas", "psycopg", "sqlalchemy/__init__", "sqlalchemy/exc":
+        (tmp_path / f"{module}.py").write_text(ANY_MODULE)  # no extra installs them
     (tmp_path / "calls.py").write_text(HANDLES)
     (tmp_path / "pyrightconfig.json").write_text('{"reportUndefinedVariable": false}')
     command = [sys.executable, "-m", checker, *CHECKERS[checker], "."]

@@ -11,7 +11,7 @@ PACKAGES := default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsm
 	haproxy podman runc netavark iptables catatonit busybox-static chromium-headless-shell \
 	redis-server lua5.1 lua-socket lua-cjson
 
-.PHONY: usual all tools helm kubelet javascript
+.PHONY: usual all tools helm kubelet javascript databases
 
 usual: helm $(addprefix $(BUILD)/,.java .clients kubernetes docker consul-client envoy \
 	nacos-python-0.1.17 nacos-python-3.2.0)
@@ -19,6 +19,7 @@ usual: helm $(addprefix $(BUILD)/,.java .clients kubernetes docker consul-client
 all: usual $(BUILD)/coredns $(BUILD)/web-servers
 all: $(addprefix $(BUILD)/,nacos-python-2.0.11 nacos-go nacos-rust .dubbo)
 all: $(addprefix $(BUILD)/,consul-routes consul-template nomad .micronaut)
+all: databases
 
 tools:
 	@missing=; for tool in $(TOOLS); do \
@@ -72,6 +73,19 @@ $(BUILD)/web-servers:
 	@for server in granian uwsgi; do \
 		'$(PYTHON)' -m pip install --quiet --disable-pip-version-check --no-deps --target $@/$$server $$server \
 		|| echo "There is no $$server, so nothing is tried with it."; done
+
+databases: $(BUILD)/database-servers $(BUILD)/database-clients
+
+# Not Debian's packages, since their installation starts the servers.
+$(BUILD)/database-servers:
+	@if command -v micromamba >/dev/null 2>&1; then echo "Installing PostgreSQL and Redis ..."; \
+		$(CONDA) --prefix "$(abspath $@)" postgresql redis-server >/dev/null || { rm -rf $@; exit 1; }; \
+	else echo "There is no micromamba, so nothing is tried with databases."; fi
+
+$(BUILD)/database-clients:
+	@echo "Installing SQLAlchemy, Psycopg and redis-py ..."
+	@'$(PYTHON)' -m pip install --quiet --disable-pip-version-check --target $@ \
+		sqlalchemy 'psycopg[binary]' redis || { rm -rf $@; exit 1; }
 
 # Debian has no packages of Envoy, CoreDNS, Kubernetes and Consul.
 $(BUILD)/envoy: | tools

@@ -14,6 +14,7 @@ import subprocess
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from tempfile import gettempdir, mkdtemp
@@ -38,6 +39,7 @@ from gossamer.peers.api_client import CredentialFiles
 from gossamer.peers.inputs import Credentials
 from gossamer.peers.model import TLS_MARK, format_address, is_loopback, is_wildcard, numeric
 from gossamer.peers.runtime.health import GrpcCheck, HttpCheck, as_check
+from gossamer.peers.system.process import FileTimeout
 
 from ._envoy_admin import EnvoyAdmin
 from ._envoy_check import ThroughEnvoy, TlsHealth
@@ -231,13 +233,17 @@ def _token(peer: Peer, access: Credentials) -> str | None:
     if access.token_file is None or authenticator is None:
         return access.token
     files = CredentialFiles(access)
+    off_the_loop = partial(peer._security.threads.call, access.token_file, timeout=0)
 
     def current_token() -> str:
-        credentials = files.current()
-        if authenticator.knows(credentials.token or ""):
-            files.confirm(credentials)
-        else:
-            credentials = files.fall_back(credentials) or credentials
+        try:
+            credentials = off_the_loop(files.current)
+            if authenticator.knows(credentials.token or ""):
+                files.accepted = credentials
+            else:
+                credentials = off_the_loop(partial(files.fall_back, credentials)) or credentials
+        except FileTimeout:
+            credentials = files.accepted
         return credentials.token or ""
 
     return authenticator.create_alias(current_token)

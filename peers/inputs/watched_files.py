@@ -3,7 +3,7 @@
 - A file is read again only if its inode, size or timestamps have changed. Links are followed, so
   this includes a secret that Kubernetes has swapped.
 - Half a file may be valid, so a change is read only after `POLL_INTERVAL` without a write,
-  unless the files are `urgent`.
+  unless the caller asks for the `latest` content.
 - A missing or invalid file leaves the last good content in use, with one log line.
 """
 
@@ -36,18 +36,19 @@ class WatchedFiles(Generic[Content]):
         invalid: type[Exception],
         clock: Callable[[], float],
         peer: str | None = None,
-        urgent: bool = False,
     ) -> None:
         """Read the files. `read` raises `invalid` for a bad one; only this call passes that on."""
         self._paths = paths
+        self.name = name_files(paths)
         self._read = read
         self._invalid = invalid
         self._clock = clock
         self._peer = peer
-        self._urgent = urgent
         self._state = self._seen = self._look()
         self.content = read()
         """The last good content."""
+        self.is_changing = False
+        """Whether the last poll has left a change unread, since a file was being written."""
         self._settles_at = clock()
         self._clock_offset = clock() - time.time()
         self._poll_at = clock() + POLL_INTERVAL
@@ -62,13 +63,12 @@ class WatchedFiles(Generic[Content]):
 
     def poll(self) -> Content:
         """Return the current content, or the previous one while a file is being written."""
-        if self._urgent:
-            return self.latest()
-        if self.is_settled() and self._seen != self._state:
+        self.is_changing = not self._is_settled()
+        if not self.is_changing and self._seen != self._state:
             self.reload()
         return self.content
 
-    def is_settled(self) -> bool:
+    def _is_settled(self) -> bool:
         """Return whether the last write is so long ago that the files are probably complete."""
         now, stamps = self._clock(), self._look()
         if stamps != self._seen:
@@ -92,20 +92,24 @@ class WatchedFiles(Generic[Content]):
         logger = logging.getLogger("gossamer")
         # Before reading, so that a change during the reading is noticed next time.
         self._state = self._look()
-        names = " and ".join(str(path) for path in self._paths)
         # Each state of the files has a limit of its own in the log, so that no change is held back.
         topic = f"files {self._state}"
-        extra = {"peer": self._peer, "about": names, "topic": topic, "kind": topic}
+        extra = {"peer": self._peer, "about": self.name, "topic": topic, "kind": topic}
         try:
             before, self.content = self.content, self._read()
         except self._invalid as error:
             logger.error("%s; the content that was read before stays in use", error, extra=extra)
         else:
             if self.content != before:
-                logger.info("read %s again", names, extra=extra)
+                logger.info("read %s again", self.name, extra=extra)
 
     def _look(self) -> list[_Stamp | None]:
         return [_stamp(path) for path in self._paths]
+
+
+def name_files(paths: Sequence[Path]) -> str:
+    """Return the name of files that are read together."""
+    return " and ".join(map(str, paths))
 
 
 def _stamp(path: Path) -> _Stamp | None:

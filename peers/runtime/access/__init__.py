@@ -1,3 +1,4 @@
 """Access over HTTP: tokens, certificates, scopes, and the log of changes."""
 
+from ._access_files import watch_tls as watch_tls, watch_tokens as watch_tokens
 from ._authentication import Authenticator as Authenticator

@@ -1,26 +1,21 @@
 """Identifies the caller of an HTTP request by token or certificate, with the scopes it has."""
 
 import binascii
-import re
 import secrets
 import ssl
-import stat
 from base64 import b64decode
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from copy import copy
 from functools import partial
-from os import PathLike
-from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple, Self, cast
+from typing import TYPE_CHECKING, Any, Self, cast
 from urllib.parse import unquote_to_bytes
 
 import trio
 
-from gossamer.peers.inputs.watched_files import WatchedFiles
-from gossamer.peers.model import ConfigError, Registration
+from gossamer.peers.model import Registration
 from gossamer.peers.model.api import Catalog, KeyValueAccess, Operator
-from gossamer.peers.runtime.settings import PeerConfig, exposed_apis
+from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.system.http import (
     EVERYTHING,
     Caller,
@@ -30,30 +25,27 @@ from gossamer.peers.system.http import (
     Scopes,
     shorten,
 )
-from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import FileThreads
 
+from ._access_files import AccessFiles, Tls, watch_tls, watch_tokens
 from ._authorization import GuardedCatalog, GuardedKeyValues, GuardedOperator
-from ._token_file import Tokens, read_certificates, read_tokens
 
 if TYPE_CHECKING:
     from gossamer.peers.system.log.audit import AuditLog
 
     from ._expiry import Expiry
 
-_PEM = re.compile(rb"-----BEGIN [A-Z0-9 ]*CERTIFICATE-----([^-]*)-----END")
-
-
-class _Tls(NamedTuple):
-    contexts: dict[str, ssl.SSLContext]
-    """By protocol."""
-    expiry: "Expiry"
-
 
 class Authenticator:
     """The access control of one peer's HTTP interface."""
 
     def __init__(
-        self, config: PeerConfig, *, token_parameter: str = "", audit: "AuditLog | None" = None
+        self,
+        config: PeerConfig,
+        *,
+        token_parameter: str = "",
+        audit: "AuditLog | None" = None,
+        threads: FileThreads | None = None,
     ) -> None:
         """Read the files of tokens and certificates; raises `ConfigError` for a damaged one.
 
@@ -62,26 +54,16 @@ class Authenticator:
         self._token_parameter = token_parameter
         peer = str(config.name)
         self._caller = partial(Caller, peer=peer, audit=None if audit is None else audit.write)
-        # Urgent, or frequent writes would delay a revocation without limit.
-        watch = partial(
-            WatchedFiles, invalid=ConfigError, clock=trio.current_time, peer=peer, urgent=True
-        )
-        self._tokens: WatchedFiles[Tokens] | None = None
-        if (tokens := _path(config.http_token_file)) is not None:
-            exposed = bool(config.on and exposed_apis(config))
-            self._tokens = watch([tokens], partial(read_tokens, tokens, exposes_handlers=exposed))
         self._aliases: dict[bytes, Callable[[], str]] = {}
         self._needs_certificate = config.http_client_ca is not None
-        self._encryption: WatchedFiles[_Tls] | None = None
-        self._authorities = frozenset[bytes]()
         self._connections: dict[trio.CancelScope, Callable[[], bool]] = {}
-        certificate, key = _path(config.http_cert), _path(config.http_key)
-        if certificate is not None and key is not None:
-            authority = _path(config.http_client_ca)
-            read = partial(self._read_encryption, certificate, key, authority)
-            files = [each for each in (certificate, key, authority) if each is not None]
-            self._encryption = watch(files, read)
-            _warn_if_public(key, peer)
+        threads = threads or FileThreads()
+        tokens, tls = watch_tokens(config), watch_tls(config)
+        self._tokens = None if tokens is None else AccessFiles(tokens, threads)
+        self._encryption = None if tls is None else AccessFiles(tls, threads, self._end_untrusted)
+        self.files: list[AccessFiles[Any]] = [
+            files for files in (self._tokens, self._encryption) if files is not None
+        ]
 
     def with_token_parameter(self, name: str) -> Self:
         """Return an authenticator with another `token_parameter`, which shares the loaded files."""
@@ -114,12 +96,6 @@ class Authenticator:
         else:
             needs = "a token or a client certificate" if self._needs_certificate else "a token"
         return f"HTTP needs {needs}; {'no TLS' if self.expiry is None else self.expiry.describe()}"
-
-    def poll(self) -> None:
-        """Read the files that have changed."""
-        for watched in (self._tokens, self._encryption):
-            if watched is not None:
-                watched.poll()
 
     def identify(self, request: Request, client: RemoteEnd) -> Caller:
         """Return the caller of a request; raise 401 for an unknown token."""
@@ -188,50 +164,20 @@ class Authenticator:
 
     def reload(self) -> None:
         """Read the files again; a damaged one changes nothing, and is named in the log."""
-        for watched in (self._tokens, self._encryption):
-            if watched is not None:
-                watched.reload()
+        for files in self.files:
+            files.reload()
 
-    def _read_encryption(self, certificate: Path, key: Path, authority: Path | None) -> _Tls:
-        from ._expiry import Expiry  # only a peer with TLS pays for the import of X.509
-
-        protocols = ("http/1.1", "h2")
-        contexts = {each: read_certificates(certificate, key, authority) for each in protocols}
-        contexts["h2"].set_alpn_protocols(["h2"])
-        before, self._authorities = self._authorities, _read_authorities(authority)
-        if before - self._authorities:
+    def _end_untrusted(self, before: Tls, after: Tls) -> None:
+        if before.authorities - after.authorities:
             # Python does not say which authority has signed a certificate, so all such connections
             # end. Clients that are still trusted connect again.
             for connection, is_certified in self._connections.items():
                 if is_certified():
                     connection.cancel()
-        return _Tls(contexts, Expiry(certificate, authority))
-
-
-def _warn_if_public(key: Path, peer: str) -> None:
-    with suppress(OSError):  # it is being replaced
-        if key.stat().st_mode & stat.S_IROTH:
-            logger.warning(
-                "all users can read http_key %s: chmod o-r %s", key, key, extra={"peer": peer}
-            )
-
-
-def _read_authorities(path: Path | None) -> frozenset[bytes]:
-    try:
-        found = _PEM.findall(b"" if path is None else path.read_bytes())
-    except OSError as error:
-        sentence = f"http_client_ca {path} cannot be read ({error.strerror})"
-        raise ConfigError("http_client_ca", sentence) from None
-    return frozenset(b"".join(each.split()) for each in found)
 
 
 def _printable(name: str) -> str:
     return shorten("".join(each if each.isprintable() else "?" for each in name))
-
-
-def _path(given: str | PathLike[str] | None) -> Path | None:
-    # The process may change its working directory.
-    return None if given is None else Path(given).absolute()
 
 
 def _in_query(query: str, name: str) -> bytes:

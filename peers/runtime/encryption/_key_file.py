@@ -21,6 +21,7 @@ import os
 import re
 import secrets
 from collections.abc import Callable
+from contextlib import suppress
 from difflib import get_close_matches
 from functools import partial
 from pathlib import Path
@@ -38,7 +39,8 @@ from gossamer.gossip import (
 )
 from gossamer.peers.inputs.watched_files import WatchedFiles
 from gossamer.peers.model import BadInput, ConfigError
-from gossamer.peers.system.files import SecretFiles, remove_leftovers, write_whole
+from gossamer.peers.system.files import SecretFiles, remove_leftovers, waiting_for_disk, write_whole
+from gossamer.peers.system.process import FileThreads, FileTimeout
 
 from ._signed_key_orders import KeyDecisions, parse_decisions
 
@@ -57,6 +59,9 @@ _KNOWN = {"use", "plain", "decided", "keys"}
 # The name of an entry of a later version; a key in the wrong place is longer.
 _SETTING = re.compile("[a-z][a-z0-9_-]{0,31}")
 
+# In seconds. A write waits for the disk twice.
+_WRITE_TIMEOUT = 3.0
+
 StrPath = str | os.PathLike[str]
 
 
@@ -70,6 +75,8 @@ class KeyFile:
     def __init__(
         self, path: StrPath, peer: str | None = None, clock: Callable[[], float] = monotonic
     ) -> None:
+        """Read the file; later accesses run in threads, which also call `clock`."""
+        self.threads = FileThreads()
         # The path is absolute because the process may change its working directory.
         self.path = Path(path).absolute()
         self._watched = WatchedFiles(
@@ -90,18 +97,34 @@ class KeyFile:
 
     def read(self) -> KeyRing:
         """Return the ring that the file has now, or else its last good one."""
-        return self._watched.latest()[0]
+        with suppress(FileTimeout):
+            self.threads.call(self._watched.name, self._watched.latest)
+        return self.ring
 
-    def is_settled(self) -> bool:
-        """Return whether nobody seems to be writing the file."""
-        return self._watched.is_settled()
+    async def refresh(self) -> None:
+        """Read the file if it has changed, and is complete; raises `FileTimeout`."""
+        await self.threads.run(self._watched.name, self._watched.poll)
+
+    @property
+    def is_changing(self) -> bool:
+        """Whether somebody seemed to be writing the file at the last refresh."""
+        return self._watched.is_changing
 
     def save(self, ring: KeyRing, decisions: KeyDecisions) -> None:
         """Write another ring and other decisions.
 
         Raises `ConfigError` for `key_file`, and leaves the file unchanged, if it cannot be read or
-        written, or has a key that another peer added.
+        written, or has a key that another peer added. A write that times out may still complete,
+        and then counts as an edit.
         """
+        try:
+            with waiting_for_disk():
+                write = partial(self._save, ring, decisions)
+                self.threads.call(self._watched.name, write, _WRITE_TIMEOUT)
+        except FileTimeout as error:
+            raise _FILES.unusable(self.path, "cannot be written", error) from None
+
+    def _save(self, ring: KeyRing, decisions: KeyDecisions) -> None:
         table = _FILES.read_toml(self.path)
         foreign = set(_ring(self.path, table).keys) - {*self.ring.keys, *ring.keys}
         if foreign:

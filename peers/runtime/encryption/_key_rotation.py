@@ -46,6 +46,8 @@ from ._signed_key_orders import PLAIN_NAMED, KeyDecision, KeyDecisions, KeyVerb,
 if TYPE_CHECKING:
     from gossamer.gossip.envelope.keyed_seal import KeyedSeal
 
+    from ._key_file import KeyFile
+
 
 _Change = Callable[[KeyRing], KeyRing]
 
@@ -62,7 +64,7 @@ class Keys:
     """The keys of one peer.
 
     `save` writes a ring and decisions to disk; it raises `GossamerError` if it cannot.
-    `read` returns the ring on disk, if others can edit it.
+    `key_file` has the ring on disk, if others can edit it.
     The peer seals nothing with a key before the key is on disk.
     """
 
@@ -75,15 +77,14 @@ class Keys:
         wall: Callable[[], float],
         save: Callable[[KeyRing, KeyDecisions], None],
         now: float,
-        file: str | None = None,
-        read: Callable[[], KeyRing] | None = None,
-        is_file_settled: Callable[[], bool] = lambda: True,
+        key_file: "KeyFile | None" = None,
         quarantine: Quarantine = STRICT,
     ) -> None:
         self._gossip = gossip
         self._wall = wall
-        self._file = file
-        self.is_file_settled = is_file_settled
+        self.key_file = key_file
+        self._file = None if key_file is None else str(key_file.path)
+        read = None if key_file is None else key_file.read
         self._clock = HybridClock()
         self._held = HeldRing(gossip.name, seal, decisions, save, read)
         self.heard = KeysOfOthers(gossip, quarantine)
@@ -166,15 +167,15 @@ class Keys:
 
     # The key file
 
-    def is_file_in_effect(self) -> bool:
-        """Return whether the key file is unchanged, and has the running ring."""
-        before = self._held.stored
-        return before == self._held.reread() and self._held.is_running(before)
+    def is_file_in_effect(self, stored: KeyRing) -> bool:
+        """Return whether the key file's ring is unchanged, and is the running one."""
+        return stored == self._held.stored and self._held.is_running(stored)
 
-    def follow_file(self, now: float) -> list[str]:
-        """Apply what is safe of the key file; return a sentence for each part that is not."""
+    def follow_file(self, stored: KeyRing, now: float) -> list[str]:
+        """Apply what is safe of the file's ring; return a sentence for each part that is not."""
         held, before = self._held, self.ring
-        ring, objections = follow_edit(before, held.reread(), held.decisions.removed, self.heard)
+        held.stored = stored
+        ring, objections = follow_edit(before, stored, held.decisions.removed, self.heard)
         held.use(ring)
         if ring.accepted != before.accepted:
             self._hear_again(now)

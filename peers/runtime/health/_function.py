@@ -20,6 +20,7 @@ import trio
 
 from gossamer.peers.inputs.trio_tasks import in_trio_task
 from gossamer.peers.model import CheckTarget
+from gossamer.peers.system.process import is_virtual_clock
 
 from ._base import CheckFailed, describe
 
@@ -125,7 +126,7 @@ class FunctionCheck:
         self._call = call = _FunctionCall()
         stop = start(call)
         try:
-            if _is_virtual_clock():
+            if is_virtual_clock():  # or the time-out would come before the thread has run
                 call.finished.wait(_REAL_PATIENCE)
             await call.over.wait()
         except trio.Cancelled:
@@ -239,10 +240,3 @@ def _asyncio_loop() -> "asyncio.AbstractEventLoop | None":
     except RuntimeError:
         return None
     return loop
-
-
-# Under a virtual clock the time-out would come before the thread has run: there the peer blocks
-# until the thread has ended, and no virtual time passes.
-def _is_virtual_clock() -> bool:
-    clock = trio.lowlevel.current_clock()
-    return clock.deadline_to_sleep_time(clock.current_time() + 1.0) > 1.5

@@ -23,7 +23,7 @@ from gossamer.peers.runtime.settings import (
 )
 from gossamer.peers.system.files import read_file
 from gossamer.peers.system.log import Log, logger, speaker_of
-from gossamer.peers.system.process import none_left
+from gossamer.peers.system.process import FileThreads, none_left
 
 from ._lan_seed import NOBODY_ANNOUNCED, LanSeed
 from ._network import Network, SocketNetwork
@@ -52,8 +52,16 @@ class SeedAddresses:
     """The seeds, each with its present addresses; `mdns:` seeds announce `port` and `cluster`."""
 
     def __init__(
-        self, network: Network, bound: str, log: Log = logger, *, port: int = 0, cluster: str = ""
+        self,
+        network: Network,
+        bound: str,
+        log: Log = logger,
+        *,
+        port: int = 0,
+        cluster: str = "",
+        threads: FileThreads | None = None,
     ) -> None:
+        self.threads = threads or FileThreads("seed files")
         self._network = network
         self._log = log
         # A socket bound to one family cannot send to the other.
@@ -254,7 +262,8 @@ class SeedAddresses:
         """Look up the seeds in a file; a file that cannot be read changes nothing."""
         complaint, is_missing = "", False
         try:
-            self._lines.keep(seed.target, read_seed_file(Path(seed.target)))
+            read = partial(read_seed_file, Path(seed.target))
+            self._lines.keep(seed.target, await self.threads.run(seed.target, read))
         except OSError as error:
             complaint = f"cannot be read ({error.strerror})"
             is_missing = isinstance(error, FileNotFoundError)

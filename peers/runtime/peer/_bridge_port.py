@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, contextmanager
 from functools import partial
 from math import inf
+from pathlib import Path
 
 import trio
 
@@ -50,7 +51,7 @@ from gossamer.peers.runtime.settings import PeerConfig, export_warnings, parse_s
 from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.regions.bridge import Bridge, BridgeSettings, bridge_config
 from gossamer.peers.system.log import BRIDGE_NAMES, BridgeLog, log_event, logger
-from gossamer.peers.system.process import Supervisor
+from gossamer.peers.system.process import FileThreads, FileTimeout, Supervisor
 
 from ._address_watch import AddressWatch
 from ._bind_errors import bind_error
@@ -78,8 +79,8 @@ def _naming_bridge_settings() -> Iterator[None]:
         raise ConfigError(field, from_parts(parts)) from None
 
 
-def read_bridge_keys(config: PeerConfig) -> KeyRing:
-    """Return the keys of the bridges; raises `ConfigError`."""
+def read_bridge_keys(config: PeerConfig, mesh_ring: KeyRing | None) -> KeyRing:
+    """Return the keys of the bridges, which must differ from the mesh's; raises `ConfigError`."""
     field, path = "bridge_key_file", config.bridge_key_file
     assert path is not None
     try:
@@ -90,7 +91,7 @@ def read_bridge_keys(config: PeerConfig) -> KeyRing:
         raise ConfigError(
             field, f"{field} {path} accepts plain text, which bridges never do: set plain = false"
         )
-    own = () if config.key_file is None else read_key_file(config.key_file).keys
+    own = () if mesh_ring is None else mesh_ring.keys
     if {key.secret for key in own} & {key.secret for key in ring.keys}:
         raise ConfigError(
             field,
@@ -113,7 +114,7 @@ class BridgePort:
     _seeds: SeedAddresses
     _address_watch: AddressWatch
 
-    def __init__(self, config: PeerConfig) -> None:
+    def __init__(self, config: PeerConfig, mesh_ring: KeyRing | None) -> None:
         assert config.region is not None
         self._config = config
         self._settings = BridgeSettings(
@@ -121,9 +122,10 @@ class BridgePort:
         )
         # Not the peer's own generator, which tests and simulations seed.
         salt = partial(os.urandom, SALT_SIZE)
-        self._seal = KeyedSeal(BRIDGE_CLUSTER, read_bridge_keys(config), salt=salt)
+        self._seal = KeyedSeal(BRIDGE_CLUSTER, read_bridge_keys(config, mesh_ring), salt=salt)
         self._log = BridgeLog(logger, {"peer": config.name})
         self._followers: list[Follower] = [Observer(self._handle)]
+        self.seed_threads = FileThreads("bridge seed files")
         self._departed = trio.Event()
         self._is_flushing = False
         self._started_by = inf
@@ -150,7 +152,7 @@ class BridgePort:
             raise bind_error("bridge", host, port, error) from None
         on_failure.push_async_callback(self.aclose)
         bound = self._endpoint.address
-        seeds = self._seeds = SeedAddresses(network, bound[0], self._log)
+        seeds = self._seeds = SeedAddresses(network, bound[0], self._log, threads=self.seed_threads)
         seeds.keep(await seeds.look_up(map(parse_seed, config.bridge_join)))
         advertised = PeerConfig(name=inner.name, advertise=config.bridge_advertise)
         own = OwnAddress(advertised, network, bound)
@@ -249,11 +251,13 @@ class BridgePort:
         with trio.CancelScope(shield=True):
             await self._endpoint.aclose()
 
-    def reload(self) -> None:
+    def reload(self, threads: FileThreads, mesh_ring: KeyRing | None) -> None:
         """Read the key file again; if it is wrong, the log says so, and the keys stay."""
+        assert self._config.bridge_key_file is not None
+        file = str(Path(self._config.bridge_key_file).absolute())
         try:
-            ring = read_bridge_keys(self._config)
-        except ConfigError as error:
+            ring = threads.call(file, partial(read_bridge_keys, self._config, mesh_ring))
+        except (ConfigError, FileTimeout) as error:
             self._log.error("%s; the earlier keys stay in use", error)
             return
         if ring != self._seal.ring:

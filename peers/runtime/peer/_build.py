@@ -128,13 +128,9 @@ async def build_peer(
     registry_config = registry_config or config.registry_config()
     check_durable(config, registry_config)
     # Keys come first: a peer that cannot read them must not send anything.
-    key_file: KeyFile | None = None
-    if config.key_file is not None:
-        from gossamer.peers.runtime.encryption import KeyFile
-
-        key_file = KeyFile(config.key_file, config.name, trio.current_time)
+    key_file = _key_file(config)
     seal = None if key_file is None else _seal(config, key_file)
-    bridge = None if config.bridge is None else _bridge_port(config)
+    bridge = None if config.bridge is None else _bridge_port(config, key_file)
     async with AsyncExitStack() as on_failure:
         resources = await _open_resources(config, network, wall, on_failure)
         gossip, life_id = _begin_life(config, resources, wall, rng, seal)
@@ -142,6 +138,7 @@ async def build_peer(
         _join(gossip, resources)
 
         supervisor = Supervisor(config.name, wall)
+        supervisor.ask(resources.seeds.threads)
         quarantine = SupervisedPoison(config.name, supervisor)
         keys: Keys | None = None
         if key_file is not None and seal is not None:
@@ -200,6 +197,7 @@ async def build_peer(
             observers.append(copy_guard(gossip, resources.storage, lambda: life.request_leave()))  # noqa: PLW0108
         if bridge is not None:
             await bridge.open(network, on_failure, gossip, wall=wall, rng=rng)
+            supervisor.ask(bridge.seed_threads)
             observers.append(bridge.follow(gossip, state))
         async with withdrawals.held():
             followers = await _off_the_loop(resources, partial(state.start, observers=observers))
@@ -419,6 +417,15 @@ async def _bind(config: PeerConfig, network: Network) -> Endpoint:
     )
 
 
+def _key_file(config: PeerConfig) -> KeyFile | None:
+    if config.key_file is None:
+        return None
+    from gossamer.peers.runtime.encryption import KeyFile
+
+    clock = trio.lowlevel.current_clock().current_time
+    return KeyFile(config.key_file, config.name, clock)
+
+
 def _seal(config: PeerConfig, file: KeyFile) -> KeyedSeal:
     # Imported here because it takes 30 ms, which a peer without keys can save.
     from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
@@ -427,10 +434,10 @@ def _seal(config: PeerConfig, file: KeyFile) -> KeyedSeal:
     return KeyedSeal(config.cluster, file.ring, salt=partial(os.urandom, SALT_SIZE))
 
 
-def _bridge_port(config: PeerConfig) -> BridgePort:
+def _bridge_port(config: PeerConfig, key_file: KeyFile | None) -> BridgePort:
     from ._bridge_port import BridgePort
 
-    return BridgePort(config)
+    return BridgePort(config, None if key_file is None else key_file.ring)
 
 
 def _keys(
@@ -449,10 +456,8 @@ def _keys(
         file.decisions,
         wall=wall,
         save=file.save,
-        read=file.read,
-        is_file_settled=file.is_settled,
+        key_file=file,
         now=trio.current_time(),
-        file=str(file.path),
         quarantine=quarantine,
     )
 

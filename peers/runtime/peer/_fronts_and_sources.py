@@ -43,7 +43,9 @@ def _access(peer: Peer, *, token_parameter: str = "") -> "Authenticator":
 
     security = peer._security
     if security.access is None:
-        security.access = Authenticator(peer.config, audit=peer._fronts.audit)
+        security.access = Authenticator(
+            peer.config, audit=peer._fronts.audit, threads=security.threads
+        )
     return security.access.with_token_parameter(token_parameter)
 
 

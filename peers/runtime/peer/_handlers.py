@@ -26,7 +26,7 @@ from pathlib import Path
 
 import trio
 
-from gossamer.gossip import Backoff, compose, slotted, the_command, the_setting
+from gossamer.gossip import Backoff, KeyRing, compose, slotted, the_command, the_setting
 from gossamer.peers.inputs import at_home
 from gossamer.peers.model import (
     FAILOVER,
@@ -66,8 +66,11 @@ _PROGRAM = re.compile(r"""\s*(?:(['"])([\w ./+-]+)\1|((?:~/)?[\w./+-]+))(?=$|[\s
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 
 
-async def check_handlers(config: PeerConfig) -> None:
-    """Raise `ConfigError` if strangers could start the handlers, or if a command cannot run."""
+async def check_handlers(config: PeerConfig, ring: KeyRing | None = None) -> None:
+    """Raise `ConfigError` if strangers could start the handlers, or if a command cannot run.
+
+    `ring` is that of the key file, if it could be read.
+    """
     if not is_local(config.listens_at[0]):
         remedy = compose("or keep gossip on this host with 127.0.0.1 in ", the_setting("bind"))
         danger = "on lets each host that reaches the gossip port start commands here"
@@ -75,9 +78,7 @@ async def check_handlers(config: PeerConfig) -> None:
             raise ConfigError(
                 "on", compose(f"{danger}: give ", the_setting("key_file"), ", ", remedy)
             )
-        from gossamer.peers.runtime.encryption import read_key_file
-
-        if read_key_file(config.key_file).plain:
+        if ring is not None and ring.plain:
             raise ConfigError(
                 "on",
                 compose(

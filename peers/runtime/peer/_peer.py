@@ -338,11 +338,14 @@ class Peer(Lookups, Actions, Broadcasting):
         """Reload the files of services, tokens, certificates and keys; reopen the audit log.
 
         If a file is damaged, the log names it, and its earlier content stays valid.
+        The same holds for a file that hangs; the call then returns after about a second.
         """
-        self._fronts.reload()
-        self._security.poll()
-        if self._life.bridge is not None:
-            self._life.bridge.reload()
+        threads = self._security.threads
+        with threads.sharing_timeout():
+            self._fronts.reload()
+            self._security.reload()
+            if self._life.bridge is not None:
+                self._life.bridge.reload(threads, self._security.stored_ring)
 
     def securing(
         self, *, durable: bool | None = None, replicas: int | None = None

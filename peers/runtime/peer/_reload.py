@@ -4,6 +4,7 @@
 - Of the settings, only those of the log can change. All others are compared with their values at
   the start, so a difference is reported until it is undone or the peer restarts.
 - New settings are validated, since a mistake in them would stop the next start.
+- A file that hangs is refused, but `info` lists it only until it responds.
 """
 
 import logging
@@ -12,6 +13,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import fields
+from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 import trio
@@ -21,7 +23,7 @@ from gossamer.peers.model import ConfigError, FailingComponent
 from gossamer.peers.model.api import ReloadJson
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.system.log import logger
-from gossamer.peers.system.process import installation, name_some
+from gossamer.peers.system.process import FileTimeout, installation, name_some
 
 from ._peer import Peer
 
@@ -31,12 +33,18 @@ if TYPE_CHECKING:
 _LIVE_SETTINGS = ("log_level", "log_format")
 
 
+class NotChecked(ConfigError):
+    """A file hangs, so it is unknown whether it is valid."""
+
+
 class Reloader:
     """The settings of one running peer."""
 
     def __init__(self, peer: Peer) -> None:
         self._peer = peer
         self._latest = peer.config
+        self._threads = peer._security.threads
+        self._file = str(peer.config.services_file or "the settings file")
         self._lock = trio.Lock()
         self.reread: Callable[[], PeerConfig] = lambda: peer.config
         """Reads the settings again, and applies those of the log; raises `ConfigError`.
@@ -63,26 +71,22 @@ class Reloader:
     async def reload(self) -> ReloadJson:
         """Apply what can change, and return when it is in effect."""
         async with self._lock:
-            previous, errors = self._latest, []
-            try:
-                self._latest = self.reread()
-            except ConfigError as error:
-                errors.append(error)
-            except ImportError as error:
-                errors.append(_not_loaded("the settings were not read", error))
+            previous = self._latest
+            errors = await self._read_settings()
+            # This finds the files that hang, so that `reload` does not block the loop for them.
+            await self._peer._security.refresh()
             self._peer.reload()
             try:
                 errors += await self._validate()
             except ImportError as error:
                 errors.append(_not_loaded("the files were not validated", error))
-            refused = list(dict.fromkeys(map(compose, errors)))
             restart = self._restart_required()
-            self._report(restart, refused)
-            refused = list(dict.fromkeys([*map(str, refused), *await self._service_problems()]))
+            self._report(restart, errors)
+            refused = list(dict.fromkeys([*map(str, errors), *await self._service_problems()]))
             applied = [name for name in _changed(previous, self._latest) if name in _LIVE_SETTINGS]
             if applied:
                 self._log(logging.INFO, f"applied {', '.join(applied)}")
-            ignored = self._ignored()
+            ignored = await self._ignored()
             for sentence in ignored:
                 self._log(logging.WARNING, sentence)
             if not (restart or refused or ignored):
@@ -96,15 +100,26 @@ class Reloader:
                 result["ignored"] = ignored
             return result
 
+    async def _read_settings(self) -> list[ConfigError]:
+        try:
+            self._latest = await self._threads.run(self._file, self.reread)
+        except FileTimeout as error:
+            return [NotChecked("config", str(error))]
+        except ConfigError as error:
+            return [error]
+        except ImportError as error:
+            return [_not_loaded("the settings were not read", error)]
+        return []
+
     async def _validate(self) -> list[ConfigError]:
         from .validation import file_errors, service_errors
 
         running, latest = self._peer.config, self._latest
-        errors = await file_errors(latest)
+        errors = await file_errors(latest, self._threads)
         if changed := _changed(running, latest):
-            errors += await file_errors(running)
+            errors += await file_errors(running, self._threads)
         if {"services_dir", "services_file", "allow_scripts"} & set(changed):
-            errors += await service_errors(latest)
+            errors += await service_errors(latest, self._threads)
         return errors
 
     def _file_source(self) -> "FileSource | None":
@@ -115,10 +130,10 @@ class Reloader:
         source = self._file_source()
         return [] if source is None else await source.apply()
 
-    def _ignored(self) -> list[str]:
+    async def _ignored(self) -> list[str]:
         overridden, source = [], self._file_source()
-        with suppress(ConfigError):  # `reread` has raised it too
-            overridden = self.overridden(self._latest)
+        with suppress(ConfigError, FileTimeout):  # `reread` has raised it too
+            overridden = await self._threads.run(self._file, partial(self.overridden, self._latest))
         services = [] if source is None else source.ignored()
         return [*overridden, *services, *self._peer._security.key_warnings.sentences]
 
@@ -129,7 +144,11 @@ class Reloader:
             names.add("key_file")
         return sorted(names)
 
-    def _report(self, restart: list[str], refused: list[str]) -> None:
+    def _report(self, restart: list[str], errors: list[ConfigError]) -> None:
+        hanging = [error for error in errors if isinstance(error, NotChecked)]
+        for error in hanging:
+            self._log(logging.ERROR, str(error))
+        refused = dict.fromkeys(compose(error) for error in errors if error not in hanging)
         problems = [f"restart this peer to apply {', '.join(restart)}"] if restart else []
         problems += [compose("refused: ", reason) for reason in refused]
         for problem in problems:

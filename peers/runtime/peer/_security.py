@@ -1,7 +1,7 @@
 """Follows the credential files of a running peer, and reports what protects it."""
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, suppress
 from typing import TYPE_CHECKING
 
@@ -12,7 +12,7 @@ from gossamer.peers.inputs.watched_files import POLL_INTERVAL
 from gossamer.peers.model import FailingComponent, Unavailable
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.system.log import logger
-from gossamer.peers.system.process import Supervisor, name_some
+from gossamer.peers.system.process import FileThreads, FileTimeout, Supervisor, name_some
 
 if TYPE_CHECKING:
     from gossamer.peers.runtime.access import Authenticator
@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 # In seconds. Only an edit that waits is worth waking an idle peer more often.
 _IDLE_INTERVAL = 5.0
+
+_Refresh = Callable[[], Awaitable[None]]
 
 # A sidecar has the same two, so one alert covers both.
 _EXPIRY = gauge(
@@ -91,41 +93,84 @@ class Security:
         self._config = config
         self._acting = acting
         self.keys = keys
+        self._key_file = None if keys is None else keys.key_file
+        self.threads = FileThreads() if self._key_file is None else self._key_file.threads
+        """For the credential files, and for all that a reload reads."""
+        self._hanging: dict[_Refresh, str] = {}
         self.access: Authenticator | None = None
         """Set by the first front that needs it; all fronts share it."""
         self.key_warnings = _Warnings("key file", config.name)
         self._certificate_warnings = _Warnings("certificate", config.name)
+        supervisor.ask(self.threads)
         supervisor.ask(self.key_warnings)
         supervisor.ask(self._certificate_warnings)
 
+    @property
+    def stored_ring(self) -> KeyRing | None:
+        """The keys that the key file had when it was last read."""
+        return None if self._key_file is None else self._key_file.ring
+
     async def watch(self) -> None:
         """Poll the files until it is cancelled; return at once if there are none."""
-        config = self._config
-        while config.key_file or config.http_cert or config.http_token_file:
-            is_settled = self.keys is None or self.keys.is_file_settled()
-            if is_settled:
-                self._follow_key_file()
-            self._follow_access_files()
-            is_idle = is_settled and not self.key_warnings.sentences
-            await trio.sleep(_IDLE_INTERVAL if is_idle else POLL_INTERVAL)
+        while self._refreshes():
+            started_at = trio.current_time()
+            await self.refresh()
+            is_changing = self._key_file is not None and self._key_file.is_changing
+            is_idle = not is_changing and not self.key_warnings.sentences
+            await trio.sleep_until(started_at + (_IDLE_INTERVAL if is_idle else POLL_INTERVAL))
 
-    def poll(self) -> None:
-        """Apply the files that have changed, and update the warnings."""
-        self._follow_key_file()
-        self._follow_access_files()
+    async def refresh(self) -> None:
+        """Apply the files that have changed, each as soon as it responds."""
+        if refreshes := self._refreshes():
+            async with trio.open_nursery() as nursery:
+                for refresh in refreshes[1:]:
+                    nursery.start_soon(self._follow, refresh)
+                await self._follow(refreshes[0])  # most peers have one file, and need no task
 
-    def _follow_key_file(self) -> None:
-        keys = self.keys
-        if keys is not None and (self.key_warnings.sentences or not keys.is_file_in_effect()):
+    def reload(self) -> None:
+        """Apply the key file even if it was written just now, and update the warnings."""
+        if self._key_file is not None:
+            self._apply_keys(self._key_file.read())
+        self._check_expiry()
+
+    def _refreshes(self) -> list[_Refresh]:
+        keys = [] if self._key_file is None else [self._refresh_keys]
+        access = [] if self.access is None else [files.refresh for files in self.access.files]
+        return [*keys, *access]
+
+    async def _follow(self, refresh: _Refresh) -> None:
+        try:
+            await refresh()
+        except FileTimeout as error:
+            if refresh not in self._hanging:
+                self._hanging[refresh] = error.filename
+                extra = {"peer": self._config.name, "about": error.filename}
+                logger.warning(
+                    "%s; the content that was read before stays in use", error, extra=extra
+                )
+        else:
+            if file := self._hanging.pop(refresh, None):
+                extra = {"peer": self._config.name, "about": file}
+                logger.info("%s can be read again", file, extra=extra)
+        self._check_expiry()
+
+    async def _refresh_keys(self) -> None:
+        assert self._key_file is not None
+        try:
+            await self._key_file.refresh()
+        finally:  # an edit that was read before may have waited for other members
+            if not self._key_file.is_changing:
+                self._apply_keys(self._key_file.ring)
+
+    def _apply_keys(self, stored: KeyRing) -> None:
+        assert self.keys is not None
+        if self.key_warnings.sentences or not self.keys.is_file_in_effect(stored):
             with suppress(Unavailable), self._acting() as now:  # the peer may be leaving
-                self.key_warnings.update(keys.follow_file(now))
+                self.key_warnings.update(self.keys.follow_file(stored, now))
 
-    def _follow_access_files(self) -> None:
-        access = self.access
-        if access is not None:
-            access.poll()
-            if access.expiry is not None:
-                self._certificate_warnings.update(access.expiry.warnings())
+    def _check_expiry(self) -> None:
+        if self.access is not None and self.access.expiry is not None:
+            self._certificate_warnings.update(self.access.expiry.warnings())
 
     def describe(self) -> str:
         """Return the line `security`."""

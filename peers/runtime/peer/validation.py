@@ -4,69 +4,115 @@ Each check calls the code that reads the file at a start, so both give the same 
 """
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TypeVar
 
 import trio
 
 from gossamer.gossip import KeyRing
+from gossamer.peers.inputs.watched_files import name_files
 from gossamer.peers.model import BadInput, BadText, ConfigError
 from gossamer.peers.runtime.network import read_seed_file
 from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
+from gossamer.peers.system.process import FileThreads, FileTimeout
 
 from ._build import check_durable
 from ._fronts_and_sources import SOURCES, check_fronts
+from ._reload import NotChecked
 from ._security import describe_security
-
-if TYPE_CHECKING:
-    from gossamer.peers.runtime.access import Authenticator
 
 _DISK_TIMEOUT = 5.0
 
+T = TypeVar("T")
 
-async def file_errors(config: PeerConfig) -> list[ConfigError]:
-    """Return what is wrong with the settings and their files, apart from service files."""
-    errors = []
-    for check in _CHECKS:
+
+class _Checks:
+    """Runs checks of one configuration, and collects their errors."""
+
+    def __init__(self, config: PeerConfig, threads: FileThreads | None) -> None:
+        self._config = config
+        self.threads = threads or FileThreads(in_place=True)
+        self.errors: list[ConfigError] = []
+
+    async def run(
+        self, check: Callable[[PeerConfig], T], *files: str | os.PathLike[str] | None
+    ) -> T | None:
+        """Return the result of a check that reads these files; None after an error."""
+        call = partial(check, self._config)
+        name = name_files([Path(file).absolute() for file in files if file is not None])  # noqa: ASYNC240 - it opens no file
         try:
-            check(config)
+            return await self.threads.run(name, call) if name else call()
+        except FileTimeout as error:
+            self.errors.append(NotChecked("config", str(error)))
         except ConfigError as error:
-            errors.append(error)
+            self.errors.append(error)
+        return None
+
+
+async def file_errors(config: PeerConfig, threads: FileThreads | None = None) -> list[ConfigError]:
+    """Return what is wrong with the settings and their files, apart from service files.
+
+    A running peer passes its `threads`.
+    """
+    checks = _Checks(config, threads)
+    await checks.run(check_fronts)
+    ring = await checks.run(read_mesh_keys, config.key_file)
+    if config.bridge is not None:
+        from ._bridge_port import read_bridge_keys
+
+        await checks.run(partial(read_bridge_keys, mesh_ring=ring), config.bridge_key_file)
+    if _has_access_files(config):
+        from gossamer.peers.runtime.access import watch_tls, watch_tokens
+
+        await checks.run(watch_tokens, config.http_token_file)
+        await checks.run(watch_tls, config.http_cert, config.http_key, config.http_client_ca)
+    for field, file in _seed_files(config):
+        await checks.run(partial(_check_seed_file, field, file), file)
+    await checks.run(_check_data_dir, config.data_dir)
+    await checks.run(SOURCES["container"])
+    await checks.run(SOURCES["kubernetes"])
+    errors = checks.errors
     if config.audit_log is not None:
         errors += await _audit_log_errors(Path(config.audit_log))
     if config.on:
         from ._handlers import check_handlers
 
         try:
-            await check_handlers(config)
+            await check_handlers(config, ring)
         except ConfigError as error:
             errors.append(error)
     return errors
 
 
-async def service_errors(config: PeerConfig) -> list[ConfigError]:
+async def service_errors(
+    config: PeerConfig, threads: FileThreads | None = None
+) -> list[ConfigError]:
     """Return what is wrong with the service files."""
     from gossamer.peers.runtime.sources.files import FileSource
 
-    try:
-        source = SOURCES["file"](config)
-    except ConfigError as error:
-        return [error]
+    checks = _Checks(config, threads)
+    source = await checks.run(SOURCES["file"], config.services_file, config.services_dir)
     if not isinstance(source, FileSource):
-        return []
-    problems = await source.validate(allow_scripts=config.allow_scripts)
+        return checks.errors
+    problems = await source.validate(allow_scripts=config.allow_scripts, threads=checks.threads)
     return [ConfigError("services", problem) for problem in problems]
 
 
 async def security_report(config: PeerConfig) -> tuple[str, list[str]]:
     """Return the line `security`, and the warnings about certificates; raises `ConfigError`."""
-    access = _check_access(config)
+    access = None
+    if _has_access_files(config):
+        from gossamer.peers.runtime.access import Authenticator
+
+        access = Authenticator(config)
     warnings = [] if access is None or access.expiry is None else access.expiry.warnings()
-    return describe_security(config, _check_keys(config), access), warnings
+    return describe_security(config, read_mesh_keys(config), access), warnings
 
 
-def _check_keys(config: PeerConfig) -> KeyRing | None:
+def read_mesh_keys(config: PeerConfig) -> KeyRing | None:
+    """Return the ring of the key file, if there is one; raises `ConfigError`."""
     if config.key_file is None:
         return None
     from gossamer.peers.runtime.encryption import read_key_file
@@ -74,30 +120,24 @@ def _check_keys(config: PeerConfig) -> KeyRing | None:
     return read_key_file(config.key_file)
 
 
-def _check_bridge_keys(config: PeerConfig) -> None:
-    if config.bridge is not None:
-        from ._bridge_port import read_bridge_keys
-
-        read_bridge_keys(config)
+def _has_access_files(config: PeerConfig) -> bool:
+    return config.http_token_file is not None or config.http_cert is not None
 
 
-def _check_access(config: PeerConfig) -> "Authenticator | None":
-    if config.http_token_file is None and config.http_cert is None:
-        return None
-    from gossamer.peers.runtime.access import Authenticator
-
-    return Authenticator(config)
-
-
-def _check_seed_files(config: PeerConfig) -> None:
+def _seed_files(config: PeerConfig) -> Iterator[tuple[str, str]]:
+    """Yield the setting and the path of each seed file."""
     for field in ("join", "bridge_join"):
         for seed in map(parse_seed, getattr(config, field)):
-            try:
-                if seed.kind is SeedKind.FILE:
-                    read_seed_file(Path(seed.target))
-            except (OSError, BadInput, BadText) as error:
-                cause = error.strerror if isinstance(error, OSError) else error
-                raise ConfigError(field, f"seed file {seed.target}: {cause}") from None
+            if seed.kind is SeedKind.FILE:
+                yield field, seed.target
+
+
+def _check_seed_file(field: str, file: str, _: PeerConfig) -> None:
+    try:
+        read_seed_file(Path(file))
+    except (OSError, BadInput, BadText) as error:
+        cause = error.strerror if isinstance(error, OSError) else error
+        raise ConfigError(field, f"seed file {file}: {cause}") from None
 
 
 def _check_data_dir(config: PeerConfig) -> None:
@@ -131,15 +171,3 @@ def _is_writable(path: Path) -> bool:
 
 def _may(path: Path, mode: int) -> bool:
     return os.access(path, mode, effective_ids=True)
-
-
-_CHECKS: tuple[Callable[[PeerConfig], object], ...] = (
-    check_fronts,
-    _check_keys,
-    _check_bridge_keys,
-    _check_access,
-    _check_seed_files,
-    _check_data_dir,
-    SOURCES["container"],
-    SOURCES["kubernetes"],
-)

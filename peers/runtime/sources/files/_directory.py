@@ -9,6 +9,7 @@ import re
 from codecs import BOM_UTF8
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import cast
 
@@ -20,7 +21,7 @@ from gossamer.peers.model.api import Catalog, Metric
 from gossamer.peers.runtime.sources import Reconciler, SourceInstance
 from gossamer.peers.system.files import read_file
 from gossamer.peers.system.log import logger
-from gossamer.peers.system.process import describe_fault, ends_peer, name_some
+from gossamer.peers.system.process import FileThreads, describe_fault, ends_peer, name_some
 
 from ._consul import with_unique_ids
 from ._host_ids import HostCatalog, HostIds
@@ -72,6 +73,7 @@ class FileSource:
         self._file = file
         self._directory = directory
         self._peer = peer
+        self._threads = FileThreads()
         self._files: dict[Path, _File] = {}
         # Files of the directory that define no services, and those that the log has named.
         self._others: set[str] = set()
@@ -138,8 +140,9 @@ class FileSource:
             return self._reconciler.problems()
         return [f"the service files were not applied within {_APPLY_TIMEOUT:g} s"]
 
-    async def validate(self, *, allow_scripts: bool) -> list[str]:
+    async def validate(self, *, allow_scripts: bool, threads: FileThreads) -> list[str]:
         """Read all files without registering anything, and return the problems."""
+        self._threads = threads
         await self._look(settled=True)
         list(self._services())  # finds the duplicates
         for sentence in self.ignored():
@@ -171,10 +174,12 @@ class FileSource:
     async def _look(self, *, settled: bool) -> bool:
         """Read changed files that have settled; return whether the services may have changed."""
         has_changed = False
-        for path in self._paths():
+        paths = await self._paths()
+        stamps = await self._threads.run_all({str(path): partial(_stamp, path) for path in paths})
+        for path, get_stamp in zip(paths, stamps, strict=True):
             file = self._files.setdefault(path, _File())
             try:
-                stamp = _stamp(path)
+                stamp = get_stamp()
             except OSError as error:
                 self._refuse(path, file, f"{path} cannot be read: {error.strerror}")
                 file.read = _UNREAD
@@ -195,7 +200,7 @@ class FileSource:
         """Read a file; return whether it is valid."""
         is_alone = path != self._file
         try:
-            data = read_file(path, SIZE_MOST)
+            data = await self._threads.run(str(path), partial(read_file, path, SIZE_MOST))
             if len(data) > _SMALL:
                 services = await trio.to_thread.run_sync(_parse, path, data, is_alone, self._peer)
             else:
@@ -239,14 +244,12 @@ class FileSource:
     def _extra(self, path: Path) -> dict[str, str]:
         return {"peer": self._peer, "about": str(path), "topic": "files"}
 
-    def _paths(self) -> list[Path]:
+    async def _paths(self) -> list[Path]:
         found = [] if self._file is None else [self._file]
         if self._directory is not None:
             try:
-                present = sorted(
-                    each
-                    for each in self._directory.iterdir()
-                    if not _TEMPORARY.fullmatch(each.name)
+                present = await self._threads.run(
+                    str(self._directory), partial(_list, self._directory)
                 )
             except OSError as error:
                 self._left_out = (
@@ -341,6 +344,10 @@ def _describe_empty(path: Path) -> str:
 
 def _parse(path: Path, data: bytes, is_alone: bool, peer: str) -> tuple[Registration, ...]:
     return parse_services(path, data, alone=is_alone, peer=peer)
+
+
+def _list(directory: Path) -> list[Path]:
+    return sorted(path for path in directory.iterdir() if not _TEMPORARY.fullmatch(path.name))
 
 
 def _stamp(path: Path) -> _Stamp:

@@ -128,7 +128,7 @@ async def test_the_first_request_to_an_idle_peer_sees_an_edit(tmp_path, autojump
     path = write(tmp_path / "tokens.toml", GOOD)
     authenticator = Authenticator(PeerConfig(http_token_file=path))
     await trio.sleep(6)
-    authenticator.poll()
+    await authenticator.files[0].refresh()
     write(path, GOOD.replace(SECRET, SECRET.upper()))
     assert (allows(authenticator, SECRET), allows(authenticator, SECRET.upper())) == (False, True)
 
@@ -139,7 +139,7 @@ async def test_a_file_that_is_written_every_second_revokes_a_token(tmp_path, aut
     for second in range(6):
         await trio.sleep(1)
         write(path, GOOD.replace(SECRET, SECRET.upper()) + "\n" * second)
-        authenticator.poll()
+        await authenticator.files[0].refresh()
     assert not allows(authenticator, SECRET)
 
 

@@ -1,0 +1,209 @@
+"""Keeps a file that hangs, as on a file server that is down, from stopping the event loop.
+
+- Each access runs in a daemon thread, and its caller waits for a limited time. Nothing can
+  interrupt the access, so it continues after a timeout.
+- A file has one access at a time. So a file that hangs holds one thread, and further accesses to it
+  fail at once.
+- On a virtual clock, accesses run in place, so that simulated peers stay deterministic. So do
+  those from outside the loop, as while a peer loads its data directory.
+"""
+
+import errno
+import threading
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from math import inf
+from time import monotonic, time
+from typing import Any, Generic, TypeVar
+
+import trio
+
+from gossamer.peers.inputs.trio_tasks import in_trio_task
+from gossamer.peers.model import FailingComponent
+
+from ._clocks import is_virtual_clock
+from ._task_supervisor import name_some
+
+MAX_THREADS = 32
+# In seconds. After this time, a file counts as hanging.
+_TIMEOUT = 3.0
+# Callers that cannot await block the loop, so they wait less.
+_MAX_BLOCK = 1.0
+_MIN_BLOCK = 0.1
+# A local file responds within this time, and blocking costs less than another pass of the loop.
+_QUICK = 0.002
+_CHECK_INTERVAL = 0.01
+# How long files wait behind a slow one until they get another thread.
+_MAX_QUEUE_TIME = 0.25
+
+T = TypeVar("T")
+
+
+class FileTimeout(OSError):
+    """A file has not responded in time."""
+
+    def __init__(self, file: str, reason: str = "it does not respond") -> None:
+        super().__init__(errno.ETIMEDOUT, reason, file)
+
+    def __str__(self) -> str:
+        return f"{self.filename} cannot be read: {self.strerror}"
+
+
+class _Access(Generic[T]):
+    """One call of a function that uses a file."""
+
+    _value: T
+
+    def __init__(self, file: str, function: Callable[[], T]) -> None:
+        self.file = file
+        self._function = function
+        self._error: BaseException | None = None
+        self.started_at = monotonic()
+        self.is_done = False
+        # Cheaper than an event, for a directory with a thousand files.
+        self._running = threading.Lock()
+        self._running.acquire()
+
+    def run(self) -> None:
+        self.started_at = monotonic()
+        try:
+            self._value = self._function()
+        except BaseException as error:  # noqa: BLE001 - `result` raises it
+            self.end(error)
+        else:
+            self.end(None)
+
+    def end(self, error: BaseException | None) -> None:
+        self._error, self.is_done = error, True
+        self._running.release()
+
+    def block(self, max_age: float) -> None:
+        if not self.is_done:
+            self._running.acquire(timeout=max(0.0, self.started_at + max_age - monotonic()))
+
+    async def wait(self, deadline: float = inf) -> None:
+        self.block(_QUICK)
+        while not self.is_done and monotonic() < min(deadline, self.started_at + _TIMEOUT):  # noqa: ASYNC110 - the thread may outlive the loop
+            await trio.sleep(_CHECK_INTERVAL)
+
+    def result(self) -> T:
+        if not self.is_done:
+            raise FileTimeout(self.file)
+        if self._error is not None:
+            raise self._error
+        return self._value
+
+
+class FileThreads:
+    """The accesses of one component to its files; `file` is always the name for messages."""
+
+    def __init__(self, component: str = "files", *, in_place: bool = False) -> None:
+        """`in_place` is for a program that has nothing else to do, and waits for its files."""
+        self._component = component
+        self._in_place = in_place
+        self._accesses: dict[str, _Access[Any]] = {}
+        self._free_threads = threading.Semaphore(MAX_THREADS)
+        self._block_until = inf
+
+    @property
+    def trouble(self) -> FailingComponent | None:
+        """The files that hang now; any thread may read it."""
+        now = monotonic()
+        ages = {
+            file: now - access.started_at
+            for file, access in self._accesses.copy().items()
+            if not access.is_done and now - access.started_at >= _TIMEOUT
+        }
+        if not ages:
+            return None
+        reason = name_some([str(FileTimeout(file)) for file in ages])
+        reason += "; the content that was read before stays in use"
+        since = time() - max(ages.values())
+        return FailingComponent(self._component, True, len(ages), since, reason)
+
+    async def run(self, file: str, function: Callable[[], T]) -> T:
+        """Return the result of a function that uses a file; raises its error, or `FileTimeout`."""
+        while earlier := self._unfinished(file):
+            await earlier.wait()
+            if not earlier.is_done:
+                raise FileTimeout(file)
+        access = self._start(file, function)
+        await access.wait()
+        return access.result()
+
+    async def run_all(self, functions: Mapping[str, Callable[[], T]]) -> list[Callable[[], T]]:
+        """As `run` for many files, which share a thread while they respond.
+
+        For each file, return a function that returns its result, or raises its error.
+        """
+        accesses = [_Access(file, function) for file, function in functions.items()]
+        started = [access for access in accesses if not self._unfinished(access.file)]
+        self._track(started)
+        queue = deque(started)
+        while queue:
+            self._add_thread(queue)
+            started[-1].started_at = monotonic()  # its timeout must not run out in the queue
+            await started[-1].wait(monotonic() + _MAX_QUEUE_TIME)
+        for access in started:
+            if not access.is_done:
+                await access.wait()
+        return [access.result for access in accesses]
+
+    def call(self, file: str, function: Callable[[], T], timeout: float = _MAX_BLOCK) -> T:
+        """As `run`, for a caller that cannot await; a `timeout` of 0 stands for the shortest."""
+        timeout = max(_MIN_BLOCK, min(timeout, self._block_until - monotonic()))
+        if earlier := self._unfinished(file):
+            earlier.block(min(timeout, _MAX_BLOCK))
+            if not earlier.is_done:
+                raise FileTimeout(file)
+        access = self._start(file, function)
+        access.block(timeout)
+        return access.result()
+
+    @contextmanager
+    def sharing_timeout(self) -> Iterator[None]:
+        """Let all uses of `call` in a block wait about as long as a single one."""
+        self._block_until = monotonic() + _MAX_BLOCK
+        try:
+            yield
+        finally:
+            self._block_until = inf
+
+    def _unfinished(self, file: str) -> _Access[Any] | None:
+        access = self._accesses.get(file)
+        return None if access is None or access.is_done else access
+
+    def _track(self, started: list[_Access[T]]) -> None:
+        accesses = (*self._accesses.values(), *started)
+        self._accesses = {access.file: access for access in accesses if not access.is_done}
+
+    def _start(self, file: str, function: Callable[[], T]) -> _Access[T]:
+        access = _Access(file, function)
+        self._track([access])
+        self._add_thread(deque([access]))
+        return access
+
+    def _add_thread(self, queue: deque[_Access[T]]) -> None:
+        def work() -> None:
+            for access in _drain(queue):
+                access.run()
+
+        if self._in_place or not in_trio_task() or is_virtual_clock():
+            work()
+        elif self._free_threads.acquire(blocking=False):
+            try:
+                trio.lowlevel.start_thread_soon(work, lambda _: self._free_threads.release())
+            except RuntimeError:  # the process may start no thread, but must still revoke tokens
+                self._free_threads.release()
+                work()
+        else:
+            for access in _drain(queue):
+                access.end(FileTimeout(access.file, f"{MAX_THREADS} other files do not respond"))
+
+
+def _drain(queue: deque[T]) -> Iterator[T]:
+    """Yield the items that no other thread takes first."""
+    with suppress(IndexError):
+        while True:
+            yield queue.popleft()

@@ -4,7 +4,7 @@ Installers enforce our floors only for the extras that were named, and pip lets 
 downgrade anything. So a module imports its libraries within `needs`. If an old version would import
 and go wrong later, the block also touches the newest feature that the module uses.
 
-Versions are read only after an error. A library below its floor therefore keeps working if it can,
+`needs` reads versions only after an error. So a library below its floor keeps working if it can,
 and a peer's start does not pay 16 ms for `importlib.metadata`.
 """
 
@@ -67,6 +67,19 @@ def needs_extra(module: str, extra: str) -> Iterator[None]:
     except ModuleNotFoundError as error:
         raise ModuleNotFoundError(
             f"{module} needs {error.name}: pip install 'gossamer[{extra}]'", name=error.name
+        ) from error
+
+
+@contextmanager
+def needs_floor(module: str, library: str) -> Iterator[None]:
+    """Refuse a library that is missing or below its floor, for a module that uses its internals."""
+    if advice := upgrade_advice([library]):
+        raise OutdatedLibrary(advice)
+    try:
+        yield
+    except ModuleNotFoundError as error:
+        raise ModuleNotFoundError(
+            f"{module} needs {library}: pip install '{library}>={FLOORS[library]}'", name=error.name
         ) from error
 
 

@@ -11,6 +11,7 @@ from ._call import (
     is_cancellation as is_cancellation,
     lacks_descriptors as lacks_descriptors,
 )
+from ._groups import GroupBalancer as GroupBalancer, Groups as Groups
 from ._table import CallTable as CallTable
 
 set_module("gossamer.balance", Balancer, Call)

@@ -139,7 +139,7 @@ class Balancer:
             check_text("zone", zone, ZONE_LENGTH)
         self._rules = PoolRules(
             make=read_policy(policy),
-            filter=Filter.read(tag=tag, metadata=metadata, near=zone),
+            filter=self._narrow(Filter.read(tag=tag, metadata=metadata, near=zone)),
             subset=subset,
             caller=str(getattr(peer, "name", "")),
             failures=eject_after,
@@ -277,6 +277,10 @@ class Balancer:
                     raise self._with_suggestion(error, found) from None
                 target = remote
             return Attempt(pool, target, deadline, timeouts, frozen_by, self._dropped), now
+
+    def _narrow(self, given: Filter) -> Filter:
+        """Return the filter for the candidates; a subclass may add conditions."""
+        return given
 
     def _has_untried(self, tried: Collection[Instance]) -> bool:
         """Return whether a retry would find an instance, also in the regions of `failover`."""

@@ -100,7 +100,7 @@ def home_of(peer: object, region: str | None) -> str | None:
 
 def nothing(found: Lookup, wished: Filter, unusable: Sequence[Instance] = ()) -> NoInstanceError:
     """Return the error for an answer in which no instance fits a filter."""
-    wanted = f" {wished}" if any(wished) else ""
+    wanted = f" {wished}" if str(wished) else ""
     remedy = "check the name, or wait for one to be UP"
     if forked := [reason for reason in found.reasons if reason.code == "forked"]:
         remedy = forked[0].text

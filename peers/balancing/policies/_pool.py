@@ -230,6 +230,11 @@ class Pool:
         """The number of candidates, without those of failover regions."""
         return len(self._targets)
 
+    @property
+    def pickers(self) -> Sequence[Picker]:
+        """One for each group of the last call without timeouts; a new list after each change."""
+        return self._prepared[self.health.judges_of((None,))].pickers
+
     def has_untried(
         self, tried: Collection[str], now: float, failover: Callable[[], Iterable[Lookup]] | None
     ) -> bool:

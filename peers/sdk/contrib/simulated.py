@@ -59,6 +59,14 @@ def real_address_hint(address: str) -> str:
     return f"if a real server has that address, call mesh.add_real_addresses({address!r})"
 
 
+def explain_simulated(address: str, other_way: str = "") -> str:
+    """Return why a client that has only sockets cannot reach an instance, and the remedies."""
+    return (
+        f"{address} is in a test mesh, where this client cannot connect: {other_way}register a"
+        f" stub with address='127.0.0.1'; {real_address_hint(address)}"
+    )
+
+
 def simulated_host(handle: Any) -> SimulatedHost | None:
     """Return the host of a peer if it is in a test mesh."""
     peer = handle._table_owner() if hasattr(type(handle), "_table_owner") else handle

@@ -1,0 +1,6 @@
+"""Channels for grpcio that call services by name."""
+
+from gossamer.peers.sdk.contrib.grpc import (
+    async_channel as async_channel,
+    channel as channel,
+)

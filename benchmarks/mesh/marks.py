@@ -6,13 +6,17 @@ The worlds run on a virtual clock, with the real rule, ranking and balancer.
 A world has eight callers and eight good calls a second for each instance, and counts
 60 s from the fault, or 30 s from the first recovery. Marks reach the callers after 0.5 s.
 The last column has the most changes of one instance's record in one run.
+
+The second table has two regions of two instances, with the real bridges and failover.
 """
 
 import logging
+from collections.abc import Sequence
 from dataclasses import replace
 from math import inf
 from typing import Any
 
+from campaigns.failover_worlds import FailoverWorld, Fault
 from campaigns.mark_worlds import BY_DNS, BY_NAME, Release, Scenario, World
 
 from benchmarks.support.options import argument_parser
@@ -66,16 +70,43 @@ WORLDS = {
     "pinned, from two callers": bad_requests(96, is_pinned=True, bad_callers=(0, 1)),
     "pinned, and they overload it": bad_requests(48, is_pinned=True, bad_cost=1),
 }
+REGIONAL_FAULTS = {
+    "90 % fail at home, 60 calls a second": Fault(60, at_home=0.9),
+    "90 % fail at home, 2 calls a second": Fault(2, at_home=0.9, seconds=180),
+    "all fail at home, 2 calls a second; one caller sends 95 %": Fault(
+        2, at_home=1, caller_weights=(95, 5), seconds=180
+    ),
+    "one caller sends 20 bad calls a second; 1 % of 2 good ones fail": Fault(
+        2, everywhere=0.01, bad_rate=20, seconds=180
+    ),
+    "one caller sends 20 bad calls a second; 5 % of 2 good ones fail": Fault(
+        2, everywhere=0.05, bad_rate=20, seconds=180
+    ),
+    "two callers send 60 bad calls a second, beside 10 good ones": Fault(
+        10, bad_rate=60, bad_callers=2
+    ),
+    "60 % fail in both regions, 10 calls a second": Fault(10, everywhere=0.6, seconds=180),
+}
 
 
-def failed_percent(runs: list[World]) -> str:
+def failed_percent(runs: Sequence[World | FailoverWorld]) -> str:
     """Return the share of the good calls that have failed."""
     calls = sum(run.good_calls.total() for run in runs)
-    return f"{100 * sum(run.failed for run in runs) / calls:.1f}"
+    return f"{100 * sum(run.good_calls[False] for run in runs) / calls:.1f}"
+
+
+def print_failovers(seeds: int, only: str) -> None:
+    """Print the table of the worlds with two regions."""
+    say(f"\n| two regions | failed good calls, % | runs with a failover, of {seeds} |")
+    say("|---|---|---|")
+    for name, fault in REGIONAL_FAULTS.items():
+        if only in f"two regions: {name}":
+            runs = [FailoverWorld(fault, seed).run() for seed in range(seeds)]
+            say(f"| {name} | {failed_percent(runs)} | {sum(bool(run.abroad) for run in runs)} |")
 
 
 def main() -> None:
-    """Print the table."""
+    """Print the tables."""
     parser = argument_parser(__doc__)
     parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument("--only", default="", help="the worlds whose name contains this text")
@@ -98,6 +129,7 @@ def main() -> None:
         by_dns, by_name = (compare(replace(scenario, balancing=kind)) for kind in (BY_DNS, BY_NAME))
         writes = max(max(run.writes.values(), default=0) for run in (*by_dns[1], *by_name[1]))
         say(f"| {name} | {' | '.join(map(failed_percent, [*by_dns, *by_name]))} | {writes} |")
+    print_failovers(options.seeds, options.only)
 
 
 if __name__ == "__main__":

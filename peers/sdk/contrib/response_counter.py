@@ -109,7 +109,11 @@ class _Request:
         """The address of its caller, which may be behind a gateway."""
         address = self._read("client", "REMOTE_ADDR")
         direct = address if isinstance(address, str) else address[0]
-        return self.header("x-forwarded-for").partition(",")[0].strip()[:64] or direct
+        for hop in self.header("x-forwarded-for").split(","):
+            # A gateway on the caller's own host reports loopback, which all hosts have in common.
+            if (forwarded := hop.strip()) not in ("", "127.0.0.1", "::1"):
+                return forwarded[:64]
+        return direct
 
     @property
     def is_long_poll(self) -> bool:

@@ -103,6 +103,18 @@ def test_an_exception_is_a_failure_of_the_caller_behind_the_gateway():
     assert counter.take(0) == Counts((Outcome("10.1.0.1", "failed"),))
 
 
+@pytest.mark.parametrize(
+    ("forwarded", "caller"),
+    [("127.0.0.1", "10.0.0.9"), ("::1", "10.0.0.9"), ("127.0.0.1,10.0.0.8", "10.0.0.8")],
+)
+def test_a_caller_with_a_gateway_on_its_own_host_has_the_address_of_that_host(forwarded, caller):
+    counter = make_counter()
+    environ = {"REMOTE_ADDR": "10.0.0.9", "HTTP_X_FORWARDED_FOR": forwarded}
+    with pytest.raises(ZeroDivisionError):
+        counter.wrap_wsgi(lambda *_: 1 / 0)(environ, None)
+    assert counter.take(0) == Counts((Outcome(caller, "failed"),))
+
+
 START, CHUNK, END = (
     {"type": "http.response.start", "status": 200},
     {"type": "http.response.body", "more_body": True},

@@ -82,7 +82,7 @@ def show_info(
     findings = _diagnose(client, document)
     _print_summary(document, findings)
     drains = [_drain(drain) for drain in document.get("drains", ())]
-    details = _details(document, every=every)
+    details = [*_disk_note(client, document), *_details(document, every=every)]
     styled = {"red": findings.troubles, "yellow": findings.notes, "magenta": drains, "": details}
     width = max((len(name) for pairs in styled.values() for name, _ in pairs), default=0)
     for style, pairs in styled.items():
@@ -131,6 +131,21 @@ def _diagnose(client: PeerClient, document: Json) -> _Findings:
     if has_unnamed:
         clauses.append("there are other problems" if clauses else "there are problems")
     return _Findings(clauses, troubles, notes)
+
+
+def _disk_note(client: PeerClient, document: Json) -> list[tuple[str, str]]:
+    """Return a line if the keys are on no disk; that is no problem in a mesh for development."""
+    keys = document.get("counters", {}).get("kv_keys")
+    if not keys or not document.get("joined"):
+        return []
+    members = client.ask(routes.MEMBERS)["members"]
+    live = (member for member in members if member["status"] in ("alive", "suspect"))
+    # Peers before 0.13.0 do not announce their disk.
+    if any(member.get("disk") is not False for member in live):
+        return []
+    risk = f"no live member has a disk, so {number(keys, 'KV key')} would be lost if all peers stop"
+    remedy = suggest("run", data_dir="DIR", join=document.get("address"))
+    return [("note", f"{risk}; add a peer with a disk: {remedy}")]
 
 
 def other_meshes(document: Json) -> list[str]:

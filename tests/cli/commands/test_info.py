@@ -119,3 +119,24 @@ def test_a_mesh_that_blocks_compare_and_set_is_not_well(answers, blockage):
     assert f"{blockage}: " in line  # the first sentence of a degraded peer does not say it
     assert "never forget them during a partition" in line
     assert line.endswith("only if they are gone for good, run: gossamer forget --dead")
+
+
+@pytest.mark.parametrize(
+    ("keys", "other", "has_note"),
+    [
+        (2, {"status": "alive", "disk": False}, True),
+        (2, {"status": "left", "disk": True}, True),
+        (2, {"status": "dead", "disk": True}, True),
+        (2, {"status": "suspect", "disk": True}, False),
+        (2, {"status": "alive", "disk": True}, False),
+        (2, {"status": "alive", "disk": None}, False),
+        (2, {"status": "alive"}, False),
+        (0, {"status": "alive", "disk": False}, False),
+    ],
+)
+def test_keys_on_no_disk_get_a_note_that_leaves_the_verdict_alone(answers, keys, other, has_note):
+    answers["/v1/info"] = {**INFO, "counters": {"kv_keys": keys}}
+    answers["/v1/members"] = {"members": [{"status": "alive", "disk": False}, other]}
+    sentence, line, *_ = gossamer("info").out.splitlines()
+    assert sentence.endswith("; all is well.")
+    assert ("gossamer run --data-dir" in line) is has_note

@@ -8,6 +8,7 @@ import click
 
 from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.mesh_problems import failovers
 from gossamer.cli.common.options import peer_options
 from gossamer.cli.common.output import Column, Row, brief, note, print_json, show
 from gossamer.cli.common.regions import ask_regions
@@ -62,6 +63,8 @@ def regions(peer: PeerAt, as_json: bool) -> None:
     for region in known:
         for problem in problems(region):
             note(f"Region {region['name']}: {problem}.")
+    for failover in failovers(known):
+        note(f"{failover.clause}: {failover.names}")
     if not any(each["bridges"] or each["reasons"] or not each["own"] for each in known):
         note(
             "This mesh has no bridges. To connect it with other regions, start two of its peers"

@@ -34,12 +34,18 @@ def find_problems(client: PeerClient, info: Json) -> Iterator[Problem]:
     members = client.ask(routes.MEMBERS)["members"] if has_silent else []
     yield from _silent_members(members)
 
-    services = _all_services(client)
+    listing = _all_services(client)
+    services = listing.get("services", [])
     if names := [each["name"] for each in services if not each["up"]]:
         clause = _count(names, "service", "has nothing UP", "have nothing UP")
         scope = "*" if any("/" in name for name in names) else ""
         listed = _some(names, "services", failing_first=True, namespace=scope)
         yield Problem(clause, "nothing UP", listed)
+    if names := list(listing.get("failing", ())):
+        clause = _count(names, "service", "has failing instances", "have failing instances")
+        listed = _some(names, "services", namespace="*", json=True)
+        yield Problem(clause, "failing instances", listed)
+    yield from failovers(info.get("regions", ()))
 
     if "lost_services" not in info:  # a peer before 0.13.0
         dead = {member["name"] for member in members if member["status"] == "dead"}
@@ -55,6 +61,15 @@ def _silent_members(members: Sequence[Json]) -> Iterator[Problem]:
             clause = _count(names, "member", f"is {status}", f"are {status}")
             remedy = _forget(names) if status == "dead" else ""
             yield Problem(clause, status, _some(names, "members", status=status), remedy)
+
+
+def failovers(regions: Sequence[Json]) -> Iterator[Problem]:
+    """Yield the services that have failed over, for each region that serves some."""
+    for region in regions:
+        if names := region.get("failed_over"):
+            label = f"failed over to {region['name']}"
+            clause = _count(names, "service", f"has {label}", f"have {label}")
+            yield Problem(clause, label, _some(names, "regions", json=True))
 
 
 def unavailable_services(info: Json) -> Iterator[Problem]:
@@ -91,12 +106,11 @@ def unavailable_in_namespace(client: PeerClient) -> Json:
     return {field: services for field, services in fields.items() if services}
 
 
-def _all_services(client: PeerClient) -> list[Json]:
+def _all_services(client: PeerClient) -> Json:
     try:
-        found = client.ask(routes.services("*"))
+        return client.ask(routes.services("*"))
     except UserError:  # builds before 0.1.0 have no namespaces, and refuse the parameter
-        found = client.ask(routes.services())
-    return [*found.get("services", [])]
+        return client.ask(routes.services())
 
 
 def _ended_with(dead: Collection[str], client: PeerClient) -> set[str]:

@@ -35,6 +35,17 @@ groups:
           summary: "All instances of {{ or $labels.exported_service $labels.service }} are UP, but serve no request."
           action: Run "gossamer lookup SERVICE" for the cause, and check the last release and the service's dependencies.
 
+      - alert: GossamerServiceFailedOver
+        # The range covers the gaps in which rare calls try the local instances again.
+        expr: >-
+          max by (job, namespace, service, exported_namespace, exported_service)
+          (max_over_time(gossamer_service_failed_over[1m]))
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "Calls to {{ or $labels.exported_service $labels.service }} go to another region, since no local instance is healthy."
+          action: Run "gossamer regions" for the region, and "gossamer events --service SERVICE" for the cause. Calls return automatically after the repair.
+
       - alert: GossamerMembersDiffer
         expr: >-
           max by (job) (gossamer_members{status="alive"})

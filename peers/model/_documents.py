@@ -334,6 +334,8 @@ class RegionJson(TypedDict):
     left_out: NotRequired[list[str]]
     """Only if services or keys did not fit: the first of their names, a key as `key:NAME`."""
     left_out_count: NotRequired[int]
+    failed_over: NotRequired[list[str]]
+    """Only if calls go there although local instances are meant to serve them: the services."""
 
 
 class LostServiceJson(TypedDict):

@@ -29,6 +29,8 @@ class RegionInfo:
     left_out: tuple[str, ...] = ()
     """The first names of the services and keys that did not fit."""
     left_out_count: int = 0
+    failed_over: tuple[str, ...] = ()
+    """The services whose calls go there, although local instances are meant to serve them."""
 
     @classmethod
     def from_json(cls, shown: RegionJson) -> Self:
@@ -45,6 +47,7 @@ class RegionInfo:
             read_reasons(shown),
             tuple(shown.get("left_out", ())),
             shown.get("left_out_count", 0),
+            tuple(shown.get("failed_over", ())),
         )
 
     def to_json(self) -> RegionJson:
@@ -62,6 +65,8 @@ class RegionInfo:
         }
         if self.left_out or self.left_out_count:
             shown["left_out"], shown["left_out_count"] = list(self.left_out), self.left_out_count
+        if self.failed_over:
+            shown["failed_over"] = list(self.failed_over)
         return shown
 
 

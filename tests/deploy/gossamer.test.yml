@@ -105,6 +105,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="GossamerServiceFailing", service="pay"}', value: 1}
 
+  # Calls to pay stay abroad, but for trials; the only instances of web, job and mail restart in turn.
+  - interval: 15s
+    input_series:
+      - {series: 'gossamer_service_failed_over{instance="a", service="pay", to="us"}', values: "1x4 stale _ 1x4 stale"}
+      - {series: 'gossamer_service_failed_over{instance="a", service="pay", to="ap"}', values: "_x13 1x10"}
+      - {series: 'gossamer_service_failed_over{instance="a", service="web", to="us"}', values: "1x6 stale"}
+      - {series: 'gossamer_service_failed_over{instance="a", service="job", to="us"}', values: "_x7 1x6 stale"}
+      - {series: 'gossamer_service_failed_over{instance="a", service="mail", to="us"}', values: "_x14 1x6 stale"}
+    promql_expr_test:
+      - expr: count by (alertname, service) (count_over_time(ALERTS{alertstate="firing"}[10m]))
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="GossamerServiceFailedOver", service="pay"}', value: 1}
+
   # db is lost, web restarts for a minute, job is deregistered, and one peer cannot reach mail.
   - interval: 1m
     input_series:

@@ -5,7 +5,7 @@ the services that vanished with it, and a failing host its services. A settled d
 
 There is a `critical` problem or a `warning` exactly if `gossamer info` names one
 (cli/common/mesh_problems.py), except that the maintenance of this peer is `planned`, and a
-note of `info` is a `notice`.
+blocked compare-and-set is a `notice`.
 """
 
 import re
@@ -215,6 +215,7 @@ def find_problems(
         ),
         *_failing_services(services),
         *_regions(info),
+        *_failovers(info),
         *map(_drain, info.drains),
     ]
     found += _unavailable_services(info, found)
@@ -585,6 +586,15 @@ def _regions(info: PeerInfo) -> Iterator[Problem]:
             title = f"Region {each.name} {'is lost' if each.status == 'lost' else 'has a problem'}"
             cause = " ".join(_sentence(reason.text) for reason in each.reasons)
             yield Problem("warning", "region", title, cause)
+
+
+def _failovers(info: PeerInfo) -> Iterator[Problem]:
+    for region in info.regions:
+        if names := region.failed_over:
+            subject = f"{names[0]} has" if len(names) == 1 else f"{len(names):,} services have"
+            title = f"{subject} failed over to {region.name}"
+            cause = "No local instance is healthy, or has been for long enough."
+            yield Problem("warning", "region", title, cause, services=names)
 
 
 def _who(members: Sequence[MemberInfo], of_one: str = "", of_several: str = "") -> str:

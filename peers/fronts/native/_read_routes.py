@@ -5,7 +5,7 @@ from collections.abc import Callable, Generator, Hashable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
-from typing import Annotated, TypedDict
+from typing import Annotated, NotRequired, TypedDict
 
 import trio
 
@@ -118,6 +118,8 @@ class ServicesJson(DoubtJson):
     services: list[SummaryJson]
     unverified: dict[str, int]
     """Services with instances that are `UP` but unverified, and how many of these each has."""
+    failing: NotRequired[dict[str, int]]
+    """The same for instances that are `failing`; only if there are any, and without `region`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -278,17 +280,22 @@ class ReadRoutes:
         index, reasons = self._catalog.index(every, region=region), self._catalog.reasons_of(region)
         services = self._catalog.each_service(namespace or None, region=region)
         pieces = []
-        # A separate field: clients of earlier versions reject unknown fields in a summary.
+        # Separate fields: clients of earlier versions reject unknown fields in a summary.
         unverified: dict[str, int] = {}
+        failing: dict[str, int] = {}
         while found := list(islice(services, _SERVICES)):
             pieces.append(encode_json([each.to_json() for each in found])[1:-1])
             unverified |= {each.name: each.unverified for each in found if each.unverified}
+            failing |= {row.name: sum(row.failing.values()) for row in found if row.failing}
             if len(found) == _SERVICES:
                 yield
-        body = b'%b,"services":[%b],"unverified":%b}' % (
+        counts = {"unverified": unverified}
+        if failing and region is None:  # the summaries of other regions do not count marks
+            counts["failing"] = failing
+        body = b'%b,"services":[%b],%b' % (
             encode_json(show_reasons(reasons))[:-1],
             b",".join(pieces),
-            encode_json(unverified),
+            encode_json(counts)[1:],
         )
         return EncodedList(index, reasons, body)
 

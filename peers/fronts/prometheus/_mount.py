@@ -271,7 +271,7 @@ class MetricsMount:
     remedies = Remedies(unknown_path="Prometheus reads /metrics")
 
     def __init__(self, operator: Operator | None = None, *, shows_services: bool = True) -> None:
-        """`operator` names the lost services."""
+        """`operator` names the services that are lost, or have failed over."""
         self._operator = operator
         self._shows_services = shows_services
 
@@ -292,8 +292,11 @@ class MetricsMount:
                 info = None if self._operator is None else self._operator.info()
                 lost = [loss.service for loss in info.lost_services] if info else []
                 deregistered = info.deregistered_services if info else ()
+                regions = info.regions if info else ()
                 services = catalog.each_service(ALL_NAMESPACES)
-                series = await expose_services(services, lost, deregistered, catalog.ejected)
+                series = await expose_services(
+                    services, lost, deregistered, catalog.ejected, regions
+                )
             return Response(200, series + response.body, response.content_type)
 
         return Pending(respond, abandoned=False)

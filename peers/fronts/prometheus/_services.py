@@ -5,10 +5,15 @@ The text is written by hand: it is the same in both formats, and may have 15,000
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import islice
+from typing import TYPE_CHECKING
 
 import trio
 
 from gossamer.peers.model import EjectedJson, ServiceSummary, count_serving, split_name
+
+if TYPE_CHECKING:
+    from gossamer.peers.model.regions import RegionInfo
 
 MAX_SERVICES = 2500
 _SLICE = 250
@@ -33,6 +38,10 @@ _DEREGISTERED_HEAD = """\
 # HELP gossamer_service_deregistered 1 if a service ended on request while a member is cut off.
 # TYPE gossamer_service_deregistered gauge
 """
+_FAILED_OVER_HEAD = """\
+# HELP gossamer_service_failed_over 1 if another region serves in place of the local instances.
+# TYPE gossamer_service_failed_over gauge
+"""
 # Users choose reasons, so the rarer ones of a service share the label "other".
 _MAX_REASONS = 4
 
@@ -42,6 +51,7 @@ async def expose_services(
     lost: Iterable[str],
     deregistered: Sequence[str] = (),
     ejected: Callable[[str], list[EjectedJson]] = lambda _: [],
+    regions: "Iterable[RegionInfo]" = (),
 ) -> bytes:
     """Return the series; beyond the limit, available services are omitted first."""
     summaries = {name: ServiceSummary(name, 0, 0) for name in lost}
@@ -61,9 +71,18 @@ async def expose_services(
             avoided += _reason_lines("ejected", service.name, reasons)
         if count % _SLICE == 0:
             await trio.lowlevel.checkpoint()
-    return b"".join(
-        [*pieces, "".join([*failing, *avoided, *_deregistered_lines(deregistered)]).encode()]
-    )
+    lines = [*failing, *avoided, *_deregistered_lines(deregistered), *_failed_over_lines(regions)]
+    return b"".join([*pieces, "".join(lines).encode()])
+
+
+def _failed_over_lines(regions: "Iterable[RegionInfo]") -> Iterator[str]:
+    yield _FAILED_OVER_HEAD
+    failovers = ((service, region.name) for region in regions for service in region.failed_over)
+    for service, region in islice(failovers, MAX_SERVICES):
+        namespace, name = split_name(service.translate(_ESCAPES))
+        # Not `region`, which targets often have as a label of their own.
+        labels = f'namespace="{namespace}",service="{name}",to="{region.translate(_ESCAPES)}"'
+        yield f"gossamer_service_failed_over{{{labels}}} 1\n"
 
 
 def _deregistered_lines(services: Sequence[str]) -> Iterator[str]:

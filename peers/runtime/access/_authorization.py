@@ -348,7 +348,11 @@ def _without_names(region: "RegionInfo", scopes: Scopes) -> "RegionInfo":
             return scopes.allow_own_key(name.removeprefix("key:"))
         return _may_read_service(scopes, name)
 
-    return replace(region, left_out=tuple(filter(may_read, region.left_out)))
+    return replace(
+        region,
+        left_out=tuple(filter(may_read, region.left_out)),
+        failed_over=tuple(filter(partial(_may_read_service, scopes), region.failed_over)),
+    )
 
 
 Item = TypeVar("Item")

@@ -165,7 +165,9 @@ class Lookups(Reading):
     def regions(self) -> "list[RegionInfo]":
         directory, name = self._regions.started, self.region
         if directory is not None:
-            return directory.regions(self._life.now)
+            now, failover = self._life.now, self._regions.failover
+            regions = directory.regions(now)
+            return regions if failover is None else failover.add_failed_over(regions, now)
         if name is None:
             return []
         from gossamer.peers.model.regions import RegionInfo

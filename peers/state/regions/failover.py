@@ -7,6 +7,8 @@
 - A preferred region takes over after a *hold*, which doubles with each loss until all is calm.
 - A service without its own rule has the default rule, while another region knows it.
 - Among regions that are about equally far, `nearest` stays where it is.
+- A failover is reported while a local instance is meant to serve. The mark `failing` expires
+  without calls, so the return after it is a *trial*, during which the report stays.
 
 An index here is that of the registry, plus the number of changes that only these answers had.
 Any thread may read. A reader that finds nothing, and comes before the turn that decides, takes
@@ -15,10 +17,10 @@ what that turn will take. Nothing runs while nothing changes.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import field, replace
 from itertools import islice
 from math import inf
 from typing import TYPE_CHECKING, Unpack
@@ -55,6 +57,7 @@ from gossamer.peers.state.subscribers import (
 from ._status import Link
 
 if TYPE_CHECKING:
+    from gossamer.peers.model.regions import RegionInfo
     from gossamer.peers.state.kv import KeyValueStore
     from gossamer.peers.state.registry import Registry
 
@@ -63,6 +66,8 @@ if TYPE_CHECKING:
 
 # In seconds: the first hold, the longest, and the time without a loss after which it is the first.
 _HOLD, _HOLD_MOST, _CALM = 2.0, 60.0, 120.0
+# The seconds for calls to reach the local instances again, and to renew their marks.
+_TRIAL = 10.0
 # `nearest` moves to a region that is nearer by this share, and by these milliseconds.
 _NEARER, _NEARER_MS = 0.2, 5
 # Services whose rule has ended, and whose index is kept.
@@ -90,6 +95,10 @@ class _Service:
     held_until: float = inf
     hold: float = _HOLD
     unsettled_at: float = -inf
+    needs_trial: bool = False
+    """Whether the local instances were `failing` during the present failover."""
+    trial_until: float = -inf
+    returned_from: str = _OWN
     made: dict[tuple[bool, bool], tuple[Lookup, Lookup]] = field(default_factory=dict)
     """By `all` and `portless`: the answer of the region, and the one that was made of it."""
 
@@ -197,6 +206,17 @@ class Failover:
         state = self._find(service)
         return 0 if state is None else state.changes
 
+    def add_failed_over(self, regions: Iterable[RegionInfo], now: float) -> list[RegionInfo]:
+        """Return the regions, each with the services that have failed over to it."""
+        services = defaultdict[str, list[str]](list)
+        for service, state in self._ruled.copy().items():
+            serving = _reported_region(state, now)
+            if serving and any(map(_is_meant_to_serve, self._registry.peek(service))):
+                services[serving].append(service)
+        return [
+            replace(region, failed_over=tuple(sorted(services[region.name]))) for region in regions
+        ]
+
     def _find(self, service: str) -> _Service | None:
         service = one_name(service)
         return self._ruled.get(service) or self._ended.get(service)
@@ -293,6 +313,7 @@ class Failover:
         before, region = state.region, self._choose(service, state, now)
         seen = self._directory.other(region).index_of(service) if region else 0
         state.is_rule_new = False
+        self._track_trial(service, state, region, now)
         if state.has_subsets or (region, seen) != (before, state.seen):
             state.region, state.seen = region, seen
             state.changes += 1
@@ -311,6 +332,15 @@ class Failover:
             if state.changes:
                 self._ended.keep(service, state)
             del self._ruled[service]
+
+    def _track_trial(self, service: str, state: _Service, region: str, now: float) -> None:
+        """Begin a trial if calls return after marks; `region` serves from now on."""
+        if region:
+            marks = [instance.failing for instance in self._registry.lookup(service, portless=True)]
+            state.needs_trial = bool(marks) and (state.needs_trial or any(marks))
+        elif state.needs_trial:
+            state.needs_trial = False
+            state.returned_from, state.trial_until = state.region, now + _TRIAL
 
     def _choose(self, service: str, state: _Service, now: float) -> str:
         """Return the region that serves from now on, and begin or end the hold."""
@@ -362,6 +392,17 @@ class Failover:
 
 def _has_routed(region: OtherRegion, service: str) -> bool:
     return any(each.routed for each in region.lookup(service, portless=True))
+
+
+def _reported_region(state: _Service, now: float) -> str:
+    return state.region or (state.returned_from if now < state.trial_until else _OWN)
+
+
+def _is_meant_to_serve(instance: Instance) -> bool:
+    """Whether it is neither a standby nor taken out of service."""
+    if not instance.weight:
+        return False
+    return instance.status == "UP" if instance.override else instance.status != "OUT_OF_SERVICE"
 
 
 def _unsettle(state: _Service, now: float) -> None:

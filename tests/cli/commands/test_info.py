@@ -7,6 +7,7 @@ from real.command_line import gossamer
 from virtual.canned_peer import canned_peer
 
 from gossamer.cli.common.failures import UserError
+from gossamer.peers.model.regions import RegionInfo
 
 INFO = {"name": "a", "joined": True, "members": {"alive": 2}, "version": "0.1.0"}
 
@@ -140,3 +141,14 @@ def test_keys_on_no_disk_get_a_note_that_leaves_the_verdict_alone(answers, keys,
     sentence, line, *_ = gossamer("info").out.splitlines()
     assert sentence.endswith("; all is well.")
     assert ("gossamer run --data-dir" in line) is has_note
+
+
+def test_of_many_failing_or_failed_over_services_a_few_are_named(answers):
+    names = [f"s{number}" for number in range(7)]
+    region = RegionInfo("us", failed_over=tuple(names)).to_json()
+    answers["/v1/info"] = {**INFO, "regions": [region]}
+    answers["/v1/services"]["failing"] = dict.fromkeys(names, 1)
+    sentence, failing, failed_over, *_ = gossamer("info").out.splitlines()
+    assert sentence.endswith("have failing instances and 7 services have failed over to us.")
+    assert failing.endswith("s4 and 2 more; see: gossamer services --namespace '*' --json")
+    assert failed_over.endswith("s4 and 2 more; see: gossamer regions --json")

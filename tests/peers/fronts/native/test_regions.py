@@ -205,3 +205,25 @@ async def test_a_document_from_an_unrelated_mesh_registers_its_instance(autojump
         shown = (await at.get(ONE)).json | {"id": "2", "region": "elsewhere"}
         put = await at.ask("PUT", "/v1/services/orders/instances/2", shown)
         assert (put.status, put.json.get("region")) == (201, "eu")
+
+
+async def test_a_token_sees_only_the_failovers_of_its_namespaces(autojump_clock, tmp_path):
+    file, token = tmp_path / "tokens.toml", "t" * 32
+    file.write_text(f'[one]\ntoken = "{token}"\nscopes = ["read"]')
+    file.chmod(0o600)
+    async with two_regions(http_token_file=file) as at:
+        at.eu.register("secret", namespace="staging", id="1", port=4)
+        for service in ("orders", "staging/secret"):
+            at.eu.kv.put(f"gossamer/failover/{service}", 'failover = "us"')
+            at.eu.mark_failing(service, "1", expires=3600)
+        await until(lambda: at.eu.regions()[1].failed_over == ("orders", "staging/secret"), 5)
+        for path, shown in {
+            "/v1/regions": b'"failed_over":["orders"]',
+            "/v1/info": b'"failed_over":["orders"]',
+            "/v1/overview": b"orders has failed over to us",
+            "/v1/services?namespace=*": b'"failing":{"orders":1}',
+            "/metrics": b'gossamer_service_failed_over{namespace="",service="orders",to="us"} 1',
+        }.items():
+            body = (await at.ask("GET", path, Authorization=f"Bearer {token}")).body
+            assert shown in body
+            assert b"secret" not in body

@@ -14,9 +14,17 @@ import { otherRegions, stateOf } from "./region_picture.js";
 
 // In milliseconds.  These lists come whole, so they are loaded less often than numbers.
 const LISTS = 5000;
+const NAMED = 5;
 const DOUBT = "This may be out of date or incomplete:";
 
 const regionLink = (name) => html`<a class="name" href=${link("regions", name)}>${name}</a>`;
+
+function remarksOn({ name, reasons, failed_over: services = [] }) {
+  const texts = reasons.map(({ text }) => text);
+  if (!services.length) return texts;
+  const more = services.length > NAMED ? ` and ${services.length - NAMED} more` : "";
+  return [...texts, `Failed over to ${name}: ${services.slice(0, NAMED).join(", ")}${more}`];
+}
 
 const REGION_COLUMNS = [
   { name: "Region", main: true, sortBy: (row) => row.name, cell: (row) => html`${regionLink(row.name)} ${row.own && html`<span class="tag">this region</span>`}` },
@@ -27,7 +35,7 @@ const REGION_COLUMNS = [
   { name: "Instances", number: true, sortBy: (row) => row.instances, cell: (row) => row.instances.toLocaleString("en") },
   { name: "Bridges", cell: (row) => row.bridges.join(", ") },
   { name: "Actions", rare: true, cell: (row) => row.status === "lost" && row.instances > 0 && html`<${GiveUp} ...${row} />` },
-  { name: "Why", below: true, cell: (row) => row.reasons.map(({ text }) => html`<div>${text}</div>`) },
+  { name: "Why", below: true, cell: (row) => remarksOn(row).map((text) => html`<div>${text}</div>`) },
 ];
 
 export function Regions() {

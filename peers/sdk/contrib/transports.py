@@ -71,8 +71,8 @@ class _Transport:
         self._users_inner = inner
         # A test mesh replaces the sockets of this one.
         self._inner = plain(verify=context) if inner is None else inner
-        new_transport = transport_factory(self.library, plain, context)
-        self._connections: Any = self._pool_class(self.library, new_transport)
+        self._new_transport = transport_factory(self.library, plain, context)
+        self._connections: Any = self._new_pool()
         self._tls = None if inner is None and trust_env else _tls_of(self._inner)
         # The library ignores the environment's proxies if it is given a transport.
         self._has_proxies = inner is None and trust_env and bool(getproxies())
@@ -84,6 +84,16 @@ class _Transport:
         """Return the counters of `Balancer.statistics` for each service that was called."""
         return self._services.statistics()
 
+    def _new_pool(self, **options: Any) -> Any:
+        return self._pool_class(self.library, partial(self._new_transport, **options))
+
+    @cached_property
+    def _pooled_client(self) -> Any:
+        """A client with a pool of ours for each proxy; the library's pool serves only one loop."""
+        proxies = self.library._utils.get_environment_proxies()
+        mounts = {hosts: proxy and self._new_pool(proxy=proxy) for hosts, proxy in proxies.items()}
+        return getattr(self.library, self._client)(transport=self._new_pool(), mounts=mounts)
+
     @cached_property
     def _plain_client(self) -> Any:
         return getattr(self.library, self._client)()
@@ -92,9 +102,10 @@ class _Transport:
         """Return the transport for a URL that names no service; None for one of the pool."""
         if not self._has_proxies:
             return self._direct_transport()
+        if (simulated := self._services.simulated_host) is None:
+            return self._pooled_client._transport_for_url(url)
         inner = self._plain_client._transport_for_url(url)
-        if (simulated := self._services.simulated_host) is not None:
-            simulated.route(inner)
+        simulated.route(inner)
         return inner
 
     def _direct_transport(self, instance_address: str | None = None) -> Any:
@@ -104,7 +115,9 @@ class _Transport:
         return self._inner
 
     def _to_close(self) -> list[Any]:
-        parts = self._connections, self._inner, vars(self).get("_plain_client")
+        # A client closes its transports only once, but this transport may be used again.
+        clients = [vars(self).pop(name, None) for name in ("_pooled_client", "_plain_client")]
+        parts = self._connections, self._inner, *clients
         return [part for part in parts if part is not None]
 
     def _choose_instance(self, request: Any) -> Attempts | None:

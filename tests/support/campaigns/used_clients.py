@@ -2,12 +2,14 @@
 
 `python -m campaigns.used_clients SETUP` runs in a process of its own, since it forks. After a fork,
 both processes call at the same time; then the child takes the remaining steps, and then the parent.
-`steps_for`, `move` and `interrupt` state the exceptions.
+Steps overlap: responses stay open, a read stays pending, and loops outlive the start of the next.
+`steps_for`, `start_read`, `move` and `interrupt` state the exceptions.
 """
 
 import asyncio
 import gc
 import json
+import logging
 import os
 import random
 import socket
@@ -16,6 +18,7 @@ import traceback
 from contextlib import suppress
 from functools import partial
 from itertools import count
+from logging.handlers import BufferingHandler
 from types import SimpleNamespace
 
 import anyio
@@ -49,6 +52,10 @@ def steps_for(setup):
         steps -= {"drop", "fork", "fork_without_hooks", "new_loop"}
     if setup.library == "Client":  # these need an echo server
         steps -= {"fail", "idle_close"}
+    if "new_loop" in steps and setup.loop != "trio":
+        steps |= {"end_loop_late", "resume_loop", "abandon_loop"}
+    if setup.loop == "uvloop":  # its loops are never collected unless they are closed
+        steps -= {"abandon_loop"}
     return sorted(steps)
 
 
@@ -72,7 +79,8 @@ class History:
         self.caller = open_caller(setup, handle)
         self.run = self.caller.run
         self.held = []
-        self.parents_loops = []
+        self.pending_read = None
+        self.inherited = []
         self.is_child = False
         self.lost_slots = self.lost_counts = 0
         self.has_our_pool = setup.library not in ("requests", "aiohttp") and not setup.inner
@@ -86,10 +94,11 @@ class History:
     def burst(self):
         for _ in range(3):
             self.caller.run_at_once(self.caller.call, BURST)
-        self.run(self.caller.call, "echo", self.setup.ports[-1])  # a host that is no service
+        self.call_host()
 
     def hold(self):
         self.held += [self.run(self.caller.hold) for _ in range(2)]
+        self.start_read()
 
     def drop(self):
         for _ in range(SLOTS + 1):
@@ -123,6 +132,40 @@ class History:
         if self.caller.runner:
             self.caller.runner.close()
         self.caller.start_loop()
+
+    def end_loop_late(self):
+        """As `asyncio.run` in two threads: a loop stops, another calls, and the first one ends."""
+        self.close_held()
+        self._overlap_loops().close()
+
+    def resume_loop(self):
+        """A stopped loop goes on after another has called, and is then closed without a cleanup."""
+        self.start_read()
+        for resume in self.close_held, partial(self.run, anyio.sleep, 0):
+            stopped = self._overlap_loops()
+            self.caller.runner.close()
+            self.caller.runner = stopped
+            resume()
+        stopped.get_loop().close()
+        self.caller.start_loop()
+        self.run(self.caller.call)
+        self.call_host()
+
+    def abandon_loop(self):
+        """As `new_event_loop().run_until_complete(...)`, whose loop is never closed."""
+        self.close_held()
+        self._overlap_loops()
+
+    def _overlap_loops(self):
+        """Open many connections, and then call in a new loop; return the old one's runner."""
+        self.caller.run_at_once(self.caller.call, 3 * SLOTS)
+        self.call_host()
+        self.settle()
+        stopped = self.caller.runner
+        self.caller.start_loop()
+        self.run(self.caller.call)
+        self.call_host()
+        return stopped
 
     def cancel(self):
         """Cancel a call at each of its awaits, on a new connection and on a used one."""
@@ -168,6 +211,8 @@ class History:
 
     def fork(self, *, has_hooks=True):
         self.burst()
+        self.start_read()
+        self.call_host()
         self.handle.choose("orders")
         parents_end, childs_end = socket.socketpair()
         if (child := fork(has_hooks=has_hooks)) == 0:
@@ -190,10 +235,12 @@ class History:
         self.is_child = True
         self.lost_slots = self.lost_counts = 0
         self.foreign_sockets = sockets_to(self.remote_ports)
-        self.parents_loops.append(self.caller.runner)
+        self.inherited += self.caller.runner, self.pending_read
+        self.pending_read = None
         self.caller.start_loop()
         self.close_held()
         gc.collect()
+        self.call_host()
 
     def _choices(self):
         chosen = [self.handle.choose("orders").port for _ in range(20)]
@@ -204,7 +251,24 @@ class History:
         for _ in range(3 if self.setup.loop else 0):
             self.run(anyio.sleep, 0)
 
+    def call_host(self):
+        """Call a host that is no service; only such calls use the proxy."""
+        self.run(self.caller.call, "echo", self.setup.ports[-1])
+
+    def start_read(self):
+        """Leave a task waiting for a body; only a task of asyncio outlasts its step."""
+        if self.caller.runner and "httpx" in self.setup.library and not self.pending_read:
+            port = self.setup.ports[-1] if self.setup.proxy else None
+            self.held.append(response := self.run(self.caller.hold, "slow", port))
+            self.pending_read = self.caller.runner.get_loop().create_task(response.aread())
+            self.settle()
+
     def close_held(self):
+        if self.pending_read:
+            assert not self.pending_read.done()
+            self.run(self.caller.call, "finish")
+            assert b"/slow/" in self.run(asyncio.wait_for, self.pending_read, TIMEOUT)
+            self.pending_read = None
         while self.held:
             self.run(self.caller.close, self.held.pop())
 
@@ -232,6 +296,8 @@ class History:
         gc.collect()
         self.settle()
         sockets = sockets_to(self.remote_ports) - self.foreign_sockets
+        if limit and self.setup.proxy:
+            limit += 2  # its pool has served `call_host` beside a pending read
         assert len(sockets) <= limit, f"{len(sockets)} sockets are open"
 
     def move(self):
@@ -280,6 +346,11 @@ class _CancelledAt:
 
 def main(setup):
     httpx_pool._MAX_REQUESTS = SLOTS
+    asyncio_errors = BufferingHandler(sys.maxsize)
+    asyncio_errors.setLevel(logging.ERROR)
+    logging.getLogger("asyncio").addHandler(asyncio_errors)
+    if setup.proxy:
+        os.environ.update(http_proxy=f"http://127.0.0.1:{setup.ports[-1]}", no_proxy="")
     if setup.handle == "attached":
         handle = attach(setup.http, first_wait=TIMEOUT)
     else:
@@ -290,13 +361,17 @@ def main(setup):
     gc.freeze()  # makes the many collections quick
 
     steps = steps_for(setup)
+    if "new_loop" in steps:
+        history.new_loop()  # the first one is frozen, so it would never be collected
     random.Random(setup.seed).shuffle(steps)
     for step in setup.steps or steps:
         print(os.getpid(), step, flush=True)  # noqa: T201 - the trace of a failure
         getattr(history, step)()
+        assert not asyncio_errors.buffer, asyncio_errors.buffer
     history.check()
     history.run(history.caller.close, history.caller.session)
     history.check_sockets(0)
+    assert not asyncio_errors.buffer, asyncio_errors.buffer
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import socket
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from http.client import parse_headers
@@ -20,10 +21,14 @@ SLOTS = 6
 KEYS = 50
 TIMEOUT = 30
 _numbers = count()
+_finishing = {}  # an event for each process that reads a slow body
 
 
 class EchoServer(Server):
-    """Responds to `/ACTION/PROCESS/NUMBER` with that path, and the connection's first process."""
+    """Responds to `/ACTION/PROCESS/NUMBER` with that path, and the connection's first process.
+
+    It also acts as a proxy. The body of `slow` ends when its process sends `finish` to any server.
+    """
 
     def __init__(self, name, certificate):
         self.paths = []
@@ -37,18 +42,30 @@ class EchoServer(Server):
                 self._idle.discard(connection)
                 parse_headers(reader)
                 self.paths.append(path := line.split()[1].decode())
-                _, action, process, _ = path.split("/")
+                *_, action, process, _ = path.split("/")
                 owner = owner or int(process)
                 if action == "break":
                     return
+                if action == "slow":
+                    finishing = _finishing[process] = threading.Event()
                 self._respond(connection, action, json.dumps([path, owner, self.port]).encode())
+                if action == "finish":
+                    _finishing.pop(process).set()
+                elif action == "slow":
+                    finishing.wait()
+                    connection.sendall(b" ")
+
+    def close(self):
+        while _finishing:
+            _finishing.popitem()[1].set()
+        super().close()
 
     def _respond(self, connection, action, body):
         if action in ("close", "408"):
             self._close_idle(action)
         if action == "echo":
             self._idle.add(connection)
-        length = len(body) + (action in ("endless", "cut"))
+        length = len(body) + (action in ("endless", "slow", "cut"))
         connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (length, body))
         if action == "cut":
             raise ConnectionAbortedError
@@ -143,8 +160,10 @@ class _Httpx(Caller):
     async def post(self, url):
         return (await _result(self.session.post(url))).content
 
-    async def hold(self):
-        request = self.session.build_request("POST", self.url("endless"))
+    async def hold(self, action="endless", port=None):
+        # A read may stay pending through all other steps.
+        timeout = self.library.Timeout(TIMEOUT, read=4 * TIMEOUT)
+        request = self.session.build_request("POST", self.url(action, port), timeout=timeout)
         return await _result(self.session.send(request, stream=True))
 
 

@@ -164,14 +164,20 @@ def test_it_obeys_the_options(service, options, requests):
         assert [len(server.bodies) for server in servers] == requests
 
 
-@pytest.mark.parametrize("library", ["httpx", "requests"])
+@pytest.mark.parametrize("library", ["httpx", "httpx2-asyncio", "requests"])
 def test_a_form_moves_and_a_stream_does_not(service, library):
+    async def parts():
+        yield b"1"
+
+    streams = {
+        "httpx": {"content": io.BytesIO(b"1")},
+        "httpx2-asyncio": {"content": parts(), "headers": {"Content-Length": "1"}},
+        "requests": {"data": io.BytesIO(b"1")},
+    }
     with service("full", "ok") as (post, (full, idle)):
         assert post(files={"audio": io.BytesIO(b"sound")}).text == "ok"
         assert full.bodies == idle.bodies
-        assert (
-            post(**{"content" if library == "httpx" else "data": io.BytesIO(b"1")}).text == "full"
-        )
+        assert post(**streams[library]).text == "full"
 
 
 @pytest.mark.parametrize("library", ["requests"])

@@ -14,13 +14,16 @@ from gossamer.peers import format_address
 
 pytestmark = pytest.mark.processes
 
+LOOPS = "asyncio", "trio", "uvloop"
 IN_CI = [
     "httpx-attached-tls",
     "httpx-embedded-inner",
     "httpx-attached-uvloop",
     "httpx2-embedded-trio",
     "httpx2-attached-asyncio-inner-tls",
+    "httpx-embedded-asyncio-proxy",
     "requests-attached-tls",
+    "requests-embedded-proxy",
     "aiohttp-embedded-asyncio",
     "Client-embedded",
     "Client-embedded-asyncio",
@@ -30,6 +33,7 @@ SURPLUS = [
     "httpx-attached-trio",
     "httpx-embedded-uvloop-inner",
     "httpx2-embedded",
+    "httpx2-attached-proxy",
     "httpx2-attached-asyncio",
     "requests-embedded",
     "aiohttp-attached-asyncio-tls",
@@ -67,9 +71,10 @@ def run_history(client, *, seed=0, steps=(), certificates=(None, None)):
         setup = {
             "library": library,
             "handle": handle,
-            "loop": next((name for name in options if name not in ("inner", "tls")), None),
+            "loop": next((name for name in options if name in LOOPS), None),
             "inner": "inner" in options,
             "tls": "tls" in options,
+            "proxy": "proxy" in options,
             "ports": [server.port for server in servers],
             "http": http,
             "gossip": format_address(peer.address),
@@ -79,6 +84,7 @@ def run_history(client, *, seed=0, steps=(), certificates=(None, None)):
         run_program("-m", "campaigns.used_clients", json.dumps(setup))
     paths = [path for server in servers for path in server.paths]
     assert len(paths) == len(set(paths)), "a POST has arrived twice"
+    assert any(path.startswith("http://") for path in paths) == setup["proxy"]
 
 
 @pytest.mark.smoke

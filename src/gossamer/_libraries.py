@@ -40,6 +40,10 @@ FLOORS = {
     "zeroconf": "0.149.16",
 }
 
+_XDS_WARNING = (
+    "xds-protos overwrites files of OpenTelemetry and Google's packages; see docs/start/install.md"
+)
+
 
 class OutdatedLibrary(ImportError):
     """A library is too old; the message names it, and the version to install."""
@@ -66,7 +70,7 @@ def needs_extra(module: str, extra: str) -> Iterator[None]:
             yield
     except ModuleNotFoundError as error:
         raise ModuleNotFoundError(
-            f"{module} needs {error.name}: pip install 'gossamer[{extra}]'", name=error.name
+            f"{module} needs {error.name}: {install_advice(extra)}", name=error.name
         ) from error
 
 
@@ -81,6 +85,18 @@ def needs_floor(module: str, library: str) -> Iterator[None]:
         raise ModuleNotFoundError(
             f"{module} needs {library}: pip install '{library}>={FLOORS[library]}'", name=error.name
         ) from error
+
+
+def install_advice(extra: str) -> str:
+    """Return how to install an extra, as the end of a sentence."""
+    command = f"pip install 'gossamer[{extra}]'"
+    if extra != "xds":
+        return command
+    return (
+        "install the command in an environment of its own, and run it from there. In Gossamer's"
+        " checkout: python3 -m venv ~/gossamer-xds && ~/gossamer-xds/bin/pip install '.[xds]'."
+        f" Only a program that serves xDS itself needs {command}, but beware: {_XDS_WARNING}"
+    )
 
 
 def upgrade_advice(libraries: Iterable[str]) -> str | None:
@@ -98,7 +114,8 @@ def upgrade_advice(libraries: Iterable[str]) -> str | None:
             requirements.append(f"'{name}>={FLOORS[name]}'")
     if not needed:
         return None
-    return f"Gossamer needs {' and '.join(needed)}: pip install {' '.join(requirements)}"
+    advice = f"Gossamer needs {' and '.join(needed)}: pip install {' '.join(requirements)}"
+    return f"{advice} ({_XDS_WARNING})" if "xds-protos" in advice else advice
 
 
 def _release(version: str | None) -> tuple[int, ...]:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer._libraries import needs
+from gossamer._libraries import install_advice, needs
 from gossamer.peers.model import ConfigError
 from gossamer.peers.model.api import (
     Address,
@@ -111,6 +111,6 @@ def _load() -> "type[Discovery]":
     except ModuleNotFoundError as error:
         if (error.name or "").partition(".")[0] not in {"envoy", "google"}:
             raise
-        sentence = "xds needs an extra package: pip install 'gossamer[xds]'"
+        sentence = f"xds needs an extra package: {install_advice('xds')}"
         raise ConfigError("xds", sentence) from None
     return Discovery

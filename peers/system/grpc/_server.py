@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer._libraries import needs
+from gossamer._libraries import install_advice, needs
 from gossamer.peers.model import ConfigError, is_wildcard
 from gossamer.peers.system.http import CHANGES, AccessControl, FairScheduler, HttpError
 from gossamer.peers.system.process import installation, open_listeners
@@ -89,8 +89,7 @@ class GrpcHost:
             if error.name != "grpc":
                 raise
             raise ConfigError(
-                self._name,
-                f"{self._name} needs an extra package: pip install 'gossamer[{self._extra}]'",
+                self._name, f"{self._name} needs an extra package: {install_advice(self._extra)}"
             ) from None
 
     async def serve(

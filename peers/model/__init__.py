@@ -220,6 +220,7 @@ from ._namespaces import (
 )
 from ._plan import (
     SECONDS_MOST as SECONDS_MOST,
+    STILL_RUNNING as STILL_RUNNING,
     UNNAMED as UNNAMED,
     Check as Check,
     CheckFields as CheckFields,

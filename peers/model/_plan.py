@@ -20,6 +20,9 @@ if TYPE_CHECKING:
     from ._instance import Instance
     from ._lookup import Lookup
 
+STILL_RUNNING = "an earlier call has not returned, and no other starts until it does"
+"""Ends the output of a check whose function hangs."""
+
 
 class LocalRegistry(Protocol):
     """The registry as a peer has it in memory."""

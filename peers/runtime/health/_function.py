@@ -54,6 +54,8 @@ class FunctionCheck:
         self._is_of_trio = in_trio_task()
         self._loop = None if self._is_of_trio else _asyncio_loop()
         self._call: _FunctionCall | None = None
+        self.is_blocked = False
+        """Whether the last run only waited for an earlier call."""
 
     def __eq__(self, other: object) -> bool:
         return (
@@ -122,11 +124,13 @@ class FunctionCheck:
         return await self._cross(partial(_start_thread, partial(_run_alone, function)))
 
     async def _cross(self, start: "Callable[[_FunctionCall], Callable[[], None]]") -> object:
+        self.is_blocked = True
         await self.ended()
+        self.is_blocked = False
         self._call = call = _FunctionCall()
         stop = start(call)
         try:
-            if is_virtual_clock():  # or the time-out would come before the thread has run
+            if is_virtual_clock():  # or the timeout would come before the thread has run
                 call.finished.wait(_REAL_PATIENCE)
             await call.over.wait()
         except trio.Cancelled:

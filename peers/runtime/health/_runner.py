@@ -17,6 +17,7 @@ import trio
 
 from gossamer.peers.model import (
     CHECK_STATUSES,
+    STILL_RUNNING,
     CheckPlan,
     CheckRun,
     CheckState,
@@ -28,6 +29,7 @@ from gossamer.peers.model import (
 )
 
 from ._base import CheckWarning, describe
+from ._function import FunctionCheck
 from ._kinds import TtlCheck
 from ._trial import CheckTrial
 
@@ -419,7 +421,10 @@ async def _run(plan: CheckPlan, target: CheckTarget) -> CheckResult:
         # If this peer was blocked, the answer may have come in time.
         if trio.current_time() - limit.deadline < _LATE:
             break
-    return CheckResult("critical", f"no response within {plan.timeout:g} s")
+    output = f"no response within {plan.timeout:g} s"
+    if isinstance(plan.check, FunctionCheck) and plan.check.is_blocked:
+        output += f": {STILL_RUNNING}"
+    return CheckResult("critical", output)
 
 
 async def _try(plan: CheckPlan, target: CheckTarget) -> CheckResult:

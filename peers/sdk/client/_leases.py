@@ -24,6 +24,7 @@ from typing import Any
 from gossamer.peers.api_client import ApiRequest
 from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import (
+    STILL_RUNNING,
     UNNAMED,
     BadInput,
     Check,
@@ -455,14 +456,20 @@ class LocalCheck:
             status, output = self._run_once()
             good, bad = (0, bad + 1) if status == "critical" else (good + 1, 0)
             is_decided = good >= self.plan.rise or bad >= self.plan.fall
-            if is_decided and (self.result is None or self.result[0] != status):
+            if is_decided and self._is_news(status, output):
                 self.result = status, output
                 if not self.is_stopped:
                     self._changed()
             self._stopped.wait(self.plan.every)
 
+    def _is_news(self, status: CheckStatus, output: str) -> bool:
+        if self.result is None or self.result[0] != status:
+            return True
+        return self.result[1].endswith(STILL_RUNNING) != output.endswith(STILL_RUNNING)
+
     def _run_once(self) -> tuple[CheckStatus, str]:
         results: list[tuple[CheckStatus, str]] = []
+        earlier = self._running
         # A thread cannot be stopped: while the last call lasts, each run fails.
         if self._running is None or not self._running.is_alive():
             self._running = DaemonThread(
@@ -470,4 +477,7 @@ class LocalCheck:
             )
             self._running.start()
         self._running.join(self.plan.timeout)
-        return results[0] if results else ("critical", f"no response in {self.plan.timeout:g} s")
+        output = f"no response in {self.plan.timeout:g} s"
+        if self._running is earlier and self._running.is_alive():
+            output += f": {STILL_RUNNING}"
+        return results[0] if results else ("critical", output)

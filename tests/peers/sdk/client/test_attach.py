@@ -321,6 +321,26 @@ def test_a_check_of_the_program_decides_the_status(peer, program):
     until(lambda: peer.find("orders", "1").status == "DOWN")
 
 
+@pytest.mark.parametrize("is_attached", [True, False])
+def test_a_check_that_never_returned_is_reported_as_such(peer, program, stack, is_attached):
+    free, calls = threading.Event(), []
+    stack.callback(free.set)
+
+    def check():
+        calls.append(free.is_set())
+        free.wait()
+
+    free.set()
+    owner = program if is_attached else peer
+    owner.register("orders", id="1", port=80, check=check, every=0.05, timeout=0.3)
+    assert peer.wait_for("orders", timeout=20)
+    free.clear()
+    until(lambda: "an earlier call has not returned" in peer.find("orders", "1").checks[0].output)
+    assert calls.count(False) <= 1
+    free.set()
+    assert peer.wait_for("orders", timeout=20)
+
+
 def test_the_kinds_of_checks_run_too(peer, program):
     program.register("web", port=peer.http_address[1], check=TcpCheck())
     assert program.wait_for("web", timeout=20)

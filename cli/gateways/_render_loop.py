@@ -1,13 +1,15 @@
 """Renders a template into a file whenever the services in it change.
 
 Changes are collected until things are quiet for a moment, so that a burst costs only one reload.
-If anything fails, the program keeps the file that it uses.
+If anything fails, the program keeps the file that it uses. Every failure is retried, since its
+cause may be another file, or a busy host.
 """
 
 from __future__ import annotations
 
 import errno
 import math
+import re
 import signal
 from collections.abc import Mapping, Sequence
 
@@ -17,6 +19,7 @@ import trio
 from gossamer.cli.common.daemon import notify_ready
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.common.output import note
+from gossamer.gossip import Backoff
 
 from ._output_file import CommandFailed, OutputFile, TextRefused
 from ._pools import PoolUncertain, PoolUnknown
@@ -27,12 +30,18 @@ from ._template_renderer import RenderFailed, Subject, Template, find_bad
 _LOOK = 1.0
 # Seconds until the next attempt after a failed reload.
 _RETRY = 5.0
+# After a failed check or template, that pause grows up to this.
+_MAX_RETRY = 60.0
 # Seconds until instances that the check refused get another chance.
 _READMIT = 300.0
 # The most runs of the check to find the instances that it refuses.
 _MOST_CHECKS = 100
 # The longest delay under constant changes, as a multiple of the quiet time.
 _MOST_QUIETS = 10
+# The timestamps and process ids in a command's output differ between attempts.
+_NUMBER = re.compile(r"\d+")
+# Characters that identify a cause. Long output is cut at its start, and that place moves.
+_CAUSE_LENGTH = 200
 
 
 class RenderLoop:
@@ -48,7 +57,8 @@ class RenderLoop:
         # The event of the first change after the last rendering.
         self._changed = following.changed
         self._readmit_at = math.inf
-        self._said: set[str] = set()
+        self._backoff = Backoff(_RETRY, _MAX_RETRY)
+        self._said: set[tuple[object, str]] = set()
         self._has_begun = False
 
     async def once(self, patience: float) -> None:
@@ -69,7 +79,7 @@ class RenderLoop:
             raise NegativeAnswer(f"{error}.") from None
         except OSError as error:
             raise UserError(f"{self._file} cannot be written ({_explain(error)}).") from None
-        self._report(self._left_out())
+        self._report()
 
     async def _render(self, patience: float = math.inf) -> str:
         """Return the text once its services are known; raises `RenderFailed` and `PoolUncertain`.
@@ -165,7 +175,7 @@ class RenderLoop:
                 is_quiet = pause.cancelled_caught
 
     async def _update(self) -> bool:
-        """Write the file if its text has changed; return False if a retry is needed."""
+        """Write the file if its text has changed; return False after a failed reload or write."""
         assert self._file is not None
         problem = None
         is_done = True
@@ -189,21 +199,31 @@ class RenderLoop:
         except OSError as error:
             is_done = False
             problem = f"{self._file} cannot be written ({_explain(error)})."
-        self._report([*self._left_out(), *([problem] if problem else [])])
+        if problem is None:
+            self._backoff.reset()
+        elif is_done:
+            # A readmission, since the check may have blamed all instances of a service.
+            retry_at = trio.current_time() + self._backoff.next_delay()
+            self._readmit_at = min(self._readmit_at, retry_at)
+        self._report(problem)
         return is_done
 
-    def _left_out(self) -> list[str]:
-        return [
-            f"{' '.join(subject)} is left out, since {why}."
+    def _report(self, problem: str | None = None) -> None:
+        """Print the left-out instances and a problem, except causes that were printed last time."""
+        lines: dict[tuple[object, str], str] = {
+            (subject, _cause(why)): f"{' '.join(subject)} is left out, since {why}."
             for subject, why in self._template.left_out.items()
-        ]
+        }
+        if problem is not None:
+            lines[self._template.version, _cause(problem)] = problem
+        for cause, line in lines.items():
+            if cause not in self._said:
+                note(line)
+        self._said = set(lines)
 
-    def _report(self, problems: Sequence[str]) -> None:
-        """Print new problems, and not those that were printed last time."""
-        for each in problems:
-            if each not in self._said:
-                note(each)
-        self._said = set(problems)
+
+def _cause(message: str) -> str:
+    return _NUMBER.sub("0", message)[-_CAUSE_LENGTH:]
 
 
 def _print(text: str) -> None:

@@ -1,92 +1,25 @@
 """When `render` reloads its program, while instances, template, check and disk change."""
 
-import errno
-import os
-from itertools import count
 from random import Random
 
 import pytest
 import trio
+from virtual.gateway import PORTS, open_gateway
 
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer
-from gossamer.cli.gateways import _output_file, _render_loop, _template_renderer
-from gossamer.cli.gateways._output_file import CommandFailed, OutputFile
-from gossamer.cli.gateways._pools import Pools
-from gossamer.cli.gateways._render_loop import RenderLoop
-from gossamer.cli.gateways._template_renderer import Template
+from gossamer.cli.gateways import _output_file, _render_loop
+from gossamer.cli.gateways._output_file import CommandFailed
 from gossamer.peers.model import Lookup, Reason
 from gossamer.testing import make_instance
 
 pytestmark = pytest.mark.long
 
-PORTS = "{% for instance in lookup('orders') %}{{ instance.port }} {% endfor %}"
 LOSS = (Reason("loss", "peers are missing"),)
-
-
-class Gateway:
-    """Plays the watch, the disk, and a program whose configuration is a list of ports."""
-
-    def __init__(self, folder):
-        self.pools = Pools()
-        self.changed = trio.Event()
-        self.rejected = set()
-        self.needs = {}
-        """By port: another one, without which the check rejects it."""
-        self.fault = None
-        self.checks = 0
-        self.reloads = []
-        self.log = []
-        self.is_ready = False
-        self._versions = count(1)
-        self._template = folder / "ports.j2"
-        self._output = folder / "ports"
-        self.edit(PORTS)
-        output = OutputFile(self._output, check="check", reload="reload")
-        self.loop = RenderLoop(Template(self._template), self, output)
-
-    def edit(self, text):
-        self._template.write_text(text)
-        os.utime(self._template, (0, next(self._versions)))
-
-    def show(self, *ports, reasons=()):
-        instances = [make_instance(port=port) for port in ports]
-        self.pools.store_lookup(Lookup("orders", instances, reasons=reasons))
-        self.changed.set()
-        self.changed = trio.Event()
-
-    def supply(self, _missing):
-        pass
-
-    async def read_removals(self):
-        return False
-
-    def write(self, path, text, **_options):
-        if self.fault == "disk":
-            raise OSError(errno.EBUSY, "Busy")
-        path.write_text(text)
-
-    async def run(self, command):
-        ports = set(map(int, self._output.read_text().split()))
-        self.checks += command == "check"
-        needed = {self.needs.get(port, port) for port in ports}
-        if command == self.fault or ports & self.rejected or needed - ports:
-            raise CommandFailed(command)
-        if command == "reload":
-            self.reloads.append((trio.current_time(), ports))
 
 
 @pytest.fixture
 def gateway(tmp_path, monkeypatch):
-    async def in_this_process(function):
-        return function()
-
-    gateway = Gateway(tmp_path)
-    monkeypatch.setattr(_template_renderer, "run_isolated", in_this_process)
-    monkeypatch.setattr(_output_file, "_run", gateway.run)
-    monkeypatch.setattr(_output_file, "write_whole", gateway.write)
-    monkeypatch.setattr(_render_loop, "note", gateway.log.append)
-    monkeypatch.setattr(_render_loop, "notify_ready", lambda: setattr(gateway, "is_ready", True))
-    return gateway
+    return open_gateway(tmp_path, monkeypatch)
 
 
 async def test_changes_wait_for_a_quiet_second_but_at_most_for_ten(
@@ -121,6 +54,43 @@ async def test_each_outage_is_logged_once_and_retried(
         await trio.sleep(8)
     assert gateway.reloads == [(15, {1}), (35, {2})]
     assert [message in line for line in gateway.log] == [True, False] * 2
+
+
+async def test_a_failed_check_is_retried_ever_more_rarely_and_logged_once(
+    gateway, nursery, monkeypatch, autojump_clock
+):
+    attempts = set()
+
+    async def check(_command):
+        attempts.add(trio.current_time())
+        raise CommandFailed(f"{trio.current_time()} [emerg] {len(attempts)}#0: unknown directive")
+
+    gateway.show(1)
+    await gateway.loop.once(1)
+    monkeypatch.setattr(_output_file, "_run", check)
+    gateway.show(2)
+    nursery.start_soon(gateway.loop.serve, 0)
+    await trio.sleep(200)
+    assert sorted(attempts) == [0, 5, 15, 35, 75, 135, 195]
+    assert len(gateway.log) == 1
+
+
+@pytest.mark.parametrize("cause", ["the only instance", "an included file"])
+async def test_a_repair_outside_needs_no_further_change(
+    gateway, nursery, tmp_path, cause, autojump_clock
+):
+    if cause == "the only instance":
+        gateway.rejected = {1}
+    else:
+        gateway.edit("{% include 'part' %}")
+    gateway.show(1)
+    nursery.start_soon(gateway.loop.serve, 0)
+    await trio.sleep(200)
+    assert (gateway.reloads, len(gateway.log)) == ([], len(set(gateway.log)))
+    gateway.rejected = set()
+    (tmp_path / "part").write_text(PORTS)
+    await trio.sleep(60)
+    assert gateway.reloads == [(255, {1})]
 
 
 async def test_a_rejected_instance_is_tried_again_every_five_minutes(

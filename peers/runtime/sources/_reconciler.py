@@ -154,6 +154,8 @@ class Reconciler:
         self._unread: tuple[str, ...] = ()
         self._left_out: dict[str, str] = {}
         self._steps = 0
+        self.may_be_unread: Callable[[Subject], bool] = lambda _: True
+        """Whether an instance may belong to a part that an incomplete list lacks."""
         self.has_unlisted = False
         """Whether instances of an earlier life stay only because the list is not complete."""
         self.trouble: FailingComponent | None = None
@@ -246,6 +248,7 @@ class Reconciler:
 
     async def _reconcile(self, offers: tuple[SourceInstance, ...], is_complete: bool) -> None:
         failed, self._failed = self._failed, set()
+        may_be_unread = self.may_be_unread  # the next list may replace it during this pass
         present: dict[Subject, Instance] = {}
         for each in self._catalog.own(self._source):
             present[each.service, each.id] = each
@@ -276,7 +279,8 @@ class Reconciler:
             await self._take_turns(LOOKED_AT)
         kept = {held.subject for held in self._held.values()} | spared
         # Unreadable parts may define instances of an earlier life, so these stay for now.
-        mine = present.keys() if is_complete else {held.subject for held in before.values()}
+        mine = {held.subject for held in before.values()}
+        mine |= {subject for subject in present if is_complete or not may_be_unread(subject)}
         self.has_unlisted = bool(present.keys() - mine - kept)
         for subject in (present.keys() & mine) - kept:
             await self._end(present[subject], failed=subject in failed)

@@ -6,16 +6,19 @@ It also lists them once a minute, since events can be lost.
 A stop applies at once, without a list: dockerd removes its socket before it stops its containers.
 Some engines, such as Podman 4.3, send no event when the result of a health check changes. So, if a
 container has such a check, the source lists the healthy ones every few seconds.
+A container that cannot be read keeps its last details, or after a restart its stored instances.
 """
 
 import socket
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from functools import partial
 from typing import Any, NamedTuple, cast
 from urllib.parse import quote
 
 import trio
 
 from gossamer.peers.model import BadInput, Registration, is_loopback
+from gossamer.peers.model.api import SourceCatalog
 from gossamer.peers.runtime.sources import (
     Api,
     ApiRefusal,
@@ -26,8 +29,10 @@ from gossamer.peers.runtime.sources import (
     Subject,
 )
 from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import name_some
 
 from ._exits import PODMAN_API, Event, Exits, has_ended
+from ._inspections import Inspections
 from ._options import read_engine
 from ._registrator_variables import (
     Unclaimed,
@@ -51,6 +56,8 @@ _HEALTHY = "/containers/json?filters=" + quote('{"health":["healthy"]}')
 _LOOK_FIRST = 1.0
 _LOOK_EVERY = 60.0
 _ASK_HEALTH_EVERY = 5.0
+# Other changes wait while the source finds out whether a container has crashed.
+_EXIT_TIMEOUT = 5.0
 # The start of a container causes several events.
 _GATHER = 0.1
 # A container that still runs this long after its own stop timeout has ignored the signal.
@@ -74,6 +81,7 @@ class ContainerSource(RemoteSource):
     """The services in the containers of one engine."""
 
     name = "container"
+    _inspections: Inspections
 
     def __init__(self, engine: str, *, peer: str) -> None:
         """Raises `ConfigError` if `engine` is not the URL of one."""
@@ -85,7 +93,10 @@ class ContainerSource(RemoteSource):
         self._host = socket.gethostname()
         # By the containers' ids: the last list, and the details that need not be read again.
         self._containers: dict[str, Mapping[str, Any]] = {}
+        self._names: dict[str, str | None] = {}
         self._has_listed = False
+        # The names of running containers without details; None for one that the list did not name.
+        self._unread = frozenset[str | None]()
         self._unchanged: set[str] = set()
         self._offers: dict[str, tuple[SourceInstance, ...]] = {}
         # Whether a container only keeps the network of others.
@@ -94,6 +105,17 @@ class ContainerSource(RemoteSource):
         self._changed = trio.Event()
         self._warnings: set[str] = set()
 
+    async def serve(
+        self,
+        catalog: SourceCatalog,
+        *,
+        task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+    ) -> None:
+        """As `RemoteSource.serve`."""
+        async with trio.open_nursery() as nursery:
+            self._inspections = Inspections(nursery, self._inspect, self._wake)
+            await super().serve(catalog, task_status=task_status)
+
     def reload(self) -> None:
         """Read all containers again."""
         self._relist()
@@ -101,6 +123,10 @@ class ContainerSource(RemoteSource):
 
     def _relist(self) -> None:
         self._unchanged.clear()
+        self._changed.set()
+
+    # A method, because each pass replaces the event.
+    def _wake(self) -> None:
         self._changed.set()
 
     async def _follow(self, reconciler: RemoteReconciler) -> None:
@@ -125,6 +151,8 @@ class ContainerSource(RemoteSource):
                 nursery.cancel_scope.cancel()
         if isinstance(failure, ApiRefusal):  # it may refuse only the events
             await self._look(reconciler)
+        else:
+            self._inspections.keep_only(())
         raise failure
 
     async def _keep_listing(self, reconciler: RemoteReconciler) -> None:
@@ -133,7 +161,7 @@ class ContainerSource(RemoteSource):
             try:
                 self._changed = trio.Event()
                 await self._look(reconciler)
-                self._answered()
+                self._note(self._describe_unreadable())
                 await self._await_change(patience)
                 patience = _LOOK_EVERY
             except Exception as error:  # noqa: BLE001 - events must still be read
@@ -146,28 +174,59 @@ class ContainerSource(RemoteSource):
             await self._read_containers(reconciler)
             self._offer_all(reconciler)
 
+    def _describe_unreadable(self) -> str | None:
+        problems = [
+            f"container {self._names[name] or name[:12]} cannot be read: {error}"
+            for name, error in self._inspections.errors().items()
+        ]
+        return name_some(problems) or None
+
     async def _read_containers(self, reconciler: RemoteReconciler) -> None:
+        self._names = await self._list(_RUNNING)
+        self._inspections.keep_only(self._names)
         containers = {}
-        for name in await self._list(_RUNNING):
-            known = self._containers.get(name) if name in self._unchanged else None
-            self._unchanged.add(name)  # first, since an event may arrive during the request
-            container = known or await self._inspect(name)
+        for name in self._names:
+            container = await self._details(name)
             if container and not has_ended(container):
                 containers[name] = container
-        for owner in set(filter(None, map(network_of, containers.values()))):
-            await self._ask_if_keeper(owner)
-        missing = self._find_missing(containers, reconciler)
-        crashed = [name for name in missing if await self._exits.has_crashed(name)]
+        unread = self._find_unread(containers)
+        missing = self._find_missing(containers, unread, reconciler)
+        crashed = [name for name in missing if await self._has_crashed(name)]
         for name in set(crashed) - self._stops.keys():
             reconciler.note_failed(missing[name])
-        self._containers, self._has_listed = containers, True
-        self._unchanged &= containers.keys()
-        owners = set(map(network_of, containers.values()))
-        self._keeps = {name: keeps for name, keeps in self._keeps.items() if name in owners}
+        self._containers, self._unread, self._has_listed = containers, unread, True
+        self._unchanged &= self._names.keys()
+        self._keeps = {name: keeps for name, keeps in self._keeps.items() if name in self._names}
         self._stops = {name: stop for name, stop in self._stops.items() if self._holds(name, stop)}
 
+    async def _details(self, name: str) -> Mapping[str, Any] | None:
+        """Return the present details of a container, or else its last ones."""
+        is_current = name in self._unchanged and name in self._containers
+        if not is_current and name not in self._inspections.pending:
+            self._unchanged.add(name)  # first, since an event may arrive during the request
+            await self._inspections.start(name)
+        if (details := self._inspections.take(name)) is None:
+            return self._containers.get(name)
+        if name not in self._unchanged:
+            self._changed.set()  # they may be older than the last event
+        return details
+
+    def _find_unread(self, containers: Mapping[str, Mapping[str, Any]]) -> frozenset[str | None]:
+        """Return the names of the running containers whose ports are unknown."""
+        unread = set(self._inspections.pending) - containers.keys()
+        unread |= {name for name, details in containers.items() if network_of(details) in unread}
+        return frozenset(self._names[name] for name in unread)
+
+    async def _has_crashed(self, name: str) -> bool:
+        with trio.move_on_after(_EXIT_TIMEOUT):
+            return await self._exits.has_crashed(name)
+        return False
+
     def _find_missing(
-        self, running: Mapping[str, Mapping[str, Any]], reconciler: RemoteReconciler
+        self,
+        running: Mapping[str, Mapping[str, Any]],
+        unread: Collection[str | None],
+        reconciler: RemoteReconciler,
     ) -> dict[str, list[Subject]]:
         """Return the instances whose container has stopped running, by its id or name."""
         if self._has_listed:
@@ -177,7 +236,7 @@ class ContainerSource(RemoteSource):
                 if offers and name not in running and name not in self._stops
             }
         # Those of the peer's earlier life name their containers only in their ids.
-        names = set(map(name_of, running.values()))
+        names = {*map(name_of, running.values()), *unread}
         missing: dict[str, list[Subject]] = {}
         for subject in reconciler.registered():
             if (name := container_in_id(subject[1], self._host)) and name not in names:
@@ -209,7 +268,8 @@ class ContainerSource(RemoteSource):
             )
             left_out |= unregistered_names(container, only, self._options)
         offers, duplicates = self._unique_offers()
-        reconciler.want([*offers, *map(_unclaimed, unclaimed)])
+        reconciler.may_be_unread = partial(_may_belong, self._unread, self._host)
+        reconciler.want([*offers, *map(_unclaimed, unclaimed)], complete=not self._unread)
         reconciler.leave_out(left_out | duplicates)
         warnings = set(self._find_warnings(reconciler.default_address))
         for warning in sorted(warnings - self._warnings):
@@ -262,11 +322,11 @@ class ContainerSource(RemoteSource):
                         " only lookups on this host return it"
                     )
 
-    async def _list(self, path: str) -> list[str]:
-        """Return the ids of the containers at a path of the API."""
+    async def _list(self, path: str) -> dict[str, str | None]:
+        """Return the names of the containers at a path of the API, by their ids."""
         listed = await self._api.get(self._version + path)
         try:
-            return [str(each["Id"]) for each in listed]
+            return {str(entry["Id"]): _listed_name(entry) for entry in listed}
         except (KeyError, TypeError) as error:
             raise ApiUnavailable(f"its list has an unexpected format ({error!r})") from None
 
@@ -282,7 +342,8 @@ class ContainerSource(RemoteSource):
             is_on_host = found["HostConfig"].get("NetworkMode") == "host"
             if (is_on_host or self._options.network is not None) and found.get("Image"):
                 found["Config"]["ExposedPorts"] = await self._exposed(found)
-            network_of(found)
+            if owner := network_of(found):
+                await self._ask_if_keeper(owner)
             list(offers_of(found, self._host, options=self._options))
             unregistered_names(found, None, self._options)
             has_address(found, "")
@@ -348,6 +409,8 @@ class ContainerSource(RemoteSource):
             if offers and name not in self._stops and await self._exits.is_crash(event):
                 reconciler.note_failed(offer.subject for offer in offers)
             self._stop(name, reconciler, has_exited=True)
+            if name in self._inspections.pending:
+                self._changed.set()
             return
         if self._exits.is_stop_request(event, self._containers.get(name, {})):
             self._stop(name, reconciler, has_exited=False)
@@ -364,6 +427,18 @@ class ContainerSource(RemoteSource):
             self._offer_all(reconciler)
         if has_exited:
             self._containers.pop(name, None)
+
+
+def _listed_name(entry: Mapping[str, Any]) -> str | None:
+    # Docker also lists the aliases of links, as `/other/alias`.
+    names = (str(name).removeprefix("/") for name in entry.get("Names") or ())
+    return next((name for name in names if "/" not in name), None)
+
+
+def _may_belong(containers: Collection[str | None], host: str, subject: Subject) -> bool:
+    """Whether an instance may be of a container with one of these names; only default ids tell."""
+    name = container_in_id(subject[1], host)
+    return name is None or name in containers or None in containers
 
 
 def _started_at(container: Mapping[str, Any]) -> object:

@@ -8,9 +8,11 @@ from collections.abc import Iterator
 from dataclasses import fields
 
 import pytest
+import trio
 from hypothesis import HealthCheck, settings
 
 from gossamer.peers.runtime.settings import PeerConfig, variable_for
+from gossamer.simulations.network import MemoryHost
 
 # Images with Python often set this variable. Each of the hundreds of processes that tests start
 # would then compile all modules again, which doubles its start time.
@@ -81,6 +83,20 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.write_line(
             f"{len(imports)} files left to `make test-all`: need {packages}"
         )
+
+
+@pytest.fixture(autouse=True, scope="session")
+def _resolver_takes_time() -> Iterator[None]:
+    """Let names in memory resolve in 30 ms: a fake that responds at once hides lost wake-ups."""
+    resolve = MemoryHost.resolve
+
+    async def slowly(host, name, port):
+        await trio.sleep(0.03)
+        return await resolve(host, name, port)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(MemoryHost, "resolve", slowly)
+        yield
 
 
 @pytest.fixture(autouse=True)

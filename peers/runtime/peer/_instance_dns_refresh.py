@@ -113,6 +113,7 @@ class HostNameWatch:
                 pass  # this peer publishes nothing now
         self._report(name, ip)
         self._due.set(name, trio.current_time() + (_PERIOD if ip else _PERIOD_UNKNOWN))
+        self._wake()  # `_next` may be waiting for a later deadline, or for none
 
     async def _find(self, name: str) -> str | None:
         """Return the IP address to publish for a name; None if there is none."""

@@ -39,7 +39,7 @@ from gossamer.peers.api_client import CredentialFiles
 from gossamer.peers.inputs import Credentials
 from gossamer.peers.model import TLS_MARK, format_address, is_loopback, is_wildcard, numeric
 from gossamer.peers.runtime.health import GrpcCheck, HttpCheck, as_check
-from gossamer.peers.system.process import FileTimeout
+from gossamer.peers.system.process import BRIEF_BLOCK, FileTimeout
 
 from ._envoy_admin import EnvoyAdmin
 from ._envoy_check import ThroughEnvoy, TlsHealth
@@ -233,7 +233,7 @@ def _token(peer: Peer, access: Credentials) -> str | None:
     if access.token_file is None or authenticator is None:
         return access.token
     files = CredentialFiles(access)
-    off_the_loop = partial(peer._security.threads.call, access.token_file, timeout=0)
+    off_the_loop = partial(peer._security.threads.call, access.token_file, timeout=BRIEF_BLOCK)
 
     def current_token() -> str:
         try:

@@ -17,7 +17,7 @@ from gossamer.peers.inputs.watched_files import POLL_INTERVAL, WatchedFiles
 from gossamer.peers.model import ConfigError
 from gossamer.peers.runtime.settings import PeerConfig, exposed_apis
 from gossamer.peers.system.log import logger
-from gossamer.peers.system.process import FileThreads, FileTimeout
+from gossamer.peers.system.process import BRIEF_BLOCK, FileThreads, FileTimeout
 
 from ._token_file import Tokens, read_certificates, read_tokens
 
@@ -59,7 +59,7 @@ class AccessFiles(Generic[Content]):
         if (now := trio.current_time()) >= self._poll_at:
             self._poll_at = now + POLL_INTERVAL
             with suppress(FileTimeout):
-                self._threads.call(self._watched.name, self._watched.latest, timeout=0)
+                self._threads.call(self._watched.name, self._watched.latest, BRIEF_BLOCK)
         return self._adopt()
 
     async def refresh(self) -> None:
@@ -123,11 +123,11 @@ def _warn_if_public(key: Path, peer: str) -> None:
 
 def _read_authorities(path: Path | None) -> frozenset[bytes]:
     try:
-        found = _PEM.findall(b"" if path is None else path.read_bytes())
+        bodies = _PEM.findall(b"" if path is None else path.read_bytes())
     except OSError as error:
         sentence = f"http_client_ca {path} cannot be read ({error.strerror})"
         raise ConfigError("http_client_ca", sentence) from None
-    return frozenset(b"".join(each.split()) for each in found)
+    return frozenset(b"".join(body.split()) for body in bodies)
 
 
 def _path(given: str | PathLike[str] | None) -> Path | None:

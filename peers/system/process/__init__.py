@@ -1,7 +1,11 @@
 """The process of a peer: its components, its file descriptors, its forks and its system."""
 
 from ._clocks import is_virtual_clock as is_virtual_clock
-from ._file_threads import FileThreads as FileThreads, FileTimeout as FileTimeout
+from ._file_threads import (
+    BRIEF_BLOCK as BRIEF_BLOCK,
+    FileThreads as FileThreads,
+    FileTimeout as FileTimeout,
+)
 from ._group_commit import GroupCommit as GroupCommit
 from ._installation import installation as installation
 from ._process import (

@@ -30,12 +30,11 @@ MAX_THREADS = 32
 _TIMEOUT = 3.0
 # Callers that cannot await block the loop, so they wait less.
 _MAX_BLOCK = 1.0
-_MIN_BLOCK = 0.1
+BRIEF_BLOCK = 0.1
+"""For a request; also how long files wait behind a slow one until they get another thread."""
 # A local file responds within this time, and blocking costs less than another pass of the loop.
 _QUICK = 0.002
 _CHECK_INTERVAL = 0.01
-# How long files wait behind a slow one until they get another thread.
-_MAX_QUEUE_TIME = 0.25
 
 T = TypeVar("T")
 
@@ -61,6 +60,8 @@ class _Access(Generic[T]):
         self._error: BaseException | None = None
         self.started_at = monotonic()
         self.is_done = False
+        self.is_hanging = False
+        """Whether a caller has waited for it in vain."""
         # Cheaper than an event, for a directory with a thousand files.
         self._running = threading.Lock()
         self._running.acquire()
@@ -84,8 +85,12 @@ class _Access(Generic[T]):
 
     async def wait(self, deadline: float = inf) -> None:
         self.block(_QUICK)
-        while not self.is_done and monotonic() < min(deadline, self.started_at + _TIMEOUT):  # noqa: ASYNC110 - the thread may outlive the loop
-            await trio.sleep(_CHECK_INTERVAL)
+        while not (self.is_done or self.is_hanging) and monotonic() < deadline:
+            if monotonic() - self.started_at < _TIMEOUT:
+                await trio.sleep(_CHECK_INTERVAL)
+            else:
+                await trio.sleep(BRIEF_BLOCK)  # the whole process may have been suspended
+                self.is_hanging = not self.is_done
 
     def result(self) -> T:
         if not self.is_done:
@@ -113,7 +118,7 @@ class FileThreads:
         ages = {
             file: now - access.started_at
             for file, access in self._accesses.copy().items()
-            if not access.is_done and now - access.started_at >= _TIMEOUT
+            if access.is_hanging and not access.is_done
         }
         if not ages:
             return None
@@ -144,15 +149,15 @@ class FileThreads:
         while queue:
             self._add_thread(queue)
             started[-1].started_at = monotonic()  # its timeout must not run out in the queue
-            await started[-1].wait(monotonic() + _MAX_QUEUE_TIME)
+            await started[-1].wait(monotonic() + BRIEF_BLOCK)
         for access in started:
             if not access.is_done:
                 await access.wait()
         return [access.result for access in accesses]
 
     def call(self, file: str, function: Callable[[], T], timeout: float = _MAX_BLOCK) -> T:
-        """As `run`, for a caller that cannot await; a `timeout` of 0 stands for the shortest."""
-        timeout = max(_MIN_BLOCK, min(timeout, self._block_until - monotonic()))
+        """As `run`, for a caller that cannot await."""
+        timeout = max(BRIEF_BLOCK, min(timeout, self._block_until - monotonic()))
         if earlier := self._unfinished(file):
             earlier.block(min(timeout, _MAX_BLOCK))
             if not earlier.is_done:

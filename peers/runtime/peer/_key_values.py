@@ -1,10 +1,10 @@
 """The key-value store as programs and fronts use it: `peer.kv`."""
 
-from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, Unpack, overload
+from typing import TYPE_CHECKING, Any, TypeVar, Unpack, overload
 
 import trio
 
@@ -42,6 +42,8 @@ from ._watches import KeyWatch, Watches
 if TYPE_CHECKING:
     from gossamer.peers.state.kv import KeyValueStore
     from gossamer.peers.state.subscribers import Subscription
+
+Item = TypeVar("Item")
 
 
 class KeyValues(KeyValueAccess):
@@ -99,8 +101,8 @@ class KeyValues(KeyValueAccess):
 
     def keys(self, prefix: str = "", *, region: str | None = None) -> KeyList[str]:
         if region is not None:
-            return KeyList((item.key for item in self.each(prefix, region=region)), self.reasons)
-        return KeyList(self._names(prefix), self.reasons)
+            return self._marked(lambda: (item.key for item in self.each(prefix, region=region)))
+        return self._marked(lambda: self._names(prefix))
 
     def _names(self, prefix: str) -> list[str]:
         names = self._store.keys(prefix)
@@ -109,7 +111,7 @@ class KeyValues(KeyValueAccess):
         return names
 
     def items(self, prefix: str = "", *, region: str | None = None) -> KeyList[KeyValue]:
-        return KeyList(self.each(prefix, region=region), self.reasons)
+        return self._marked(lambda: self.each(prefix, region=region))
 
     def each(self, prefix: str = "", *, region: str | None = None) -> Iterator[KeyValue]:
         values = self._values(prefix, region)
@@ -138,13 +140,18 @@ class KeyValues(KeyValueAccess):
         return False, [directory.other(name).values]
 
     def history(self, key: str) -> KeyList[KeyValue]:
-        return KeyList(map(self._doubt, self._store.history(key)), self.reasons)
+        return self._marked(lambda: map(self._doubt, self._store.history(key)))
 
     def conflicts(self, prefix: str = "") -> KeyList[KeyValue]:
-        return KeyList(self.each_conflict(prefix), self.reasons)
+        return self._marked(lambda: self.each_conflict(prefix))
 
     def each_conflict(self, prefix: str = "") -> Iterator[KeyValue]:
         return map(self._doubt, self._store.each_conflict(prefix, self._life.now))
+
+    def _marked(self, read: Callable[[], Iterable[Item]]) -> KeyList[Item]:
+        # The reasons come first: in another thread, a join may end right after an empty read.
+        reasons = self.reasons
+        return KeyList(read(), reasons)
 
     def _doubt(self, found: KeyValue) -> KeyValue:
         reasons = self._doubts()

@@ -50,6 +50,7 @@ class ChunkStore:
         self._data: dict[str, bytes] = {}
         # By digest: the keys of the writes' records. Dicts serve as ordered sets.
         self._users: dict[str, dict[str, None]] = {}
+        self._supplied: dict[str, None] = {}
 
     def __contains__(self, digest: str) -> bool:
         return digest in self._data
@@ -59,7 +60,14 @@ class ChunkStore:
 
     def add(self, digest: str, data: bytes) -> None:
         """Add a chunk."""
-        self._data.setdefault(digest, data)
+        if digest not in self._data:
+            self._data[digest] = data
+            self._supplied.update(self._users.get(digest, {}))
+
+    def take_supplied(self) -> Collection[str]:
+        """Return the record keys of the writes that got a missing chunk since the last call."""
+        supplied, self._supplied = self._supplied, {}
+        return supplied
 
     def users(self, digest: str) -> Collection[str]:
         """Return the record keys of the writes that need a chunk."""

@@ -1,6 +1,6 @@
 """All keys with their writes, whichever peers have the records.
 
-Any thread may read, since values are replaced as a whole.
+Any thread may read, since values are replaced as a whole; `_shown_values.py` has groups.
 
 Spellings of a key that differ only in their Unicode form mean one key, whose name is in NFC.
 But earlier versions, or two peers at once, may have stored several of them. Each is then a key with
@@ -10,6 +10,7 @@ the name as stored, and a spelling without a value of its own means the one that
 from bisect import bisect_left, insort
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from itertools import islice
 
@@ -27,6 +28,7 @@ from ._ephemeral import EphemeralKeys
 from ._last_writer_wins import Writes, conflicts, merge, next_change, remaining, shown
 from ._packed_tombstones import PACKED, PackedTombstones
 from ._record_format import KEPT_CONFLICTS_MOST, Write, record_key, split_record_key
+from ._shown_values import Group, ShownValues
 
 # The latest changes, which answer whether a value has changed since an index.
 _CHANGES = 4096
@@ -42,7 +44,11 @@ class Keyspace:
         self, first_index: int, ephemeral: EphemeralKeys, quarantine: Quarantine = STRICT
     ) -> None:
         self._writes: dict[str, Writes] = {}
-        self._shown: dict[str, Write] = {}
+        self._shown = ShownValues()
+        # Inside `together`: the changes that readers do not get yet.
+        self._held: Group | None = None
+        # Keys that have lost all writes there, and that readers must still find.
+        self._emptied: set[str] = set()
         self._names: list[str] = []
         # By the names that users see: the Unicode normalizations of a key in records. Other peers
         # may have only one of them, so each keeps its own writes.
@@ -62,6 +68,8 @@ class Keyspace:
         """Called with the writes of a key when the latest one may have changed or ended."""
         # By record key: writes that do not count yet, because chunks are missing.
         self._incomplete: dict[str, Write] = {}
+        # Those of them whose last chunk has arrived.
+        self._completed: dict[str, Write] = {}
         # By key: a write that had expired on arrival. It still ends older values that arrive later.
         self._expired = BoundedMap[str, Write](_MAX_EXPIRED)
         self._subscribers: Subscribers[str] = Subscribers(quarantine)
@@ -126,7 +134,7 @@ class Keyspace:
     def get(self, key: str) -> KeyValue | None:
         """Return the value of a key, if it has one."""
         spelling = self.spellings(key)[0]
-        write = self._shown.get(spelling)
+        write = self._shown.latest(spelling)
         return None if write is None else write.show(self.name_of(spelling))
 
     def shown_size(self, key: str) -> int:
@@ -145,20 +153,22 @@ class Keyspace:
         return list(map(self.name_of, found)) if self._spellings else found
 
     def _stored(self, prefix: str) -> list[str]:
-        names, prefix = self._names, one_name(prefix)
-        begin = bisect_left(names, prefix)
-        end = bisect_left(names, f"{prefix}\U0010ffff", begin) if prefix else len(names)
         spellings, shown = self._spellings, self._shown
         return [
             each
-            for name in names[begin:end]
+            for name in _with_prefix(self._names, one_name(prefix))
             for each in (sorted(spellings.get(name, (name,))) if name in spellings else (name,))
             if each in shown
         ]
 
     def values(self, prefix: str) -> Iterator[KeyValue]:
         """Yield the present values of the keys that begin with a prefix, in order."""
-        found = [(self.name_of(each), self._shown.get(each)) for each in self._stored(prefix)]
+        start, prefix = self._shown.next_group, one_name(prefix)
+        writes = {key: self._shown.get(key) for key in self._stored(prefix)}
+        if changes := start.changes_from_here():
+            writes |= {key: changes[key] for key in changes if one_name(key).startswith(prefix)}
+            writes = dict(sorted(writes.items(), key=lambda item: (one_name(item[0]), item[0])))
+        found = [(self.name_of(key), write) for key, write in writes.items()]
         return (write.show(name) for name, write in found if write is not None)
 
     def history(self, key: str) -> Writes:
@@ -198,6 +208,25 @@ class Keyspace:
 
     # Writing, in the peer's thread
 
+    @contextmanager
+    def together(self) -> Iterator[None]:
+        """Show the changes of a block to all threads in one step, and only then wake watches."""
+        if self._held is not None:
+            yield
+            return
+        held = self._held = {}
+        try:
+            yield
+        finally:
+            self._held = None
+            before = {key: self._shown.get(key) for key in held}
+            self._shown.set_all(held)
+            while self._emptied:
+                if (key := self._emptied.pop()) not in self._writes:
+                    self._forget_name(key)
+            for key, write in held.items():
+                self._report(key, before[key], write)
+
     def find(self, key: str, id: str) -> Write | None:
         """Return one write, if it is known."""
         return next((each for each in self._writes.get(key, ()) if each.id == id), None)
@@ -222,15 +251,16 @@ class Keyspace:
         """Drop an incomplete write, if this is one."""
         write = self._incomplete.pop(record, None)
         if write is not None:
+            self._completed.pop(record, None)
             self.chunks.release(record, write.needs)
 
     def completed(self) -> list[tuple[str, Write]]:
         """Return the incomplete writes whose last chunk has arrived, with their record keys."""
-        return [
-            (record, write)
-            for record, write in self._incomplete.items()
-            if all(each in self.chunks for each in write.needs)
-        ]
+        for record in self.chunks.take_supplied():
+            write = self._incomplete.get(record)
+            if write is not None and all(digest in self.chunks for digest in write.needs):
+                self._completed[record] = write
+        return [*self._completed.items()]
 
     def add(self, key: str, write: Write, time_ms: int) -> Sequence[str]:
         """Add a write; return the records that are not needed any more, which may be its own."""
@@ -349,12 +379,15 @@ class Keyspace:
 
     def _put(self, key: str, before: Writes, after: Writes, time_ms: int) -> None:
         if after:
-            if not before:
+            if not before and key not in self._emptied:
                 self._note_name(key)
             self._writes[key] = after
         elif before:
             del self._writes[key]
-            self._forget_name(key)
+            if self._held is None:
+                self._forget_name(key)
+            else:
+                self._emptied.add(key)
         self._size += _size(key, after) - _size(key, before)
         for write in after:
             if write.needs and write not in before:
@@ -418,7 +451,14 @@ class Keyspace:
     def _show(self, key: str, write: Write | None) -> None:
         if write is not None and not self._ephemeral.shows(write):
             write = None
+        if self._held is not None:
+            self._held[key] = write
+            return
         former = self._shown.get(key)
+        self._shown.set(key, write)
+        self._report(key, former, write)
+
+    def _report(self, key: str, former: Write | None, write: Write | None) -> None:
         if former == write:
             return
         if former is not None:
@@ -427,10 +467,7 @@ class Keyspace:
                 self._living_chunks[chunk] -= 1
                 if not self._living_chunks[chunk]:
                     del self._living_chunks[chunk]
-        if write is None:
-            del self._shown[key]
-        else:
-            self._shown[key] = write
+        if write is not None:
             self.living_size += _size(key, (write,))
             self._living_chunks.update(write.needs)
         self.index += 1
@@ -451,6 +488,18 @@ class Keyspace:
     def subscribe(self, prefix: str, changed: Changed | None = None) -> Subscription:
         """Call `changed` with each key under a prefix whose value changes."""
         return self._subscribers.add(one_name(prefix), changed, lambda: self.index)
+
+
+def _with_prefix(names: list[str], prefix: str) -> list[str]:
+    """Return a range of a sorted list, which the peer's thread may shift meanwhile."""
+    if not prefix:
+        return names.copy()
+    last = f"{prefix}\U0010ffff"
+    while True:
+        begin, end = bisect_left(names, prefix), bisect_left(names, last)
+        matching = names[begin:end]
+        if (begin, end) == (bisect_left(names, prefix), bisect_left(names, last)):
+            return matching
 
 
 def _size(key: str, writes: Writes) -> int:

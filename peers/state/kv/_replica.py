@@ -196,8 +196,9 @@ class KeyReplica:
         self._steps.tick(now)
         self._renewal.tick(now)
         if not self._renewal.is_pending:
-            for record in self.keyspace.expire(self._mesh.clock.time(now)):
-                self._drop(record, now)
+            with self.keyspace.together():
+                for record in self.keyspace.expire(self._mesh.clock.time(now)):
+                    self._drop(record, now)
         self._end_returned(now)
         self.recovery.tick(now)
         self.placement.tick(now)
@@ -266,10 +267,11 @@ class KeyReplica:
                 self.placement.check_soon(record, now)
 
     def _complete(self, now: float) -> None:
-        """Add the writes whose last chunk has arrived, all in one turn."""
-        for record, write in self.keyspace.completed():
-            self._apply_write(split_record_key(record)[0], write, now)
-            self.placement.check_soon(record, now)
+        """Add the writes whose last chunk has arrived, all in one step."""
+        with self.keyspace.together():
+            for record, write in self.keyspace.completed():
+                self._apply_write(split_record_key(record)[0], write, now)
+                self.placement.check_soon(record, now)
 
     def _drop(self, record: str, now: float) -> None:
         self.placement.check_soon(record, now)
@@ -284,8 +286,11 @@ class KeyReplica:
         """Show or hide keys whose instances changed, and end the keys of ended instances."""
         self.warnings.check(now)
         time_ms = self._mesh.clock.time(now)
-        for key in self.ephemeral.take_changed():
-            self.keyspace.update(key, time_ms)
+        if changed := self.ephemeral.take_changed():
+            with self.keyspace.together():
+                for key in changed:
+                    self.keyspace.update(key, time_ms)
+        for key in changed:
             [write, *_] = self.keyspace.history(key) or [None]
             self.ephemeral.note_hidden(
                 key, write is not None and not self.ephemeral.shows(write), now

@@ -37,6 +37,7 @@ from .state import (
     LeasesRenewed as LeasesRenewed,
     LeaveCompleted as LeaveCompleted,
     LoopbackMet as LoopbackMet,
+    LossInherited as LossInherited,
     LostMembersReplaced as LostMembersReplaced,
     Member as Member,
     MemberContested as MemberContested,

@@ -23,6 +23,7 @@ from gossamer.gossip.join import (
     LateOwners,
     MeshMerge,
     PartitionHealing,
+    Siblings,
     SplitCoordinator,
     YoungMesh,
 )
@@ -206,12 +207,16 @@ class Components:
         self.join_refusal = JoinRefusal(
             context, self.local_member, self.exchanges, self.joining, self.seeds
         )
+        self.siblings = Siblings(
+            context, self.local_member, self.exchanges, self.seeds, self.admission, self.joining
+        )
         self.join_diagnosis = JoinDiagnosis(
             context,
             self.exchanges,
             self.seeds,
             self.contacts,
             self.joining,
+            self.siblings,
             self.admission.seed_wait,
         )
         self.young_mesh = YoungMesh(context, self.seeds, now, restarted=earlier_mesh is not None)
@@ -223,6 +228,7 @@ class Components:
             self.seeds,
             self.admission,
             self.joining,
+            self.siblings,
             self.contacts,
             self.anti_entropy,
             now,

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from gossamer.gossip.admission import EarlierMesh, Given, MeshIds, as_given
 from gossamer.gossip.context import Context, Exchange, Identity, MeshClock
 from gossamer.gossip.envelope import BRIDGE_CLUSTER, ChecksumSeal, Seal
-from gossamer.gossip.join import SplitCoordinator
+from gossamer.gossip.join import Siblings, SplitCoordinator
 from gossamer.gossip.membership import Quorum
 from gossamer.gossip.replication import WriteAck
 from gossamer.gossip.state import (
@@ -82,6 +82,7 @@ class Gossip:
         earlier_mesh: EarlierMesh | None = None,
         version: str | None = None,
         has_disk: bool = False,
+        server: int = 0,
     ) -> None:
         """Start a peer.
 
@@ -94,6 +95,7 @@ class Gossip:
         there was none.
         `version` is the program's version, which other members show.
         `has_disk` is announced to them; an `earlier_mesh` implies it.
+        `server` is a number that only the peers of one web server share.
         """
         self.config = config
         me = Identity(config.name, epoch, nonce, advertise, config.zone)
@@ -101,6 +103,8 @@ class Gossip:
             me.say(second=second, version=version and version[:VERSION_LENGTH])
         if has_disk or earlier_mesh is not None:
             me.say(marks=MemberFlags.HAS_DISK)
+        if server:
+            me.say(server=server)
         own_seal = ChecksumSeal(config.cluster) if seal is None else seal
         context = Context.create(config, me, own_seal, rng, now, wall_ms=wall_ms)
         earlier = earlier_mesh or EarlierMesh()
@@ -229,8 +233,18 @@ class Gossip:
 
     @property
     def is_alone(self) -> bool:
-        """Whether this peer knows no other living member."""
-        return self._context.table.living < 2
+        """Whether this peer knows no other living member, or its whole server is alone."""
+        return self._context.table.living < 2 or self.siblings.are_alone
+
+    @property
+    def server(self) -> int:
+        """The number that this peer shares with its siblings; 0 outside a web server."""
+        return self._context.me.server
+
+    @property
+    def siblings(self) -> Siblings:
+        """The rules for the peers of one web server."""
+        return self._components.siblings
 
     @property
     def mesh_ids(self) -> tuple[int, ...]:
@@ -312,7 +326,7 @@ class Gossip:
             or components.join_refusal.reason
             or components.join_diagnosis.reason
             or components.young_mesh.reason,
-            isolation.reason or self._context.answers.reason,
+            isolation.reason or self._context.answers.reason or components.siblings.reason,
             components.reach.reason,
             components.out_of_reach.reason,
             components.overload.reason,

@@ -82,7 +82,9 @@ class MeshAdmission(Component):
         self._other_meshes = BoundedMap[Address, float](_STRANGERS_LIMIT)
         context.signals.refused.listen(self._refused)
 
-    def greet(self, exchange: Encounter, name: str, now: float) -> Greeting:
+    def greet(
+        self, exchange: Encounter, name: str, now: float, *, is_sibling: bool = False
+    ) -> Greeting:
         """Return this peer's greeting: its clock, its mesh, and whether the meeting is intended.
 
         `name` is that of the other peer; empty if only its address is known.
@@ -102,7 +104,7 @@ class MeshAdmission(Component):
             to_member=bool(exchange.expected),
             aside=self._me.aside,
         )
-        lost = self.lost and self._still_lost(exchange, name)
+        lost = self._still_lost(exchange, name) if self.lost and not is_sibling else self.lost
         return replace(
             self._handshake.greet(now),
             mesh_ids=self._mesh_ids.all,

@@ -179,6 +179,12 @@ class SeedHistory(Component):
         """Whether any seed has."""
         return any(seed.sightings for seed in self._seeds.values())
 
+    def sightings(self, texts: Collection[str]) -> Iterator[tuple[Member, Address]]:
+        """Yield the last member at each address of these seeds, and what it advertised then."""
+        for text in texts:
+            for sighting in self._seeds[text].sightings.values():
+                yield sighting.member, sighting.advertised
+
     def may_lead_to_successor(self, address: Address) -> bool:
         """Whether an address belongs to a seed that is discovered, or has ever led to a member."""
         earlier = self._earlier.seeds or ()

@@ -161,6 +161,17 @@ class Seeds(Component):
         return {text: seed for text, seed in self._given.items() if not seed.is_discovered}
 
     @property
+    def required(self) -> Given:
+        """The configured seeds at which the operator expects a peer."""
+        return {text: seed for text, seed in self.configured.items() if not seed.is_optional}
+
+    @property
+    def require_self(self) -> bool:
+        """Whether one of the required seeds is this peer itself."""
+        seeds = self.required.values()
+        return any(self._seeds[address].is_self for seed in seeds for address in seed.addresses)
+
+    @property
     def are_discovered(self) -> bool:
         """Whether there are seeds, and all of them are discovered."""
         return bool(self._given) and not self.configured
@@ -219,9 +230,7 @@ class Seeds(Component):
         A seed on this host is on this peer's side of every partition, so it is no evidence.
         """
         has_remote_seed = False
-        for text, resolved in self.configured.items():
-            if resolved.is_optional:
-                continue
+        for text, resolved in self.required.items():
             if not resolved.addresses or not all(addresses for _, addresses in resolved.lines):
                 return False
             for address in resolved.addresses:

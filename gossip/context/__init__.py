@@ -18,6 +18,7 @@ from ._exchange import (
 )
 from ._identity import Identity as Identity
 from ._local_health import (
+    PROBE_LOSS as PROBE_LOSS,
     Isolation as Isolation,
     LocalHealth as LocalHealth,
     ProbeOutcomes as ProbeOutcomes,

@@ -56,6 +56,11 @@ class Identity:
         """The address of another process that claims this peer's name; all members receive it."""
         return read_tail(self.tail).rival
 
+    @property
+    def server(self) -> int:
+        """The number that this peer shares with its siblings; 0 outside a web server."""
+        return read_tail(self.tail).server
+
     def say(self, **changes: Any) -> None:
         """Change items of the tail; they take effect with the next incarnation or epoch."""
         self.tail = write_tail(self.tail, **changes)

@@ -114,7 +114,7 @@ _BEGINS = 0.4
 _ENDS = 0.25
 # However few members answer, the estimate of the living ones never falls below this share.
 _LEAST_SHARE = 1 / 8
-_LOSS = Reason(
+PROBE_LOSS = Reason(
     "loss",
     compose(
         "many recently probed members do not respond; if they are gone for good, run '",
@@ -138,7 +138,7 @@ class ProbeOutcomes:
     @property
     def reason(self) -> Reason | None:
         """The reason why this peer's answers are degraded, if they are."""
-        return _LOSS if self.is_loss else None
+        return PROBE_LOSS if self.is_loss else None
 
     @property
     def share(self) -> float:

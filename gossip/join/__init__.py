@@ -5,6 +5,7 @@ from ._joining import Joining as Joining, JoinRefusal as JoinRefusal
 from ._late_owners import LateOwners as LateOwners
 from ._mesh_merge import MeshMerge as MeshMerge
 from ._partition_healing import PartitionHealing as PartitionHealing
+from ._siblings import Siblings as Siblings
 from ._split import (
     TOGETHER as TOGETHER,
     CallResult as CallResult,

@@ -21,6 +21,7 @@ from gossamer.gossip.sync import SILENCE, ContactPings, Exchanges, SyncExchange,
 from gossamer.gossip.util import Speaker, compose, describe_time, join_clauses, the_setting
 
 from ._joining import Joining
+from ._siblings import Siblings
 
 # In seconds.
 _FIRST_LINE = 2.0
@@ -51,6 +52,7 @@ class JoinDiagnosis(Component):
         seeds: Seeds,
         contacts: ContactPings,
         joining: Joining,
+        siblings: Siblings,
         seed_wait: SeedWait,
     ) -> None:
         super().__init__(context)
@@ -58,6 +60,7 @@ class JoinDiagnosis(Component):
         self._seeds = seeds
         self._contacts = contacts
         self._joining = joining
+        self._siblings = siblings
         self._seed_wait = seed_wait
         self._wait_left = 0.0
         self._reported: Reason | None = None
@@ -207,11 +210,13 @@ class JoinDiagnosis(Component):
     def reason(self) -> Reason | None:
         """The reason why this peer's answers are degraded, if they are."""
         joining, seeds = self._joining, self._seeds
-        if joining.exchanged and not joining.may_miss_mesh:
+        if joining.exchanged and not (joining.may_miss_mesh or self._siblings.are_alone):
             return None
         why = join_clauses((*self._sentences(_IN_REASON), *self._remedies()))
         if not joining.joined:
             return Reason("not-joined", compose("this peer has not joined the mesh yet: ", why))
+        if self._siblings.are_alone:
+            return Reason("alone", compose("this peer has met only its own server: ", why))
         if joining.exchanged:
             return Reason(
                 "alone", compose("this peer started a mesh, but its seeds may have another: ", why)
@@ -293,6 +298,8 @@ class JoinDiagnosis(Component):
         for seed, address, why in self._seeds.failures():
             if address is not None and self._seeds.is_vacant(address):
                 continue
+            if address is not None and self._siblings.are_alone and self._table.lives_at(address):
+                continue  # its keeper
             exchange = None if address is None else under_way.get(address)
             unknown = _UNTRIED if exchange is None else _AWAITED if exchange.answered else SILENCE
             yield seed, address, why or unknown

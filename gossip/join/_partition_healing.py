@@ -26,6 +26,7 @@ from gossamer.gossip.sync import AntiEntropy, ContactPings, Exchanges, SyncExcha
 from ._joining import Joining
 from ._lost_members import LostMembers
 from ._moved_seeds import MovedSeeds
+from ._siblings import Siblings
 
 # In seconds. When a partition heals, each peer receives answers from many returned members at once.
 # It waits for a short random time, which grows with the number of dead members, and then exchanges
@@ -50,6 +51,7 @@ class PartitionHealing(Component):
         seeds: Seeds,
         admission: MeshAdmission,
         joining: Joining,
+        siblings: Siblings,
         contacts: ContactPings,
         anti_entropy: AntiEntropy,
         now: float,
@@ -61,6 +63,7 @@ class PartitionHealing(Component):
         self._seeds = seeds
         self._admission = admission
         self._joining = joining
+        self._siblings = siblings
         self._contacts = contacts
         self._anti_entropy = anti_entropy
         self._awaiting_return = False
@@ -88,6 +91,7 @@ class PartitionHealing(Component):
         if self._me.left:
             return
         self.lost_members.review(now)
+        self._siblings.review(now)
         self._inform_suspect()
         if self._health.score and not self._anti_entropy.comparing:
             # Poor local health slows accusations down, but must not slow down the
@@ -186,7 +190,9 @@ class PartitionHealing(Component):
         if exchange.purpose == "heal" and exchange.address == self._reviewer:
             self._reviewer = None
             return  # that member was never lost, so no partition has ended
-        has_healed = exchange.purpose == "heal" and reason is None
+        row = self._table.get(exchange.peer or "")
+        is_sibling = row is not None and row.about.is_sibling_of(self._me)
+        has_healed = exchange.purpose == "heal" and reason is None and not is_sibling
         if has_healed and self._seeds.is_configured(exchange.address):
             self._events.append(SeedReturned(exchange.address))
         if exchange.purpose == "heal" and reason is not None and exchange.retry_after is not None:

@@ -31,6 +31,7 @@ from ._events import (
     LeasesRenewed as LeasesRenewed,
     LeaveCompleted as LeaveCompleted,
     LoopbackMet as LoopbackMet,
+    LossInherited as LossInherited,
     LostMembersReplaced as LostMembersReplaced,
     MemberContested as MemberContested,
     MemberFailed as MemberFailed,

@@ -418,6 +418,13 @@ class LostMembersReplaced:
 
 
 @slotted
+class LossInherited:
+    """An older sibling says from how many members this peer's server may be cut off."""
+
+    lost: int
+
+
+@slotted
 class SeedReturned:
     """This peer exchanged state through a seed at which it knew no living member."""
 
@@ -551,6 +558,7 @@ Event = (
     | ConditionChanged
     | SeedIsSelf
     | SeedReturned
+    | LossInherited
     | LostMembersReplaced
     | NameConflict
     | NameTaken

@@ -9,6 +9,7 @@ The tail is one array in a byte string, with these items:
     second          [host, port] at which it also listens, in the other version of IP, or null
     version         the version of Gossamer that it runs, as text, or null
     written         the version of its part when it last refuted, in this epoch; else 0
+    server          a number that the peers of one web server share (join/_siblings.py); else 0
 
 A peer stores the tail with the member, and copies it unread into all updates that it makes about
 the member.
@@ -17,7 +18,7 @@ A missing item, or one of another type, reads as its default; one of another typ
 
 from enum import IntFlag
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 from gossamer.gossip.util import Malformed, array, decode, encode, text, whole
 
@@ -85,6 +86,14 @@ _KNOWN = int(OWN_CAPABILITIES)
 _KNOWN_MARKS = int(~MemberFlags(0))
 
 
+class InServer(Protocol):
+    """A peer, which may belong to a web server."""
+
+    @property
+    def server(self) -> int:
+        """The number of that server; else 0."""
+
+
 class MemberExtensions(NamedTuple):
     """The items of a tail that this version knows."""
 
@@ -95,6 +104,11 @@ class MemberExtensions(NamedTuple):
     second: Address | None = None
     version: str | None = None
     written: int = 0
+    server: int = 0
+
+    def is_sibling_of(self, peer: InServer) -> bool:
+        """Whether the member and a peer belong to the same web server."""
+        return self.server != 0 and self.server == peer.server
 
 
 _DEFAULT = MemberExtensions()
@@ -121,6 +135,7 @@ def _read(tail: bytes) -> MemberExtensions:
         _address(items[4]),
         _version(items[5]),
         _whole(items[6], _FLAGS_LIMIT),
+        _whole(items[7], _FLAGS_LIMIT),
     )
 
 

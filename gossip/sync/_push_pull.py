@@ -276,7 +276,8 @@ class SyncExchange(Exchange):
         # HELLO and ASK take a round trip, as the opening did.
         self.deadline = max(self.deadline, now + min(_OPENING, self._config.stream_timeout))
         # This answers a peer of any name: an initiator that reached itself notices it in HELLO.
-        greeting = self._admission.greet(self, update.name, now)
+        is_sibling = update.about.is_sibling_of(self._me)
+        greeting = self._admission.greet(self, update.name, now, is_sibling=is_sibling)
         self._put(Hello(self._me.update().encode(), greeting, self._first_copy.size))
         self._note_capabilities(update)
 

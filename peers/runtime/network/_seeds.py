@@ -12,7 +12,7 @@ from pathlib import Path
 import trio
 
 from gossamer.gossip import Absence, Address, BoundedMap, Resolved, compose, the_setting
-from gossamer.peers.model import BadInput, BadText, decode_text, numeric
+from gossamer.peers.model import BadInput, BadText, decode_text, format_address, numeric
 from gossamer.peers.runtime.settings import (
     FURTHER_PORTS,
     LOCAL_SEEDS,
@@ -77,6 +77,7 @@ class SeedAddresses:
         self._lan_seeds: dict[Seed, LanSeed] = {}
         self._lan_changed = trio.Event()
         self._has_warned = False
+        self._sibling: dict[str, Resolved] = {}
 
     @property
     def resolved(self) -> dict[str, Resolved]:
@@ -85,7 +86,18 @@ class SeedAddresses:
         # Most ports of `PeerConfig.local` are closed, and its first peer must not wait for them.
         if all(text in resolved for text in LOCAL_SEEDS):
             resolved |= {text: resolved[text]._replace(is_optional=True) for text in LOCAL_SEEDS}
-        return resolved
+        return resolved | {
+            text: seed for text, seed in self._sibling.items() if text not in resolved
+        }
+
+    def set_sibling(self, address: Address) -> str:
+        """Also try a peer of the same web server, in place of the last one; return its text.
+
+        No operator gave it, so it is optional: nothing follows from its presence or absence.
+        """
+        text = format_address(address)
+        self._sibling = {text: Resolved((address,), is_optional=True)}
+        return text
 
     @property
     def given(self) -> list[str]:
@@ -95,7 +107,8 @@ class SeedAddresses:
     @property
     def addresses(self) -> list[Address]:
         """All addresses, in the order of the seeds, each once."""
-        return list(dict.fromkeys(at for found in self._found.values() for at in found.addresses))
+        seeds = (*self._found.values(), *self._sibling.values())
+        return list(dict.fromkeys(at for seed in seeds for at in seed.addresses))
 
     @property
     def unresolved(self) -> list[str]:

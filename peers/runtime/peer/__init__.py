@@ -17,6 +17,7 @@ from ._observers import (
 )
 from ._open import (
     open_peer as open_peer,
+    open_peer_in as open_peer_in,
     refuse_trio as refuse_trio,
     require_threads as require_threads,
     runs_trio as runs_trio,

@@ -39,7 +39,7 @@ from gossamer.peers.runtime.network import (
     find_addresses,
     refuse_loopback,
 )
-from gossamer.peers.runtime.settings import PeerConfig, parse_bind, ports_to_try
+from gossamer.peers.runtime.settings import PeerConfig, WebServer, parse_bind, ports_to_try
 from gossamer.peers.state.assembly import Hooks, PeerState, StateSettings
 from gossamer.peers.state.history import (
     ConvergenceHistory,
@@ -122,6 +122,7 @@ async def build_peer(
     *,
     fronts: Fronts,
     brake: PauseSwitch | None,
+    server: WebServer,
 ) -> PeerComponents:
     """Return the parts of a peer; raises `ConfigError`, with all files and ports released."""
     check_fronts(config)
@@ -132,8 +133,8 @@ async def build_peer(
     seal = None if key_file is None else _seal(config, key_file)
     bridge = None if config.bridge is None else _bridge_port(config, key_file)
     async with AsyncExitStack() as on_failure:
-        resources = await _open_resources(config, network, wall, on_failure)
-        gossip, life_id = _begin_life(config, resources, wall, rng, seal)
+        resources = await _open_resources(config, network, wall, server, on_failure)
+        gossip, life_id = _begin_life(config, resources, wall, rng, seal, server=server.number)
         # Before anything can ask whether the peer has joined.
         _join(gossip, resources)
 
@@ -284,6 +285,7 @@ async def _open_resources(
     config: PeerConfig,
     network: Network,
     wall: Callable[[], float],
+    server: WebServer,
     on_failure: AsyncExitStack,
 ) -> _Resources:
     # Files come before ports, so that a bad file is reported even if a port is taken too.
@@ -304,6 +306,8 @@ async def _open_resources(
     seeds = SeedAddresses(network, host, port=port, cluster=config.cluster)
     on_failure.push_async_callback(seeds.aclose)
     await _find_seeds(config, seeds)
+    if server.sibling is not None:
+        seeds.set_sibling(server.sibling)
     own_address = OwnAddress(config, network, endpoint.address)
     addresses = await own_address.find(seeds.addresses)
     if addresses.sure:
@@ -348,6 +352,8 @@ def _begin_life(
     wall: Callable[[], float],
     rng: random.Random,
     seal: KeyedSeal | None,
+    *,
+    server: int,
 ) -> tuple[Gossip, str]:
     """Return the core for a new life of the peer, and the id of that life in ids of events."""
     from gossamer import __version__
@@ -374,6 +380,7 @@ def _begin_life(
         earlier_mesh=earlier_mesh,
         version=__version__,
         has_disk=storage is not None,
+        server=server,
     )
     return gossip, f"{nonce & _LIFE:08x}"
 

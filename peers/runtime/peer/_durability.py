@@ -60,7 +60,7 @@ async def hand_over(gossip: Gossip, life: Lifecycle) -> None:
     """Return when another peer has all records of this one, or if there is no other peer."""
     receipt = gossip.confirm(1, trio.current_time())
     try:
-        while not (receipt.complete or gossip.is_alone or life.is_over):
+        while not (receipt.complete or gossip.others_living == 0 or life.is_over):
             with trio.move_on_after(_LOOK_AGAIN):
                 await life.datagram()
     finally:

@@ -22,7 +22,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import Condition, Front, Settings, Source, SourceLink
 from gossamer.peers.runtime.network import Network, SeedAddresses
-from gossamer.peers.runtime.settings import PeerConfig, Seed, SeedKind, parse_seed
+from gossamer.peers.runtime.settings import PeerConfig, Seed, SeedKind, WebServer, parse_seed
 from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.history import ConvergenceHistory, CountPoint, EventLog, ServiceCounts
 
@@ -438,6 +438,14 @@ class Peer(Lookups, Actions, Broadcasting):
             self._seeds.keep(found)
             self._life.join_seeds([seed.text for seed in found])
         return addresses
+
+    def _join_server(self, server: WebServer) -> None:
+        """Become a sibling, if the program has started this peer itself, and meet the others."""
+        with self._life.acting(publishes=False):
+            self._gossip.siblings.announce(server.number, trio.current_time())
+            if server.sibling is not None:
+                self._life.check_seeds([server.sibling])
+                self._life.join_seeds([self._seeds.set_sibling(server.sibling)])
 
     async def joined(self) -> None:
         """Wait until this peer has met another one, or has started a new mesh.

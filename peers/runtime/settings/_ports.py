@@ -11,6 +11,7 @@ from gossamer.gossip import (
 )
 from gossamer.peers.model import (
     ConfigError,
+    format_address,
     numeric,
     parse_address,
     parse_advertise,
@@ -58,6 +59,13 @@ def ports_to_try(config: "PeerConfig") -> Iterator[int]:
     for port in dict.fromkeys(ports):
         if not any(overlap((host, port), at, dual=numeric(host) == "::") for at in others):
             yield port
+
+
+def at_port(config: "PeerConfig", port: int) -> "PeerConfig":
+    """Return the settings with exactly this port for gossip, on the same interfaces."""
+    bind = format_address((parse_bind(config.bind)[0], port))
+    is_default = isinstance(config.bind, DefaultBind)
+    return config.merge(bind=FixedDefaultBind(bind) if is_default else bind)
 
 
 def check_ports(config: "PeerConfig") -> None:

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, runtime_checkable
 
 from gossamer.gossip import NAME_LIMIT
 from gossamer.peers.model import ConfigError
-from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.runtime.settings import PeerConfig, WebServer
 from gossamer.peers.system.log import logger
 
-from .masters import Master, Role
+from .masters import Master, Role, server_number
 
 if TYPE_CHECKING:
     # An attached program needs no trio.
@@ -117,9 +117,9 @@ def start_own_peer(config: PeerConfig, role: Role) -> "ThreadedPeer":
 
     One worker of a server gets a configured `name`, and the others append their process id.
     """
-    from gossamer.peers.sdk.embedding import start_peer
+    from gossamer.peers.sdk.embedding import start_peer_in
 
-    config = config.beside_others()
+    config, server = config.beside_others(), WebServer(server_number(role.master))
     lock = None
     # A default name is a subclass of `str`, and unique anyway.
     if type(config.name) is str and config.data_dir is None and role.master is not None:
@@ -129,7 +129,7 @@ def start_own_peer(config: PeerConfig, role: Role) -> "ThreadedPeer":
     deadline = time.monotonic() + min(_PORT_HANDOVER, role.time_to_wait())
     while True:
         try:
-            peer = start_peer(config)
+            peer = start_peer_in(server, config)
         except ConfigError as error:
             if error.field != "bind" or role.master is None or time.monotonic() > deadline:
                 raise

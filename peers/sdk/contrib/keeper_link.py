@@ -20,8 +20,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from gossamer.gossip import Backoff
-from gossamer.peers.model import Check, GossamerError, Instance, Unavailable, format_address
+from gossamer.peers.model import (
+    Check,
+    GossamerError,
+    Instance,
+    Unavailable,
+    format_address,
+    parse_address,
+)
 from gossamer.peers.model.failing import Counts
+from gossamer.peers.runtime.settings import WebServer
 from gossamer.peers.sdk.checks import ProgramCheck
 from gossamer.peers.system.log import logger
 
@@ -38,7 +46,7 @@ from .keeper_protocol import (
     send,
     socket_name,
 )
-from .masters import Master, Process, uwsgi
+from .masters import Master, Process, server_number, uwsgi
 from .options import HelperOptions
 
 if TYPE_CHECKING:
@@ -231,11 +239,8 @@ class KeeperLink:
         kind, value = receive(link)
         if kind == "welcome":
             self._backoff.reset()
-            # The keeper may have no other way into the mesh, or this peer none to the keeper.
-            # A peer that is loading the registry must not take the keeper's copy for complete.
-            with suppress(GossamerError):
-                if value is not None and not self._peer._expects_registry():
-                    self._peer.join([value])
+            if value is not None and self._hello.attach is None:
+                self._join_keeper(value)
         elif kind == "state":
             instance, decisions = value
             self.instance = instance or self.instance  # a new keeper may not have registered yet
@@ -252,6 +257,13 @@ class KeeperLink:
             if kind == "refused":
                 raise value
         return kind
+
+    def _join_keeper(self, address: str) -> None:
+        """The keeper may have no other way into the mesh, or this peer none to the keeper."""
+        with suppress(GossamerError):
+            # A peer that is loading the registry must not take the keeper's copy for complete.
+            keeper = None if self._peer._expects_registry() else parse_address(address, "join")
+            self._peer._join_server(WebServer(server_number(self._hello.master), keeper))
 
     def _run_check(self, link: socket.socket, instance: Instance) -> None:
         send(link, "checked", self._check.run(instance))

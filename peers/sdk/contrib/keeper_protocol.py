@@ -12,7 +12,6 @@ import socket
 import struct
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from pathlib import Path
 from typing import Any, NamedTuple
 
 from gossamer.gossip import is_loopback
@@ -20,7 +19,7 @@ from gossamer.peers.model import format_address, parse_advertise
 from gossamer.peers.runtime.settings import PeerConfig, parse_bind
 
 from .desired_state import Decisions, Spec
-from .masters import Master, Process
+from .masters import Master, Process, pid_namespace
 
 # Raise it when messages change: after an upgrade and a reload, new workers meet an old keeper.
 _VERSION = 6
@@ -67,11 +66,8 @@ class Hello(NamedTuple):
 def socket_name(master: Process) -> str:
     """Return the address of a server's keeper."""
     # Containers that share a network may have the same process ids.
-    namespace = 0
-    with suppress(OSError):
-        namespace = Path("/proc/self/ns/pid").stat().st_ino
     pid, started = master
-    return f"\0gossamer-keeper-{_VERSION}-{os.geteuid()}-{namespace}-{pid}-{started}"
+    return f"\0gossamer-keeper-{_VERSION}-{os.geteuid()}-{pid_namespace()}-{pid}-{started}"
 
 
 def send(link: socket.socket, kind: str, value: object = None) -> None:

@@ -10,25 +10,30 @@ import socket
 import threading
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from gossamer.peers.model import format_address, split_name
+from gossamer.gossip import Address
+from gossamer.peers.model import format_address, parse_address, split_name
 from gossamer.peers.model.failing import Counts, FailingRule, add_counts
 from gossamer.peers.model.keepers import WORKERS_QUERY, encode_workers, keeper_name
-from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.runtime.settings import PeerConfig, WebServer, at_port
 from gossamer.peers.sdk.checks import CheckResult
 
 from .desired_state import Decisions, Phase, Spec
 from .handles import await_registry, is_attached
 from .keeper_protocol import Hello, receive, request, send
+from .masters import server_number
 from .reconciler import Reconciler
+from .seed_port import SeedPortWatch
 
 if TYPE_CHECKING:
     from gossamer.peers.sdk.embedding import ThreadedPeer
 
 _JOIN_TIMEOUT = 10.0
+_MOVE_TIMEOUT = 60.0
 _INHERIT_TIMEOUT = 5.0
 # In seconds: a worker that is replaced faster causes no mark, since its requests only wait briefly.
 _WORKER_GAP = 0.5
@@ -93,15 +98,22 @@ class _KeeperPeer:
     def open(self) -> "ThreadedPeer":
         if self.attach is not None:
             return self.attach(**self.settings)
-        from gossamer.peers.sdk.embedding import start_peer
-
-        hello, members = self.service.hello, self.service.members
-        settings = {**self.settings, "join": self.settings["join"] or [*members().values()][-1:]}
-        name = keeper_name(hello.server, split_name(hello.spec.service)[1], os.urandom(3))
-        peer = start_peer(PeerConfig(name=name, **settings).beside_others())
-        peer.answer(WORKERS_QUERY, lambda _: encode_workers(members()))
+        workers = [] if self.settings["join"] else [*self.service.members().values()]
+        sibling = parse_address(workers[-1], "join") if workers else None
+        peer = self.start(PeerConfig(**self.settings).beside_others(), sibling)
         # The id has the peer's address, which may change when it meets the first other peer.
         await_registry(peer, _JOIN_TIMEOUT)
+        return peer
+
+    def start(self, config: PeerConfig, sibling: Address | None) -> "ThreadedPeer":
+        """Start an embedded peer under a new name; raises `ConfigError`."""
+        from gossamer.peers.sdk.embedding import start_peer_in
+
+        hello, members = self.service.hello, self.service.members
+        name = keeper_name(hello.server, split_name(hello.spec.service)[1], os.urandom(3))
+        server = WebServer(server_number(hello.master), sibling)
+        peer = start_peer_in(server, config.merge(name=name))
+        peer.answer(WORKERS_QUERY, lambda _: encode_workers(members()))
         return peer
 
     def close(self, peer: "ThreadedPeer") -> None:
@@ -136,6 +148,7 @@ class KeptService:
         """Whether the master has stopped a worker since it started the last one."""
         self._rule = FailingRule()
         self._had_worker_at = inf
+        self._seed_port = SeedPortWatch(self._vacant_seed_port, self._move_to)
         # Guards `workers`, their counts, and the results of checks.
         self._changed = threading.Condition()
         self._verdict: CheckResult = ("critical", "no worker has run the check")
@@ -181,10 +194,8 @@ class KeptService:
         """Welcome a worker, and handle its messages until it has exited."""
         try:
             self.share_state()
-            peer = self.reconciler.peer
-            is_member = peer is not None and peer.is_running and not is_attached(peer)
-            address = format_address(peer.address) if peer and is_member else None
-            send(worker.link, "welcome", address)
+            peer = self._embedded_peer()
+            send(worker.link, "welcome", None if peer is None else format_address(peer.address))
             # The children of a worker may keep its connection open.
             while (message := receive(worker.link))[0] != "end" and worker.process.is_alive:
                 self._handle(worker, *message)
@@ -192,6 +203,29 @@ class KeptService:
             with self._changed:
                 self.workers = tuple(other for other in self.workers if other is not worker)
                 self._changed.notify_all()
+            if worker.hello.attach is None:
+                self._seed_port.worker_exited()
+
+    def _embedded_peer(self) -> "ThreadedPeer | None":
+        peer = self.reconciler.peer
+        return peer if peer is not None and peer.is_running and not is_attached(peer) else None
+
+    def _vacant_seed_port(self) -> int | None:
+        # Without a worker, the server stops, or its next worker takes the port.
+        peer = self._embedded_peer()
+        return peer._vacant_seed_port() if peer is not None and self.workers else None
+
+    def _move_to(self, port: int) -> None:
+        """Replace the keeper's peer with one at a port; raises `ConfigError` and `WaitTimeout`."""
+        (source, _), former = self._desired(), self._embedded_peer()
+        if former is None or source.attach is not None:
+            return
+        with ExitStack() as on_failure:
+            peer = source.start(at_port(PeerConfig(**source.settings), port), former.address)
+            on_failure.callback(peer.close)
+            peer.joined(timeout=_MOVE_TIMEOUT)
+            if self.reconciler.move(source, peer):
+                on_failure.pop_all()
 
     def share_state(self) -> None:
         """Send the instance and the decisions to the workers that lack them."""

@@ -3,6 +3,7 @@
 Servers tell an application nothing about their processes, so the stack of calls has to say it.
 """
 
+import hashlib
 import os
 import signal
 import sys
@@ -157,6 +158,32 @@ def find_role() -> Role:
                 is_server=True,
             )
     return role
+
+
+def server_number(master: Master | None) -> int:
+    """Return the number that the peers of a server share; 0 in a process of no such server.
+
+    Without `master`, it is found from the stack. A master that preloads may have a peer too.
+    """
+    master = master or find_role().master
+    server = uwsgi()
+    is_master = preloading() is not None or (server and server.masterpid() == os.getpid())
+    process = Process.find(os.getpid()) if is_master else master and master.process
+    if process is None:
+        return 0
+    # Containers, and hosts from one image, may have the same process ids and start times.
+    system = os.uname().nodename
+    with suppress(OSError):
+        system = Path("/proc/sys/kernel/random/boot_id").read_text()
+    digest = hashlib.sha256(repr((system, pid_namespace(), *process)).encode()).digest()
+    return int.from_bytes(digest[:4]) or 1
+
+
+def pid_namespace() -> int:
+    """Return the id of the namespace in which this process's id is unique; 0 if it is unknown."""
+    with suppress(OSError):
+        return Path("/proc/self/ns/pid").stat().st_ino
+    return 0
 
 
 def _gunicorn_role(worker: Any, parent: Process | None) -> Role:

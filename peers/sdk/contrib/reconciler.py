@@ -165,6 +165,22 @@ class Reconciler:
                 self._applied = None
             self._source, self._spec, self._grace = source, spec, grace
 
+    def move(self, source: PeerSource, peer: "ThreadedPeer") -> bool:
+        """Hand the instance to another peer of the same source; return False if it is too late.
+
+        The caller has opened that peer, so that a stop need not wait for its join.
+        """
+        with self._lock:
+            if self.peer is None or self._stopped.is_set() or source != self._source:
+                return False
+            self._observe(self.peer)
+            self._adopt(source, peer)
+            # Not `step`, which a concurrent stop would skip: then nothing would be drained.
+            with suppress(GossamerError):
+                self._reconcile()
+        self._woken.set()
+        return True
+
     def set_mark(self, mark: Mark | None) -> None:
         """Have the instance marked as failing, or no longer; it does not block."""
         if mark != self._mark:
@@ -266,15 +282,18 @@ class Reconciler:
         peer = self.peer
         if peer is None or not peer.is_running or self._handles[-1][0] != self._source:
             peer = self._source.open()
-            self._release(self._handles[1:])  # the first one still lists the server
-            self._handles.append((self._source, peer))
-            self.peer, self._applied = peer, None
-            if self.decisions.maintenance is not None and not is_attached(peer):
-                self.maintain(self.decisions.maintenance)
+            self._adopt(self._source, peer)
         # A request would wait for its whole timeout.
         if peer.is_running and getattr(peer, "attached_to", "") is None:
             raise _Detached("; ".join(reason.text for reason in peer.condition().reasons))
         return peer
+
+    def _adopt(self, source: PeerSource, peer: "ThreadedPeer") -> None:
+        self._release(self._handles[1:])  # the first one still lists the server
+        self._handles.append((source, peer))
+        self.peer, self._applied = peer, None
+        if self.decisions.maintenance is not None and not is_attached(peer):
+            self.maintain(self.decisions.maintenance)
 
     def _release(self, handles: "list[tuple[PeerSource, ThreadedPeer]]") -> None:
         for source, peer in list(handles):

@@ -12,6 +12,7 @@ from ._blocking import (
     end as end,
     run_in_thread as run_in_thread,
     start_peer as start_peer,
+    start_peer_in as start_peer_in,
 )
 from ._peer_methods import PeerMethods as PeerMethods
 from ._proxies import (

@@ -21,7 +21,7 @@ from gossamer.peers.model import (
 from gossamer.peers.model.api import PutAllFields, PutFields
 from gossamer.peers.runtime.network import Network
 from gossamer.peers.runtime.peer import Peer, refuse_trio
-from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.runtime.settings import NO_SERVER, PeerConfig, WebServer
 from gossamer.peers.sdk.program_exit import is_exiting_by_failure
 
 from ._peer_methods import EventWatchMethods, Found, PeerMethods, RemoteKeyValues, WatchMethods
@@ -222,6 +222,14 @@ class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
         """The key-value store."""
         return ThreadedKeyValues(self._target, self._bridge)
 
+    # For workers and their keeper.
+
+    def _join_server(self, server: WebServer) -> None:
+        self._bridge.call(partial(self._target._join_server, server))
+
+    def _vacant_seed_port(self) -> int | None:
+        return self._bridge.call(self._target._gossip.siblings.vacant_seed_port)
+
     # For the web helpers; an attached program has them too.
 
     def _expects_registry(self) -> bool | None:
@@ -258,8 +266,15 @@ def start_peer(config: PeerConfig, *, network: Network | None = None) -> Threade
     For programs that have no place for a `with` block, such as a module of a WSGI application.
     Raises `ConfigError` when the peer cannot start.
     """
+    return start_peer_in(NO_SERVER, config, network)
+
+
+def start_peer_in(
+    server: WebServer, config: PeerConfig, network: Network | None = None
+) -> ThreadedPeer:
+    """Run one of the peers of a web server, as `start_peer` does."""
     refuse_trio("start_peer")
-    thread = peer_thread(config, network)
+    thread = peer_thread(config, network, server)
     target, bridge = await_start(thread)
 
     def leave() -> None:

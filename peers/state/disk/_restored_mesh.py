@@ -269,6 +269,11 @@ class RestoredMesh:
         return self._gossip.address
 
     @property
+    def server(self) -> int:
+        """The number that this peer shares with its siblings; 0 outside a web server."""
+        return self._gossip.server
+
+    @property
     def own_update(self) -> bytes:
         """What this peer tells the others about itself."""
         return self._gossip.own_update

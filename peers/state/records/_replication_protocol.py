@@ -40,6 +40,11 @@ class Replication(Protocol):
         ...
 
     @property
+    def server(self) -> int:
+        """The number that this peer shares with its siblings; 0 outside a web server."""
+        ...
+
+    @property
     def own_update(self) -> bytes:
         """What this peer tells the others about itself."""
         ...

@@ -9,6 +9,7 @@ from gossamer.gossip import (
     Event,
     Joined,
     LeasesRenewed,
+    LossInherited,
     LostMembersReplaced,
     MemberFailed,
     MemberForgotten,
@@ -156,7 +157,7 @@ class RegistryObjects:
         self.preservation = SelfPreservation(config)
         for member in living.values():
             self.preservation.lived(member.name, member.since, member.zone, member.address)
-        self.partition = SuspectedPartition(living)
+        self.partition = SuspectedPartition(living, self._is_sibling)
         self.acceptances = AcceptedLosses(mesh, self.preservation, self.partition)
         self.lost_services = LostServices(mesh, self._is_listed)
         self.loss_reports = LossReports(mesh, self.lost_services)
@@ -270,6 +271,10 @@ class RegistryObjects:
             self.tombstones.note_removal(subject, repeat.stamp, None, now)
         self.view.update(subject, now)
 
+    def _is_sibling(self, name: str) -> bool:
+        member = self.mesh.members.get(name)
+        return member is not None and member.about.is_sibling_of(self.mesh)
+
     def _is_listed(self, service: str) -> bool:
         return service in self.view.services.snapshots
 
@@ -328,7 +333,7 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
         case Refuted() | MeshesMerged():
             inside.readiness.reconnected(now)
             inside.loss_reports.reconnected(now)
-        case Joined(_, lost):
+        case Joined(_, lost) | LossInherited(lost):
             _inherit_losses(inside, lost, now)
             inside.loss_reports.reconnected(now)
         case _:

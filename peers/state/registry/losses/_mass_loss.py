@@ -4,7 +4,7 @@
 `PreservedInstances` counts these instances.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from math import inf
 
 from gossamer.gossip import (
@@ -52,6 +52,7 @@ from ._self_preservation import SelfPreservation, accepted_name
 # The threshold is the share of members at which the core reports `loss`
 # (gossip/context/_local_health.py), here of all members.
 # One lost member is enough if no other one is left.
+# Siblings (gossip/join/_siblings.py) count for that share, but never as lost, left or new.
 #
 # A peer that starts during a partition has lost no member itself. The peer through which it joins
 # reports from how many members both may be cut off. It counts the arrival of the newcomer, which
@@ -77,9 +78,12 @@ _REASON = Reason(
 class SuspectedPartition:
     """Which members were lost together, and whether this peer may be cut off from them."""
 
-    def __init__(self, living: Iterable[str] = ()) -> None:
+    def __init__(
+        self, living: Iterable[str] = (), is_sibling: Callable[[str], bool] = lambda _: False
+    ) -> None:
         """Start with the other living members."""
         self._living = set(living)
+        self._is_sibling = is_sibling
         # The time of each loss, in the mesh's time.
         self._lost: dict[str, int] = {}
         self._newcomers: set[str] = set()
@@ -123,7 +127,7 @@ class SuspectedPartition:
         self._living.add(name)
         if name in self._lost:
             self.end()
-        elif self._lost:
+        elif self._lost and not self._is_sibling(name):
             self._newcomers.add(name)
             self._compare()
 
@@ -140,7 +144,7 @@ class SuspectedPartition:
             if not self._is_likely:
                 self.end()
         self._most = max(self._most, len(self._living))
-        if definite:
+        if definite or self._is_sibling(name):
             self.ended(name)
         if name not in self._living:
             return
@@ -168,6 +172,7 @@ class SuspectedPartition:
         It may be cut off from `lost` members: the first ones of `dead`, and some that it does not
         list any more.
         """
+        dead = [name for name in dead if not self._is_sibling(name)]
         unlisted = (f"\n{number}" for number in range(lost - len(dead)))
         self._lost = dict.fromkeys([*dead[:lost], *unlisted], time_ms)
         self._living -= self._lost.keys()
@@ -176,7 +181,7 @@ class SuspectedPartition:
 
     def ended(self, name: str) -> None:
         """Handle a member that is certainly gone: it left, was removed, or its loss is accepted."""
-        self.forgotten(name)
+        self._drop(name)
         if self._lost.pop(name, None) is not None:
             self._compare()
         else:
@@ -188,6 +193,12 @@ class SuspectedPartition:
         A lost one stays lost, since it may still run.
         One that was listed as alive had never sent anything to this peer, so it is not a loss.
         """
+        self._drop(name)
+        # A new worker drops the members that were cut off before it could hear them.
+        if self._living and self._has_no_survivor:
+            self._update_suspicion()
+
+    def _drop(self, name: str) -> None:
         self._living.discard(name)
         self._newcomers.discard(name)
         self._suspects.pop(name, None)
@@ -204,9 +215,13 @@ class SuspectedPartition:
         self._lost.clear()
         self._compare()
 
+    @property
+    def _has_no_survivor(self) -> bool:
+        return all(map(self._is_sibling, self._living))
+
     def _update_suspicion(self) -> None:
         missing = len(self._lost) - len(self._newcomers)
-        is_alone = missing > 0 and not self._living
+        is_alone = missing > 0 and self._has_no_survivor
         self._is_likely |= is_alone or is_mass_loss(missing, self._most)
 
     def _compare(self) -> None:

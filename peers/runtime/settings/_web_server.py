@@ -1,0 +1,17 @@
+"""What the web helpers tell a peer beside its configuration; users cannot set it."""
+
+from typing import NamedTuple
+
+from gossamer.gossip import Address
+
+
+class WebServer(NamedTuple):
+    """The server with workers to which a peer belongs; gossip/join/_siblings.py has the rules."""
+
+    number: int
+    """The same in all its processes."""
+    sibling: Address | None = None
+    """Another of its peers, through which to join even if the seeds are down."""
+
+
+NO_SERVER = WebServer(0)

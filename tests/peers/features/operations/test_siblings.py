@@ -1,0 +1,222 @@
+"""The workers and the keeper of one server are no evidence about the rest of the mesh.
+
+`test_alarms.py` has their generated histories, and `tests/lab/test_ways.py` real servers.
+"""
+
+from random import Random
+
+import pytest
+import trio
+from virtual.seeds import trial_seeds
+from virtual.web_servers import Server, marks, open_server_town
+from virtual.whole_peers import ids, schedule_by_seed, status, until, vanish
+
+from gossamer import Changed, PeerConfig, Unavailable
+from gossamer.peers.runtime.settings import WebServer
+
+pytestmark = pytest.mark.long
+
+SEED, OWN_SEED = "10.0.0.1:7940", "10.0.0.9:7941"
+
+
+@pytest.fixture(autouse=True)
+def _schedule(monkeypatch):
+    schedule_by_seed(monkeypatch, 0)
+
+
+async def start_server(town, *join, host=9, workers=2):
+    server = await Server(town, host, join, Random(host)).start(workers)
+    await trio.sleep(5)
+    return server
+
+
+def all_marked(peers, *codes):
+    return all(marks(peer) == {*codes} for peer in peers)
+
+
+async def assert_never_marked(peers, seconds):
+    for _ in range(5 * seconds):
+        assert all_marked(peers), [marks(peer) for peer in peers]
+        await trio.sleep(0.2)
+
+
+# Seeds that are down
+
+
+@pytest.mark.parametrize("seed", trial_seeds(20))
+async def test_a_default_never_replaces_the_value_at_a_seed_that_returns(seed, autojump_clock):
+    async def write_default(worker):
+        await until(lambda: not marks(worker), 20, interval=0.001)
+        assert worker.kv.get("mode").text == "off"
+        with pytest.raises(Changed):
+            await worker.kv.put("mode", "on", cas=0)
+
+    async with open_server_town(seed) as town:
+        first = await town.start(1)
+        first.kv.put("mode", "off")
+        town.network.cut(["10.0.0.1"], ["10.0.0.9"])
+        server = await start_server(town, SEED, workers=4)
+        server.workers[0].kv.put("plain", "1")
+        await server.reload()
+        await trio.sleep(10)
+        assert all_marked(server.peers, "alone")
+        for worker in server.workers:
+            await worker.joined()
+            assert worker.kv.get("plain").text == "1"
+            [reason] = worker.kv.reasons
+            assert SEED in reason.text
+            assert server.ip not in reason.text
+        with pytest.raises(Unavailable, match="is alone"):
+            await server.workers[0].kv.put("mode", "on", cas=0)
+        town.network.heal()
+        with trio.fail_after(30):
+            async with trio.open_nursery() as nursery:
+                for worker in server.workers:
+                    nursery.start_soon(write_default, worker)
+        await server.workers[0].kv.put("other", "1", cas=0)
+
+
+@pytest.mark.parametrize("seed", ["10.0.0.9", "mistyped.example"])
+async def test_another_host_ends_alone_but_a_neighbor_does_not(seed, autojump_clock):
+    async with open_server_town() as town:
+        server = await start_server(town, seed)
+        await town.start(9, bind="10.0.0.9:7000", join=[OWN_SEED])
+        await trio.sleep(15)
+        assert all_marked(server.peers, "alone")
+        await town.start(2, join=[OWN_SEED])
+        await trio.sleep(5)
+        await server.workers[0].kv.put("mode", "on", cas=0)
+        assert all_marked(server.workers)
+
+
+async def test_a_seed_on_the_same_host_ends_alone(autojump_clock):
+    async with open_server_town() as town:
+        server = await start_server(town, "10.0.0.9")
+        await town.start(9, join=())
+        await until(lambda: all_marked(server.peers), 15)
+
+
+async def test_a_peer_that_the_program_has_started_becomes_a_sibling(autojump_clock):
+    async with open_server_town() as town:
+        server = await start_server(town, SEED)
+        given = await town.start(9, bind="10.0.0.9:7000")
+        given._join_server(WebServer(server.keeper._gossip.server, server.keeper.address))
+        await given.joined()
+        assert marks(given) == {"alone"}
+
+
+@pytest.mark.parametrize(
+    "join", [(), PeerConfig.local().join, ["mdns:shop"], [OWN_SEED], [OWN_SEED, SEED]]
+)
+async def test_a_server_that_needs_no_other_seed_is_not_marked(join, autojump_clock):
+    async with open_server_town() as town:
+        server = await start_server(town, *join)
+        await server.reload()
+        await server.reload(overlaps=False)
+        await server.reload()
+        await assert_never_marked(server.peers, 15)
+        await server.workers[0].kv.put("mode", "on", cas=0)
+
+
+# Partitions
+
+
+async def test_three_servers_lose_one_without_a_lasting_mark(autojump_clock):
+    async with open_server_town() as town:
+        *others, lost = [await start_server(town, OWN_SEED, host=host) for host in (9, 8, 7)]
+        for peer in lost.peers:
+            vanish(town.network, peer)
+        await trio.sleep(60)
+        assert all_marked(peer for server in others for peer in server.peers)
+        await others[0].workers[0].kv.put("mode", "on", cas=0)
+
+
+async def test_a_crashed_worker_and_a_vanished_job_are_no_loss(autojump_clock):
+    async with open_server_town() as town:
+        server = await start_server(town, OWN_SEED)
+        job = await town.start(2, name="cron-0123abcd", join=[OWN_SEED])
+        await trio.sleep(5)
+        server.workers.pop().abort()
+        await assert_never_marked(server.peers, 40)
+        vanish(town.network, job)
+        await assert_never_marked(server.peers, 40)
+
+
+@pytest.mark.parametrize("remedy", ["accept-loss", "a neighbor", "a second server"])
+async def test_the_loss_of_the_only_other_member_ends_as_for_one_process(remedy, autojump_clock):
+    async with open_server_town() as town:
+        first = await town.start(1)
+        server = await start_server(town, SEED, OWN_SEED)
+        vanish(town.network, first)
+        await trio.sleep(40)
+        await server.reload(overlaps=False)
+        await trio.sleep(40)
+        assert all_marked(server.peers, "loss")
+        newcomers = []
+        if remedy == "accept-loss":
+            server.workers[0].accept_loss()
+        elif remedy == "a neighbor":
+            newcomers = [await town.start(9, join=[OWN_SEED])]
+        else:
+            newcomers = (await Server(town, 9, [OWN_SEED], Random(0), "mail").start(1)).peers
+        await trio.sleep(5)
+        await server.reload()
+        await assert_never_marked([*server.peers, *newcomers], 5)
+
+
+async def test_a_sibling_confirms_a_write(autojump_clock):
+    async with open_server_town() as town:
+        server = await start_server(town)
+        server.workers[0].kv.put("order", "1")
+        await server.workers[0].secure(replicas=2)
+        assert all(peer.kv.get("order") for peer in server.peers)
+
+
+@pytest.mark.parametrize("name", ["cron-0123abcd", "laptop", "db-host"])
+async def test_plain_peers_that_share_a_host_are_no_siblings(name, autojump_clock):
+    async with open_server_town() as town:
+        peers = [
+            await town.start(number, ip="10.0.0.1", bind=f"10.0.0.1:{7939 + number}")
+            for number in (1, 2, 3)
+        ]
+        other = await town.start(4, name=name)
+        if name == "db-host":
+            other.register("db", id="old", port=5432)
+        await trio.sleep(5)
+        vanish(town.network, other)
+        await until(lambda: all(status(peer, name) == "dead" for peer in peers), 60)
+        peers[0].register("db", id="new", port=5432)
+        await peers[0].secure(replicas=1)
+        await assert_never_marked(peers, 5)
+        assert [ids(peer, "db") for peer in peers] == [["new"]] * 3
+
+
+# The seed's port
+
+
+@pytest.mark.parametrize(
+    ("join", "port"),
+    [
+        ([OWN_SEED], 7941),
+        (["web.example:7942"], 7942),
+        (["10.0.0.1:7941"], None),
+        ([OWN_SEED, "10.0.0.9:7942", "10.0.0.9:7943"], None),
+        ([], None),
+    ],
+)
+async def test_a_reload_vacates_only_a_port_that_a_seed_names_for_this_server(
+    join, port, autojump_clock
+):
+    async with open_server_town() as town:
+        town.network.name("web.example", "10.0.0.9")
+        await town.start(1, bind="10.0.0.1:7941")
+        server = await start_server(town, *join)
+        for step in (server.recycle, lambda: server.reload(overlaps=False)):
+            await step()
+            await trio.sleep(1)
+            assert server.vacant_seed_port() is None
+        await server.reload()
+        assert server.vacant_seed_port() == port
+        await server.take_seed_port()
+        await server.reload()
+        assert server.vacant_seed_port() is None

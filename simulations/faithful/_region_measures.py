@@ -2,19 +2,20 @@
 
 Two regions are in contact if packets pass between running bridges of both, also over the bridges of
 others. Contact, and what a peer of each region shows, are sampled. Fail-overs are read from the
-calls, so their times include the wait for the next call.
+calls, so their times include the wait for the next call. The waits for all three are sampled too,
+so that one counts even if its outcome never comes.
 """
 
 from __future__ import annotations
 
 from array import array
 from bisect import bisect_right
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from typing import Final
 
-from gossamer.simulations.report import FailOver, RegionLoss, Spread
+from gossamer.simulations.report import Duration, FailOver, RegionLoss, Spread
 
 # Calls have come back if none has gone to another region for these seconds.
 _SETTLED: Final = 3.0
@@ -27,9 +28,14 @@ class Spans:
     begins: list[float] = field(default_factory=list)
     ends: list[float] = field(default_factory=list)
 
+    @property
+    def is_open(self) -> bool:
+        """Whether it is the case now."""
+        return self.ends[-1:] == [inf]
+
     def note(self, holds: bool, now: float) -> None:
         """Record whether it is the case now."""
-        held = bool(self.ends) and self.ends[-1] == inf
+        held = self.is_open
         if holds and not held:
             self.begins.append(now)
             self.ends.append(inf)
@@ -46,6 +52,26 @@ class Spans:
         )
 
 
+class Waits:
+    """The longest of some waits, however they ended."""
+
+    def __init__(self) -> None:
+        self._since: dict[Hashable, float] = {}
+        self._longest: float | None = None
+
+    def sample(self, waiting: Iterable[Hashable], now: float) -> None:
+        """Record who is waiting now."""
+        self._since = {key: self._since.get(key, now) for key in waiting}
+        if self._since:
+            self._longest = max(self._longest or 0.0, now - min(self._since.values()))
+
+    def result(self) -> Duration | None:
+        """Return the longest wait, censored if any is open; None if there was none."""
+        if self._longest is None:
+            return None
+        return Duration(round(self._longest, 9), censored=bool(self._since))
+
+
 class ServiceInRegion:
     """The calls of one service from one region, and the times without an instance there."""
 
@@ -53,6 +79,13 @@ class ServiceInRegion:
         self.without = Spans()
         self.at_home = array("d")
         self.abroad: list[tuple[float, str]] = []
+
+    def awaits_failover(self, zero: float) -> bool:
+        """Return whether the last instance ended after `zero`, and no call has left since."""
+        if not self.without.is_open:
+            return False
+        last_abroad = self.abroad[-1][0] if self.abroad else -inf
+        return self.without.begins[-1] >= max(zero, last_abroad)
 
     def failovers(self, service: str, region: str, zero: float) -> list[FailOver]:
         """Return each time in which calls reached other regions."""
@@ -85,7 +118,7 @@ class ServiceInRegion:
             after=round(first - cause[0], 9) if cause and cause[0] >= zero else None,
             until=round(last - zero, 9) if home < inf else None,
             back_after=round(home - started, 9) if max(home, started) < inf else None,
-            missed_return=home == inf and self.without.ends[-1:] != [inf],
+            missed_return=home == inf and not self.without.is_open,
         )
 
 

@@ -29,7 +29,7 @@ from gossamer.simulations.scenario import BRIDGES, Scenario
 
 from ._measurement_dispatch import Measures
 from ._network_model import latency_rule
-from ._region_measures import Crossings, RegionPair, ServiceInRegion
+from ._region_measures import Crossings, RegionPair, ServiceInRegion, Waits
 from ._truth import Provider
 from ._world import NO_CALLERS, Callers, World
 
@@ -90,6 +90,8 @@ class RegionWorld(World):
         self._crossings = Crossings(self._knows)
         self._owners: dict[str, int] = {}
         self._is_checking = False
+        self._calling_peers: dict[tuple[str, str], list[int]] = {}
+        self._failover_waits, self._loss_waits, self._crossing_waits = Waits(), Waits(), Waits()
 
     # Processes
 
@@ -229,6 +231,11 @@ class RegionWorld(World):
         self.links.traffic = ZoneTraffic(self.links.region_of)
         for service in self._rules:
             self._note_instances(service, -inf)
+        for number, caller in enumerate(self.scenario.callers):
+            if caller.lookups and caller.service in self._rules:
+                for peer in self.layout.calling_peers(number):
+                    key = caller.service, self._region_of[peer]
+                    self._calling_peers.setdefault(key, []).append(peer)
         self._sample(None)
         return measures
 
@@ -257,6 +264,7 @@ class RegionWorld(World):
             self._check_crossings(None)
 
     def region_totals(self) -> RegionTotals:
+        self._observe()
         zero, scenario = self._zero, self.scenario
         failovers = [
             each for key, calls in self._services.items() for each in calls.failovers(*key, zero)
@@ -269,6 +277,9 @@ class RegionWorld(World):
             crossing=self._crossings.result(),
             crossing_open=len(self._crossings.open),
             bytes_per_second=self.links.traffic.bytes / scenario.duration,
+            failover_wait=self._failover_waits.result(),
+            loss_wait=self._loss_waits.result(),
+            crossing_wait=self._crossing_waits.result(),
         )
 
     def _note_instances(self, service: str, now: float) -> None:
@@ -286,7 +297,7 @@ class RegionWorld(World):
 
     def _is_whole(self) -> bool:
         bridged = {self._region_of[peer] for peer in self._outer if self.active[peer]}
-        is_lost = any(pair.lost.ends[-1:] == [inf] for pair in self._pairs.values())
+        is_lost = any(pair.lost.is_open for pair in self._pairs.values())
         return self.reach.whole and len(bridged) == len(self._names) and not is_lost
 
     def _check_crossings(self, _: None) -> None:
@@ -296,9 +307,24 @@ class RegionWorld(World):
             self.mesh.clock.call_at(self.now + _CROSSING_EVERY, self._check_crossings, None)
 
     def _sample(self, _: None) -> None:
+        self._observe()
+        pause = max(_SAMPLE_EVERY, self.scenario.duration / _SAMPLES_MOST)
+        self.mesh.clock.call_at(self.now + pause, self._sample, None)
+
+    def _observe(self) -> None:
         if not self._is_whole():
             self._crossings.open.clear()
-        contact = self._in_contact()
+        crossing = ((subject, since) for subject, (since, _) in self._crossings.open.items())
+        self._crossing_waits.sample(crossing, self.now)
+        self._failover_waits.sample(filter(self._awaits_failover, self._calling_peers), self.now)
+        self._observe_losses()
+
+    def _awaits_failover(self, key: tuple[str, str]) -> bool:
+        has_callers = any(self.active[peer] for peer in self._calling_peers[key])
+        return has_callers and self._services[key].awaits_failover(self._zero)
+
+    def _observe_losses(self) -> None:
+        contact, unnoticed = self._in_contact(), []
         for name in self._names:
             view = self._view(name)
             for other in self._names:
@@ -307,8 +333,9 @@ class RegionWorld(World):
                     pair.apart.note(other not in contact[name], self.now)
                     if view is not None and other in view:
                         pair.lost.note(not view[other], self.now)
-        pause = max(_SAMPLE_EVERY, self.scenario.duration / _SAMPLES_MOST)
-        self.mesh.clock.call_at(self.now + pause, self._sample, None)
+                        if view[other] and pair.apart.is_open:
+                            unnoticed.append(pair)
+        self._loss_waits.sample(unnoticed, self.now)
 
     def _in_contact(self) -> dict[str, set[str]]:
         """Return the regions with which the viewer of each is in contact, over its bridges."""
@@ -322,6 +349,6 @@ class RegionWorld(World):
             regions = {self._region_of[peer] for peer in group}
             for bridge in group:
                 viewer = self._viewer(name := self._region_of[bridge])
-                if viewer is not None and (viewer == bridge or self.reach.direct(viewer, bridge)):
+                if viewer is not None and (viewer == bridge or self.reach.linked(viewer, bridge)):
                     contact[name] |= regions
         return contact

@@ -29,6 +29,7 @@ from ._wording import duration, percent
 # A value, a time that may be only a lower bound, or the reason why nothing was measured.
 _Reading = float | Duration | str
 _NOT_RECORDED = "the report does not have it"
+_NEVER = "did not happen before the end"
 
 
 def check_expectations(wanted: Sequence[Expectation], report: SimulationReport) -> list[Checked]:
@@ -79,9 +80,7 @@ def _check(wanted: Expectation, report: SimulationReport) -> Checked:
 
 def _of_the_run(wanted: Expectation, report: SimulationReport) -> _Reading:
     if wanted.measure in OF_REGIONS:
-        times = _of_regions(wanted.measure, report.regions) if report.regions else []
-        known = [time for time in times if time is not None]
-        return max(known) if known and known == times else "did not happen before the end"
+        return _of_regions(wanted, report.regions) if report.regions else _NEVER
     if wanted.measure in OF_WRITES:
         return _of_writes(wanted, report)
     if wanted.measure in OF_CALLS:
@@ -188,7 +187,25 @@ def _healing(wanted: Expectation, report: SimulationReport) -> _Reading:
     return Duration(longest, is_open or any(time.censored for time in times))
 
 
-def _of_regions(measure: str, found: RegionTotals) -> list[float | None]:
+def _of_regions(wanted: Expectation, regions: RegionTotals) -> _Reading:
+    times = _region_times(wanted.measure, regions)
+    known = [time for time in times if time is not None]
+    longest = max(known, default=0.0)
+    waits = {
+        "failover_max": regions.failover_wait,
+        "lost_max": regions.loss_wait,
+        "crossing_max": regions.crossing_wait,
+    }
+    wait = waits.get(wanted.measure) or Duration(0.0)
+    # A wait that ended with its fault, within the limit, did no harm.
+    if wait.seconds > max(longest, wanted.at_most):
+        return Duration(wait.seconds, censored=True)
+    if not known or known != times:
+        return _NEVER
+    return _so_far(wanted, longest, ongoing=wait.censored)
+
+
+def _region_times(measure: str, found: RegionTotals) -> list[float | None]:
     match measure:
         case "failover_max":
             return [each.after for each in found.failovers if each.after is not None]

@@ -126,7 +126,7 @@ class Convergence:
     """The same for all running peers of the mesh, even behind a partition."""
     outcomes: ChangeOutcomes | None = None
     probes: int = 0
-    """The changes that the simulator added, since the scenario made none."""
+    """Changes that the simulator added, since the scenario made none, or too few in a fault."""
     slowest: SlowestChange | None = None
     """None without changes, and in the fast model."""
 
@@ -421,6 +421,7 @@ class RegionLoss:
     """The time from the moment when their bridges could reach each other again."""
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegionTotals:
     """What happened between the regions."""
@@ -436,6 +437,12 @@ class RegionTotals:
     """Such changes that some peer did not know at the end."""
     bytes_per_second: float
     """On all long links, with the headers of IP and UDP or TCP."""
+    failover_wait: Duration | None = None
+    """The longest wait for a failover, even if none came; censored if one was open at the end."""
+    loss_wait: Duration | None = None
+    """The same until a region without contact was shown as lost."""
+    crossing_wait: Duration | None = None
+    """The same for `crossing`. These three are sampled, and so a little too short."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,6 +3,9 @@
 An update waits for the peers of its mesh that ran when it was made. A peer that stops is no longer
 waited for, but the time until then counts. An update that has not arrived when its observation
 ends is a censored sample.
+
+A probe must not fail a limit just because the simulator chose an unlucky owner. If that stops or is
+cut off, it reaches nobody, so the time to the reachable peers ends there.
 """
 
 from __future__ import annotations
@@ -10,10 +13,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple, Protocol
+from typing import Final, Literal, NamedTuple, Protocol
 
 from gossamer.simulations.report import ChangeOutcomes, Durations
 
+PROBES: Final = "probe"
+"""The family of the records that the simulator adds."""
 Version = tuple[int, int]
 """An epoch, and a version within it."""
 
@@ -69,6 +74,7 @@ class _Update:
     """A bit for each peer that lacks it."""
     reachable: int
     """Those of `waiting` that it could reach all the time."""
+    is_probe: bool = False
     seen: bool = False
     superseded: bool = False
     receipts: dict[int, Receipt] = field(default_factory=dict)
@@ -91,6 +97,7 @@ class ArrivalTimes:
     to_reachable: _Samples = field(default_factory=_Samples)
     to_all: _Samples = field(default_factory=_Samples)
     counts: Counter[str] = field(default_factory=Counter)
+    by_origin: Counter[int] = field(default_factory=Counter)
     slowest: Ending | None = None
 
     def outcomes(self) -> ChangeOutcomes:
@@ -120,6 +127,11 @@ class Arrivals:
         """The number of updates that some peer lacks."""
         return sum(map(len, self._open.values()))
 
+    def pending_probes(self, made_after: float) -> int:
+        """Return how many of the pending updates are probes that were made after a time."""
+        pending = (update for updates in self._open.values() for update in updates)
+        return sum(update.is_probe and update.at > made_after for update in pending)
+
     def waits(self, origin: int | None = None) -> Iterator[tuple[int, int]]:
         """Yield each peer that lacks the latest update of an origin, and that origin."""
         for source, updates in list(self._open.items()):
@@ -136,6 +148,7 @@ class Arrivals:
             return
         number = self.times.counts["made"]
         update = _Update(number, now, version, set(keys), _bits(others), self._reachable(origin))
+        update.is_probe = {key.partition("\n")[0] for key in update.keys} == {PROBES}
         update.receipts[origin] = Receipt(now, None)
         updates = self._open.setdefault(origin, [])
         for earlier in updates:
@@ -144,6 +157,7 @@ class Arrivals:
                 earlier.superseded = not earlier.keys
         updates.append(update)
         self.times.counts["made"] += 1
+        self.times.by_origin[origin] += 1
         if self.listener is not None:
             self.listener.change_made(number, origin, update.keys, len(others))
 
@@ -188,7 +202,8 @@ class Arrivals:
         for origin, updates in self._open.items():
             reachable = self._reachable(origin)
             for update in updates:
-                if update.reachable and not (update.seen or update.reachable & reachable):
+                is_cut_off = update.reachable and not update.reachable & reachable
+                if is_cut_off and not (update.seen or update.is_probe):
                     # It reached nobody while it could, so this is no arrival.
                     update.reachable = 0
                     self.times.to_reachable.censored.append(now - update.at)
@@ -201,7 +216,9 @@ class Arrivals:
             self._keep_slowest(origin, update, now, arrived=False)
             self._end(origin, update, outcome, now)
             self.times.to_all.censored.append(waited)
-            if update.reachable:
+            if update.is_probe and outcome == "lost":
+                self._keep_reachable(update, 0, now)
+            elif update.reachable:
                 self.times.to_reachable.censored.append(waited)
             if not update.seen:
                 self.times.to_first.censored.append(waited)

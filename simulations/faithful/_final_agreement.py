@@ -1,7 +1,7 @@
 """Decides whether the mesh has converged at the end of a run.
 
 Peers also write by themselves, such as the history of keys, so a healthy mesh may have a change in
-flight at any one moment.
+flight at any one moment. So may a probe that the simulator added for a late fault.
 """
 
 from math import inf
@@ -27,9 +27,9 @@ class FinalAgreement:
             if ends_at - seconds >= quiet_from:
                 clock.call_at(ends_at - seconds, self._check, None)
 
-    def has_converged(self, last_event_at: float) -> bool:
-        """Whether the digests are equal, or differ only by writes after one of the checks."""
-        if self._measures.heals.equal():
+    def has_converged(self, last_event_at: float, late_after: float) -> bool:
+        """Whether the digests are equal, or differ only by late probes or the last writes."""
+        if self._measures.heals.equal() or self._measures.differs_only_by_probes(late_after):
             return True
         return self._agreed_at > last_event_at and self._measures.has_correct_member_lists()
 

@@ -28,6 +28,9 @@ from ._propagation import Propagation
 from ._recovery import HealingTimer, RecoveryTimer
 from ._truth import ALIVE, DEAD, SUSPECT, UNKNOWN, GroundTruth, MemberViews, Reachability
 
+# The bytes of a digest that cover the living members.
+_MEMBERS = slice(8)
+
 
 class Measures:
     """All measurements of one run; receives the events of all peers, and changes of the mesh."""
@@ -167,6 +170,11 @@ class Measures:
         return self._changes.times.counts["made"]
 
     @property
+    def changes_by_owner(self) -> Counter[int]:
+        """The same for each peer; a live view."""
+        return self._changes.times.by_origin
+
+    @property
     def slowest_change(self) -> Ending | None:
         """The change that took longest, of those whose observation is over."""
         return self._changes.times.slowest
@@ -178,6 +186,14 @@ class Measures:
         sizes = Counter(compress(self._reach.meshes, self._present))
         pairs = sum(size * (size - 1) for size in sizes.values())
         return self.views.totals[ALIVE] == pairs
+
+    def differs_only_by_probes(self, made_after: float) -> bool:
+        """Whether peers lack probes that were made after a time, and agree on all else."""
+        if not 0 < self.pending == self._changes.pending_probes(made_after):
+            return False
+        running = compress(zip(self._reach.meshes, self._peers, strict=False), self._present)
+        digests = {(mesh, peer.gossip.root[_MEMBERS]) for mesh, peer in running}
+        return len(digests) == len({mesh for mesh, _ in digests}) and self.heals.bridges_agree()
 
     def find_silent_arrivals(self) -> None:
         """Look for changes that caused no event, since a later one had undone them."""

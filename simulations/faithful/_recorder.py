@@ -15,10 +15,9 @@ from gossamer.peers.state.records import INSTANCES, KEY_VALUES, OF_REGIONS, fami
 from gossamer.simulations._event_log import EventLog
 from gossamer.simulations.scenario import Scenario, event_name
 
-from ._arrivals import Source
+from ._arrivals import PROBES, Source
 from ._calls import Calls
 from ._outages import FIRST, RETRIED, UNREACHED
-from ._probes import FAMILY as PROBES
 from ._timeline import Timeline
 from ._truth import ALIVE, DEAD, LEFT, SUSPECT, UNKNOWN, Provider
 from ._world import World

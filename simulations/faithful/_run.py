@@ -130,7 +130,8 @@ def run_faithful(
     workload.schedule_until(ends_at)
     workload.writers.schedule_until(workload.quiet_from)
     agreement = FinalAgreement(world.mesh.clock, measures, workload.quiet_from, ends_at)
-    probes = Probes(world, scenario)
+    probes = Probes(world, scenario, measures)
+    timeline.on_event = probes.cover
     if progress is not None:
         progress(Progress(0.0, f"mesh of {scenario.peers} peers is ready"))
         _ProgressReporter(world.mesh, zero, scenario.duration, progress)
@@ -229,6 +230,8 @@ def _report(
     chapters: EventPeriods,
     agreement: FinalAgreement,
 ) -> Callable[[float, float], SimulationReport]:
+    # First, since it needs the changes that are still pending.
+    converged = agreement.has_converged(timeline.last_event_at, probes.late_after)
     joins = measures.joins.result()
     convergence = measures.finish_changes(with_joins=scenario.start == "together")
     convergence = replace(convergence, probes=probes.made)
@@ -277,7 +280,7 @@ def _report(
             keys=keys,
             writes=world.write_totals(world.now - scenario.duration),
             broadcasts=timeline.operations.broadcast_totals(),
-            converged=agreement.has_converged(timeline.last_event_at),
+            converged=converged,
             digest=fingerprint.hexdigest(),
             processor=processor,
             work=Work(

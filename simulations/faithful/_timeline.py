@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from math import ceil
@@ -78,6 +78,8 @@ class _TimelineEntry:
     at: float
     what: str = ""
     until: float | None = None
+    stopped: Sequence[int] = ()
+    """The peers whose processes it ends."""
 
     def error(self, cause: object) -> ScenarioError:
         name = event_name(self.action)
@@ -125,6 +127,8 @@ class Timeline:
         self._zones = {f"p{peer}": world.zone(peer) for peer in range(world.capacity)}
         self.restarting = 0
         """The number of peers that a restart has stopped, and not yet started."""
+        self.on_event: Callable[[Event, Sequence[Sequence[int]], bool], None] = lambda *_: None
+        """Gets each event that has begun, its groups of places, and whether it is a repetition."""
         for number, event in enumerate(scenario.events):
             if event.at >= scenario.duration:
                 raise _TimelineEntry(number, event.action, event.at).error("the run ends first")
@@ -184,6 +188,7 @@ class Timeline:
             raise entry.error(error) from None
         chapter.what = chapter.what or entry.what
         self._entries.append(entry)
+        self.on_event(event, self._drawn.get(number) or [entry.stopped], chapter.times > 1)
         if undo is None:
             return
         self._opened += 1
@@ -241,7 +246,7 @@ class Timeline:
                 self._restart(action, entry)
                 return None
             case LeaveAction(who=who, apart=apart):
-                leaving = self._draw(who, self._numbers(self._world.active))
+                entry.stopped = leaving = self._draw(who, self._numbers(self._world.active))
                 entry.what = f"{self._label(who, leaving)} left"
                 self._in_turn(entry, apart, [partial(self._leave, peer, entry) for peer in leaving])
                 return None
@@ -367,6 +372,7 @@ class Timeline:
         numbers = self._draw(who, self._numbers(alive)) if who else []
         if host:
             numbers = [peer for peer in world.at_hosts_of(numbers) if alive[peer]]
+        entry.stopped = numbers
         kind = "hosts" if host else "processes"
         labels = [f"{kind} of {self._label(who, numbers)}"] if who else []
         entry.what = f"{listed(labels + peerless)} died"
@@ -397,7 +403,7 @@ class Timeline:
             for peer in range(len(world.peers))
             if world.present[peer] or world.peers[peer].state is ProcessState.CRASHED
         ]
-        chosen = self._draw(action.who, stopped)
+        entry.stopped = chosen = self._draw(action.who, stopped)
         manner = "gracefully" if action.graceful else "by a crash"
         entry.what = f"restarted {self._label(action.who, chosen)} {manner}"
         if action.lose_disk:

@@ -46,7 +46,8 @@ def _changes(report: SimulationReport) -> list[str]:
         ]
     if changes.probes:
         probes = many(changes.probes, "probe change")
-        lines.append(f"the simulator added {probes}, since the scenario made none")
+        own = "too few during a fault" if outcomes and outcomes.made > changes.probes else "none"
+        lines.append(f"the simulator added {probes}, since the scenario made {own}")
     return lines or ["not measured: no service changed"]
 
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from os import PathLike
-from typing import TYPE_CHECKING, Literal, assert_never
+from typing import TYPE_CHECKING, Any, Literal, assert_never
 
 from gossamer.simulations._event_log import EventLog
 from gossamer.simulations._shared import FAITHFUL_LIMIT, Watcher
 from gossamer.simulations.report import Model
-from gossamer.simulations.scenario import Scenario, ScenarioError, load_scenario
+from gossamer.simulations.scenario import Scenario, ScenarioError, from_document, load_scenario
 
 if TYPE_CHECKING:
     from gossamer.simulations.report import SimulationReport
@@ -30,7 +31,7 @@ def choose_model(scenario: Scenario, choice: Choice = "auto") -> tuple[Model, st
 
 
 def simulate(
-    scenario: Scenario | str | PathLike[str],
+    scenario: Scenario | str | PathLike[str] | Mapping[str, Any],
     *,
     model: Choice = "auto",
     progress: Watcher | None = None,
@@ -38,17 +39,21 @@ def simulate(
 ) -> SimulationReport:
     """Run a scenario and return its report.
 
-    `scenario` may also be a built-in name or a path, as for `load_scenario`.
+    `scenario` may also be a built-in name or a path, as for `load_scenario`, or a mapping with the
+    keys of a file: `{"peers": 12, "zone": [{"name": "eu"}, {"name": "us"}],
+    "event": [{"at": 10, "for": 30, "cut": ["eu", "us"]}]}`.
     `progress` is called from time to time, in the same thread.
     `events`, an empty `EventLog`, receives the raw events; only the faithful model has them.
-    Raises `ScenarioError` if the chosen model cannot run the scenario, and `MissingExtra` if a
-    package that it needs is not installed. After Ctrl-C, the `KeyboardInterrupt` is an
-    `Interrupted` with a report, if the scenario had begun.
+    Raises `ScenarioError` if the scenario has a mistake or the chosen model cannot run it, and
+    `MissingExtra` if a package that it needs is not installed. After Ctrl-C, the
+    `KeyboardInterrupt` is an `Interrupted` with a report, if the scenario had begun.
     """
     if events:
         raise ValueError("this EventLog already holds a run; pass a new one")
     if isinstance(scenario, str | PathLike):
         scenario = load_scenario(scenario)
+    elif isinstance(scenario, Mapping):
+        scenario = from_document(scenario, "scenario")
     chosen, reason = choose_model(scenario, model)
     if chosen == "faithful":
         from gossamer.simulations.faithful import run_faithful

@@ -423,5 +423,12 @@ def simulate() -> None:
     Runs the real protocol code on a virtual clock. The same seed repeats a run exactly.
 
     SCENARIO is a name below or a TOML file (docs/reference/scenarios.md). Exits with 1 if the mesh
-    did not converge, or an expectation was missed or not measured.
+    did not converge, or an expectation was missed or not measured. A complete file:
+
+    \b
+    peers = 12
+    zone = [{ name = "eu" }, { name = "us" }]
+    event = [{ at = 10, for = 30, cut = ["eu", "us"] }]
+
+    In Python, gossamer.simulations.simulate() takes the same keys as a dict.
     """

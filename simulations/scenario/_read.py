@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from copy import deepcopy
 from dataclasses import replace
 from importlib.resources import files
 from os import PathLike, sep
@@ -502,7 +501,14 @@ def load_document(name_or_path: str) -> dict[str, Any]:
 
 def from_document(document: Mapping[str, Any], name: str) -> Scenario:
     """Return the scenario of a file with these values; raises `ScenarioError`."""
-    return read_scenario(deepcopy(dict(document)), ValueSource(name), {}, name)
+    return read_scenario(_as_toml(document), ValueSource(name), {}, name)
+
+
+def _as_toml(value: Any) -> Any:
+    """Return a copy with the containers that a TOML file would give."""
+    if isinstance(value, Mapping):
+        return {str(key): _as_toml(item) for key, item in value.items()}
+    return list(map(_as_toml, value)) if isinstance(value, list | tuple) else value
 
 
 def describe(name_or_path: str) -> ScenarioDescription:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from datetime import date, time
 from difflib import get_close_matches
 from functools import wraps
 from typing import Any, Concatenate, Final, ParamSpec, TypeVar
@@ -61,8 +62,10 @@ def shown(value: object) -> str:
             return "a list"
         case dict():
             return "a table"
-        case _:
+        case date() | time():
             return "a date or a time"
+        case _:
+            return "None" if value is None else f"a value of type {type(value).__name__}"
 
 
 def suggestion(name: str, known: Iterable[str]) -> str:

@@ -1,0 +1,55 @@
+"""A first scenario: from `--help`, and as a mapping in Python."""
+
+import re
+import tomllib
+from types import MappingProxyType
+
+import pytest
+from manual import code_blocks, manual_page
+from real.command_line import gossamer
+from samples.scenario_files import simulate_text
+
+from gossamer.simulations import simulate
+from gossamer.simulations.scenario import ScenarioError
+
+
+@pytest.mark.long
+def test_the_scenario_of_the_help_runs_alike_from_a_file_and_a_mapping():
+    lines = re.findall(r"^ *\w+ = .*", gossamer("simulate", "--help").out, re.MULTILINE)
+    assert len(lines) == 3
+    text, shorter = "\n".join(lines), {"duration": 11}
+
+    report = simulate(tomllib.loads(text) | shorter)
+
+    assert report.timeline[0].what == "cut eu (6 peers) from us (6 peers)"
+    assert report.digest == simulate_text(text, **shorter).digest
+
+
+@pytest.mark.long
+def test_the_program_of_the_guide_runs():
+    [program], names = code_blocks(manual_page("simulate.md"), "python"), {}
+    exec(program, names)
+    assert names["report"].healing.heals == 1
+
+
+@pytest.mark.parametrize("text", ['zones = ["eu"]', "peers = 0", "event = [{ duration = 3 }]"])
+def test_a_mapping_has_the_errors_of_a_file(text):
+    with pytest.raises(ScenarioError) as of_file:
+        simulate_text(text)
+    with pytest.raises(ScenarioError) as of_mapping:
+        simulate(tomllib.loads(text))
+    assert str(of_file.value).endswith(str(of_mapping.value).removeprefix("parameter"))
+
+
+@pytest.mark.parametrize(
+    ("document", "words"),
+    [({"peers": None}, "not None"), ({"zone": {"eu"}}, "of type set"), ({1: 2}, "no such key")],
+)
+def test_a_value_that_no_file_can_have_is_named(document, words):
+    with pytest.raises(ScenarioError, match=words):
+        simulate(document)
+
+
+def test_tuples_and_other_mappings_are_lists_and_tables():
+    event = MappingProxyType({"at": 0, "cut": ("p0", "p1")})
+    assert simulate({"peers": 2, "duration": 0.1, "event": (event,)}).healing.unhealed

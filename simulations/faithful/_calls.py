@@ -33,6 +33,7 @@ from gossamer.peers.balancing.policies import (
     read_policy,
 )
 from gossamer.peers.model import Filter, Lookup, NoInstanceError
+from gossamer.simulations import Packet, PacketKind
 from gossamer.simulations.report import SHORTEST_OUTAGE, CallSeries, RareCallers, Reach, Span
 from gossamer.simulations.scenario import Scenario
 
@@ -41,7 +42,7 @@ from ._callers import Caller
 from ._causes import Cause, diagnose
 from ._downtime import all_down
 from ._lookup_accuracy import Answer
-from ._network_model import usual_rtt, worst_latency
+from ._network_model import latency_between, latency_rule, usual_rtt, worst_latency
 from ._outages import (
     FIRST,
     RETRIED,
@@ -178,8 +179,7 @@ class Calls:
             client.skipped.append((now, lookup))
             if lookup.reasons:
                 log.history.doubted.append(now)
-            can_be_slow = self._slowest_call >= SHORTEST_OUTAGE
-            log.add(now, FIRST, now, estimate=self._replay(caller, client) if can_be_slow else nan)
+            log.add(now, FIRST, now, estimate=self._estimate(caller, client))
             self._outlooks.call_succeeded(caller)
             world.called(caller.peer, caller.service, caller.peer)
             return
@@ -237,21 +237,34 @@ class Calls:
         is_calm = not self._world.impairments and not client.pool.failures
         return is_in_time and is_calm and (caller.is_direct or self._world.reach.whole)
 
-    def _replay(self, caller: Caller, client: _Client) -> float:
+    def _estimate(self, caller: Caller, client: _Client) -> float:
+        """Draw the duration of the call that was just skipped; NaN if it cannot be slow."""
+        if self._slowest_call < SHORTEST_OUTAGE or not (last := self._replay(caller, client)):
+            return nan
+        world, (target, trips) = self._world, last
+        places = caller.place, world.truth.latest(caller.service, target.instance.id).place
+        source, destination = map(world.address, places)
+        if source[0] == destination[0]:
+            return 0.0  # loopback
+        rule = latency_rule(latency_between(world.scenario.network, *map(world.zone, places)))
+        packet = Packet(source, destination, PacketKind.STREAM, b"")
+        return sum(rule.judge(packet, self._fabric) or 0.0 for _ in range(trips))
+
+    def _replay(self, caller: Caller, client: _Client) -> tuple[Target, int] | None:
         """Give a client the successes and connections that its skipped calls would have left.
 
-        Returns the duration of the last one at the median latency, or NaN if there is none.
+        Returns the target of the last one, and its number of one-way trips.
         """
-        zone, seconds = self._world.zone(caller.place), nan
+        zone, last = self._world.zone(caller.place), None
         while client.skipped:
             began, lookup = client.skipped.popleft()
             with suppress(NoInstanceError):
                 target = client.pool.begin_call(lookup, began, None, (), caller.plan.canary)
                 rtt = self._usual_rtt(zone, target.instance.zone or "")
-                seconds = rtt if client.take_connection(target, began) else 2 * rtt
+                last = target, (2 if client.take_connection(target, began) else ONE_WAY_TRIPS)
                 client.keep_connection(target, began, Connection(rtt, rtt))
                 client.pool.give(target, began, rtt, True)
-        return seconds
+        return last
 
     def _attempt(self, call: _Call, lookup: Lookup) -> bool:
         """Begin an attempt; return False if there is no instance for it."""

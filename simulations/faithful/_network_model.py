@@ -56,10 +56,15 @@ def worst_latency(scenario: Scenario) -> float:
     return max(map(_worst_ms, latencies)) / 1000
 
 
+def latency_between(network: NetworkSettings, one: str, other: str) -> Latency:
+    """Return the latency between two zones."""
+    paths = (path.latency for path in network.paths if {*path.zones} == {one, other})
+    return next(paths, network.latency)
+
+
 def usual_rtt(network: NetworkSettings, one: str, other: str) -> float:
     """Return the median seconds of a round trip between two zones, without events."""
-    paths = (path.latency for path in network.paths if {*path.zones} == {one, other})
-    latency = next(paths, network.latency)
+    latency = latency_between(network, one, other)
     return (
         latency.low_ms + (latency.high_ms if latency.kind == "uniform" else latency.low_ms)
     ) / 1000

@@ -124,3 +124,15 @@ def test_latency_alone_makes_calls_slow_but_is_no_outage(one_way_ms):
     [row] = report.reach
     assert row.slowest == pytest.approx(4 * one_way_ms / 1000)
     assert (row.outage, row.unreached, row.callers_hit) == (0, 0, row.callers)
+
+
+@pytest.mark.parametrize("timeout", [5, 30])
+@pytest.mark.parametrize(("callers", "least", "most"), [("p1..p2", 0.03, 0.12), ("p0", 0, 0)])
+def test_the_share_of_slow_calls_does_not_depend_on_the_timeout(timeout, callers, least, most):
+    report, _ = run(
+        peers=3,
+        network={"latency": {"kind": "lognormal", "low_ms": 200, "high_ms": 1000}},
+        service=[{"name": "db", "peers": "p0"}],
+        caller=[{"service": "db", "peers": callers, "lookups": 10, "timeout": timeout}],
+    )
+    assert least <= report.reach[0].slow_calls <= most

@@ -37,7 +37,7 @@ class AccusationCounter:
         self._suspicions_by_partition = 0
         self._deaths_by_partition = 0
         self._deaths_of_paused = 0
-        self._deaths_of_cut_off = 0
+        self.deaths_of_cut_off = 0
         # A bit for each observer at which a partition caused the accusation of an incarnation. The
         # member refutes it with a new incarnation, so later accusations are not excused.
         self._caused_by_partition: dict[tuple[int, Incarnation], int] = {}
@@ -64,7 +64,7 @@ class AccusationCounter:
         if by_partition:
             by_pause = self._caused_by_pause[subject, incarnation] >> observer & 1
             self._deaths_of_paused += by_pause
-            self._deaths_of_cut_off += not by_pause
+            self.deaths_of_cut_off += not by_pause
         if self._reach.linked(observer, subject):
             self._deaths += 1
             self._deaths_by_partition += by_partition
@@ -113,7 +113,7 @@ class AccusationCounter:
             suspicions_by_cut=self._suspicions_by_partition,
             deaths_by_cut=self._deaths_by_partition,
             deaths_of_paused=self._deaths_of_paused,
-            deaths_of_cut_off=self._deaths_of_cut_off,
+            deaths_of_cut_off=self.deaths_of_cut_off,
         )
 
 

@@ -36,6 +36,8 @@ class EventPeriod:
     times: int = 0
     seconds: float = 0.0
     counts: Counts = (0, 0, 0, 0)
+    active_seconds: float | None = None
+    deaths_of_cut_off: int | None = None
 
 
 class EventPeriods:
@@ -58,6 +60,8 @@ class EventPeriods:
         self._now = now
         self._zero = zero
         self._chapters: dict[tuple[int, str], EventPeriod] = {}
+        # By key: the period of each active event, its start, and the cut-off deaths until then.
+        self._active: dict[int, tuple[EventPeriod, float, int]] = {}
         self._latest = EventPeriod(START, 0.0, answers.tallies())
         self._since = now()
         self._before = self._counts()
@@ -75,9 +79,22 @@ class EventPeriods:
         self._answers.event = chapter.tallies
         return chapter
 
+    def activate(self, key: int, period: EventPeriod) -> None:
+        """Record that an event lasts until `deactivate`, even if others follow."""
+        self._active[key] = period, self._now(), self._accusations.deaths_of_cut_off
+
+    def deactivate(self, key: int) -> None:
+        """Record that an event was undone."""
+        period, since, earlier_deaths = self._active.pop(key)
+        deaths = self._accusations.deaths_of_cut_off - earlier_deaths
+        period.active_seconds = round((period.active_seconds or 0.0) + self._now() - since, 9)
+        period.deaths_of_cut_off = (period.deaths_of_cut_off or 0) + deaths
+
     def result(self) -> list[EventTotals]:
         """Return the totals of each event; `start` is omitted if it had no duration."""
         self._close()
+        for key in list(self._active):
+            self.deactivate(key)
         shown = [each for each in self._chapters.values() if each.seconds or each.event != START]
         lookups = self._answers.results([each.tallies for each in shown])
         return [
@@ -93,6 +110,8 @@ class EventPeriods:
                 false_deaths=each.counts[1],
                 datagrams=each.counts[2],
                 bytes=each.counts[3],
+                active_seconds=each.active_seconds,
+                deaths_of_cut_off=each.deaths_of_cut_off,
             )
             for each, (found, services) in zip(shown, lookups, strict=True)
         ]

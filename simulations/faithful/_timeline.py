@@ -194,6 +194,7 @@ class Timeline:
         self._opened += 1
         key = self._opened
         self._open[key] = _OpenEvent(undo, entry)
+        self._chapters.activate(key, chapter)
         if event.lasts is not None:
             self._after(event.lasts, partial(self._expire, key))
 
@@ -208,6 +209,7 @@ class Timeline:
         each = self._open.pop(key, None)
         if each is not None:
             each.entry.until = self._seconds
+            self._chapters.deactivate(key)
             each.undo()
             self._fault_ended(self._zero + each.entry.at)
 

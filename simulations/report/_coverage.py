@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from ._durations import Span, common_spans
-from ._results import Reach, SimulationReport
+from ._results import EventTotals, Reach, SimulationReport
 
 # In seconds. Calls come at random, so a shorter fault may pass without one.
 _SHORTEST_FAULT: Final = 5.0
@@ -54,6 +54,30 @@ def lookups_gap(report: SimulationReport, service: str) -> str:
         if is_long and not made and period.event not in ("start", "heal"):
             return f"no lookup was made after the {period.event} at second {period.at:g}"
     return ""
+
+
+def window_gaps(report: SimulationReport) -> list[str]:
+    """Return how little of its event a met limit covers, if another event ended its window."""
+    sentences: dict[str, str] = {}
+    for period in sorted(_narrowed_periods(report), key=lambda period: period.seconds):
+        whole = f" of its {period.active_seconds:g} s" if period.active_seconds else ""
+        covered = f"only {period.seconds:g} s{whole}, until the next event"
+        sentences.setdefault(period.event, f"limits after the {period.event} cover {covered}")
+    return list(sentences.values())
+
+
+def has_mostly_unchecked_fault(report: SimulationReport) -> bool:
+    """Return whether a met limit covers less than half of the fault that it names."""
+    periods = _narrowed_periods(report)
+    return any(2 * period.seconds < (period.active_seconds or 0.0) for period in periods)
+
+
+def _narrowed_periods(report: SimulationReport) -> list[EventTotals]:
+    def uncovered(period: EventTotals) -> float:
+        return round((period.active_seconds or report.duration - period.at) - period.seconds, 3)
+
+    limited = {check.event for check in report.expectations if check.met} - {"start"}
+    return [period for period in report.events if period.event in limited and uncovered(period) > 0]
 
 
 # The workload's services are alike, and some are rarely called; so they observe together.

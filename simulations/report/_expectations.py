@@ -129,8 +129,8 @@ def _of_writes(wanted: Expectation, report: SimulationReport) -> _Reading:
 
 
 def _of_calls(wanted: Expectation, report: SimulationReport) -> _Reading:
-    rows = [row for row in report.judged_reach() if _covers(wanted, row)]
-    rare = [row for row in report.rare_callers if _covers(wanted, row)]
+    rows = [row for row in report.judged_reach() if covers(wanted, row)]
+    rare = [row for row in report.rare_callers if covers(wanted, row)]
     harmless = {row.service for row in rare} - {
         row.service for row in rare if _worst_case(wanted, row) > wanted.at_most
     }
@@ -146,7 +146,8 @@ def _of_calls(wanted: Expectation, report: SimulationReport) -> _Reading:
     return _so_far(wanted, worst, ongoing=ongoing or any(row.down.censored for row in rare))
 
 
-def _covers(wanted: Expectation, row: Reach | RareCallers) -> bool:
+def covers(wanted: Expectation | Checked, row: Reach | RareCallers) -> bool:
+    """Return whether a limit applies to the calls of a service from a zone."""
     return wanted.service in ("", row.service) and wanted.zone in ("", row.zone)
 
 

@@ -457,6 +457,7 @@ class Advice:
     """The outcome with this change, for the services and zones whose calls had failed."""
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EventTotals:
     """Totals from one event of the scenario until the next, summed over all its repetitions."""
@@ -481,6 +482,10 @@ class EventTotals:
     """Payload of datagrams and of streams."""
     services: list[ServiceLookups] = field(default_factory=list)
     """Like `lookups`, for each service that has callers."""
+    active_seconds: float | None = None
+    """The total time until it was undone or the run ended; None if it has no duration."""
+    deaths_of_cut_off: int | None = None
+    """As in `false_accusations`, during `active_seconds`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

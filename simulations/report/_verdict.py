@@ -11,9 +11,9 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from ._coverage import callers_gap, writes_gap
+from ._coverage import callers_gap, has_mostly_unchecked_fault, window_gaps, writes_gap
 from ._durations import Span
-from ._expectations import limit_warnings, miss_verb
+from ._expectations import covers, limit_warnings, miss_verb
 from ._results import SHORTEST_OUTAGE, Impact, Outage, Reach, SimulationReport
 from ._wording import listed, many, percent
 
@@ -32,12 +32,24 @@ def verdict(report: SimulationReport) -> tuple[str, str]:
     untested = limit_warnings(report.expectations, report.duration)
     if gap := writes_gap(report.ignored):
         untested.append(gap)
-    if untested and word == "OK":
+    if word == "OK" and (untested or has_mostly_unchecked_fault(report)):
         word = "WARNING"
     rows = _offending_rows(report)
     if not rows and word != "OK" and not unmet_finding(report):
         rows = report.judged_reach()
-    return word, "; ".join([why, *untested, *cause_findings(report, rows)[:1]])
+    scope = window_gaps(report) + _unlimited_failures(report)
+    return word, "; ".join([why, *untested, *scope, *cause_findings(report, rows)[:1]])
+
+
+def _unlimited_failures(report: SimulationReport) -> list[str]:
+    """Return how many failed calls the met limits leave out, since services or zones are named."""
+    limits = [check for check in report.expectations if check.measure in ("outage", "unreached")]
+    if not (limits and all(check.met for check in limits)):
+        return []
+    covered = (row for row in report.judged_reach() if any(covers(check, row) for check in limits))
+    if count := failed_calls(report.reach) - failed_calls(covered):
+        return [f"no limit covers {many(count, 'failed call')} of other services or zones"]
+    return []
 
 
 def _offending_rows(report: SimulationReport) -> list[Reach]:
@@ -47,8 +59,7 @@ def _offending_rows(report: SimulationReport) -> list[Reach]:
         for row in report.judged_reach()
         for check in report.expectations
         if check.measure in ("outage", "unreached")
-        and check.service in ("", row.service)
-        and check.zone in ("", row.zone)
+        and covers(check, row)
         and getattr(row, check.measure) > check.at_most
     ]
 
@@ -68,19 +79,26 @@ def _judge(report: SimulationReport) -> tuple[str, str]:
         mesh += " and met all expectations"
     harms = _harms(report)
     if not harms:
+        calls = f"no call{_call_scope(report)} failed"
         if slow := slow_finding(report.judged_reach()):
-            return "OK", f"{mesh}; no call failed, but {slow}"
-        return "OK", f"{mesh}; no call failed" if report.judged_reach() else mesh
+            return "OK", f"{mesh}; {calls}, but {slow}"
+        return "OK", f"{mesh}; {calls}" if report.judged_reach() else mesh
     limited = {check.measure for check in report.expectations}
     is_accepted = all(limited & measures for measures in harms.values())
     return "OK" if is_accepted else "WARNING", f"{mesh}, but {listed(list(harms))}"
+
+
+def _call_scope(report: SimulationReport) -> str:
+    """Return the words after `calls`, if the verdict leaves out failed calls of the workload."""
+    is_narrowed = failed_calls(report.reach) > failed_calls(report.judged_reach())
+    return " of a named service" if is_narrowed else ""
 
 
 def _harms(report: SimulationReport) -> dict[str, set[str]]:
     """Return what went wrong, each with the measures by which a scenario can accept it."""
     rows, alarms, harms = report.judged_reach(), report.false_accusations, {}
     if failed := failed_calls(rows):
-        harms[_failures(rows, failed)] = {"outage", "unreached"}
+        harms[_failures(rows, failed, _call_scope(report))] = {"outage", "unreached"}
     elif any(map(is_outage, rows)):
         harms["calls stalled"] = {"outage", "unreached", "slow_calls"}
     if gap := callers_gap(report, rows):
@@ -100,9 +118,9 @@ def _harms(report: SimulationReport) -> dict[str, set[str]]:
     return harms
 
 
-def _failures(rows: Sequence[Reach], failed: int) -> str:
+def _failures(rows: Sequence[Reach], failed: int, scope: str) -> str:
     """Return how many calls failed, and how many of them no registry could have saved."""
-    text = f"{many(failed, 'call')} failed"
+    text = f"{many(failed, 'call')}{scope} failed"
     hopeless = sum(impact.failed for row in rows for impact in row.impacts if impact.down)
     if not hopeless:
         return text

@@ -7,9 +7,17 @@ from statistics import fmean
 from typing import Any, Final
 
 from gossamer.cli.common.output import say
-from gossamer.simulations.report import digits, duration, listed, many
-from gossamer.simulations.scenario import Scenario, toml_lines
+from gossamer.simulations.report import digits, duration, listed, many, percent
+from gossamer.simulations.scenario import (
+    CrashAction,
+    CutAction,
+    Event,
+    Scenario,
+    event_name,
+    toml_lines,
+)
 from gossamer.simulations.sweep import (
+    CUT_OFF_DEATHS,
     DEATHS,
     HEADINGS,
     MEASURE_BY_NAME,
@@ -23,7 +31,10 @@ from gossamer.simulations.sweep import (
 
 from ._layout import show_labelled, show_wrapped
 
-_PRICE: Final = (MEASURE_BY_NAME["datagrams"], MEASURE_BY_NAME["bytes"], *DEATHS)
+_TRAFFIC: Final = (MEASURE_BY_NAME["datagrams"], MEASURE_BY_NAME["bytes"])
+_HEADINGS: Final = {**HEADINGS, CUT_OFF_DEATHS: (CUT_OFF_DEATHS.what, CUT_OFF_DEATHS.which)}
+# Without one of these events, the absence of such deaths shows nothing.
+_TESTED_BY: Final = {MEASURE_BY_NAME["paused_deaths"]: {"pause", "hold"}, CUT_OFF_DEATHS: {"cut"}}
 
 
 def show_recommendation(choice: Recommendation) -> None:
@@ -80,17 +91,52 @@ def _findings(choice: Recommendation) -> list[tuple[str, str]]:
     if len(samples) > 1:
         confirmed += f" under the worst of {len(samples)} conditions"
     lines.append(("confirmed", confirmed))
-    for measure in dict.fromkeys([choice.measure, *_PRICE]):
+    shown = [choice.measure, *_differences(winner), *_TRAFFIC, *_tested_deaths(winner)]
+    for measure in dict.fromkeys(shown):
         ours, theirs = _mean(winner.confirmation, measure), _mean(winner.defaults, measure)
         lines.append((_name(measure), f"{ours}; defaults: {theirs}"))
+    lines.append(("tested", _tested(winner)))
     return [*lines, ("observed", _observed(winner)), ("verdict", _verdict(winner, choice.measure))]
+
+
+def _differences(winner: Winner) -> list[Measure]:
+    ours, theirs = winner.confirmation, winner.defaults
+    return [measure for measure in _HEADINGS if _mean(ours, measure) != _mean(theirs, measure)]
+
+
+def _events(winner: Winner) -> list[Event]:
+    return [event for sample in winner.candidate.samples for event in sample.scenario.events]
+
+
+def _tested_deaths(winner: Winner) -> list[Measure]:
+    events = {event_name(event.action) for event in _events(winner)}
+    untested = [deaths for deaths, causes in _TESTED_BY.items() if events.isdisjoint(causes)]
+    return [deaths for deaths in (*DEATHS, CUT_OFF_DEATHS) if deaths not in untested]
+
+
+def _tested(winner: Winner) -> str:
+    faults = list(dict.fromkeys(map(_event_label, _events(winner))))
+    if loss := max(sample.scenario.network.loss for sample in winner.candidate.samples):
+        faults.append(f"{percent(loss)} packet loss")
+    return f"only with {listed(faults, whole=True)}" if faults else "without any fault"
+
+
+def _event_label(event: Event) -> str:
+    match event.action:
+        case CrashAction(host=True):
+            name = "host crash"
+        case CutAction(one_way=True):
+            name = "one-way cut"
+        case action:
+            name = event_name(action)
+    return f"{name} for {duration(event.lasts)}" if event.lasts else name
 
 
 def _observed(winner: Winner) -> str:
     samples = [*winner.candidate.samples, *winner.confirmation.samples]
     results = [result for sample in samples for result in sample.results]
     counts = []
-    for deaths in DEATHS:
+    for deaths in _tested_deaths(winner):
         count = round(sum(sum(sample.values(deaths)) for sample in samples))
         counts.append(many(count, f"{deaths.what} death") if count else f"no {deaths.what} death")
     seconds = sum(result["duration"] for result in results)
@@ -106,14 +152,23 @@ def _verdict(winner: Winner, measure: Measure) -> str:
         return f"{defaults} do not qualify: they {winner.objection_to_defaults}"
     gain = clear_difference(winner.confirmation.worst(measure), winner.defaults.worst(measure))
     if gain > 0:
-        return f"clearly better than {defaults}"
+        return f"lower {_name(measure)} than {defaults}{_price(winner)}"
     if gain < 0:
         return f"worse than {defaults}: keep those"
     return f"no clear difference from {defaults}: keep those, or use more --seeds"
 
 
+def _price(winner: Winner) -> str:
+    higher = []
+    for measure in _differences(winner):
+        ours, theirs = winner.confirmation.worst(measure), winner.defaults.worst(measure)
+        if ours and theirs and fmean(ours) > fmean(theirs):
+            higher.append(_name(measure))
+    return f", but worse in {listed(higher)}" if higher else ""
+
+
 def _name(measure: Measure) -> str:
-    subject, detail = HEADINGS[measure]
+    subject, detail = _HEADINGS[measure]
     return f"{subject} ({detail})" if measure.bound else f"{subject} {detail}"
 
 

@@ -1,6 +1,7 @@
 """Sweeps: runs of a scenario with many values and seeds, on all cores or on a Dask cluster."""
 
 from ._best import (
+    CUT_OFF_DEATHS as CUT_OFF_DEATHS,
     DEATHS as DEATHS,
     Candidate as Candidate,
     Recommendation as Recommendation,

@@ -3,6 +3,8 @@
 1. Runs with the same settings are one candidate. All else that varies is a condition.
 2. A candidate qualifies if all its runs converged, met their limits and have the measure. Under no
    condition may it have more deaths than the profile's defaults, unless a limit allows them.
+   Nor may it have deaths in a cut in which the defaults have none. Their number is not compared,
+   since in a long cut it is partly chance.
 3. Candidates are ranked by their mean under their worst condition; lower is better.
 4. The best of many rows is partly lucky. So the winner must qualify again on new seeds, and only
    those compare it with the defaults. If it does not, the next one is tried.
@@ -27,6 +29,9 @@ from ._sweep import Backend, Watcher, run_missing
 from ._table import MEASURE_BY_NAME, Measure, SweepTable, clear_difference
 
 DEATHS: Final = (MEASURE_BY_NAME["false_deaths"], MEASURE_BY_NAME["paused_deaths"])
+CUT_OFF_DEATHS: Final = Measure(
+    "cut_off_deaths", "cut-off", "deaths", "", ("false_accusations", "deaths_of_cut_off")
+)
 _GOALS: Final = {
     "detection": MEASURE_BY_NAME["detection_all"],
     "convergence": MEASURE_BY_NAME["convergence_p99"],
@@ -187,7 +192,23 @@ def _objection(candidate: Candidate, defaults: Candidate, measure: Measure) -> s
             has_more = sum(sample.values(deaths)) > sum(baseline.values(deaths))
             if has_more and deaths.name not in limited:
                 return f"had more {deaths.what} deaths than the defaults"
+        if _has_new_fatal_cut(sample, baseline):
+            return "declared peers dead in a cut that the defaults survive"
     return ""
+
+
+def _has_new_fatal_cut(sample: Sample, baseline: Sample) -> bool:
+    # The total also has the deaths just after a cut, and those under total packet loss.
+    if not any(baseline.values(CUT_OFF_DEATHS)):
+        return any(sample.values(CUT_OFF_DEATHS))
+    return not _fatal_cuts(sample) <= _fatal_cuts(baseline)
+
+
+def _fatal_cuts(sample: Sample) -> set[float]:
+    """Return the start of each cut during which some run declared a running peer dead."""
+    periods = (period for result in sample.results for period in result["events"])
+    cuts = (period for period in periods if period["event"] == "cut")
+    return {cut["at"] for cut in cuts if cut["deaths_of_cut_off"]}
 
 
 # A parameter of the scenario can stand for a setting, so scenarios are compared, and not names.

@@ -46,7 +46,7 @@ def multiplier(scenario):
 def sweep(tmp_path, monkeypatch):
     """Run the command; `figures` returns the arguments of `made_up`, or is None for real runs."""
 
-    def run(*arguments, figures=lambda _: {}, text=""):
+    def run(*arguments, figures=lambda _: {}, text="", scenario=SCENARIO):
         def backend(runs):
             for run in runs:
                 if figures is None:
@@ -59,7 +59,7 @@ def sweep(tmp_path, monkeypatch):
         monkeypatch.setattr("gossamer.simulations.sweep.processes", lambda _: backend)
         monkeypatch.setattr("gossamer.simulations.sweep.write_plots", lambda *_: [])
         monkeypatch.chdir(tmp_path)
-        (tmp_path / "test.toml").write_text(SCENARIO + text)
+        (tmp_path / "test.toml").write_text(scenario + text)
         options = "--seeds", "3", "--out", ".", "--best", "detection"
         return gossamer("simulate", "sweep", "test.toml", *options, *arguments)
 
@@ -81,7 +81,30 @@ def test_timers_that_kill_a_paused_peer_do_not_win(sweep):
     assert winner(outcome) == 3
     assert "1 of 2 had more paused deaths than the defaults" in outcome.out
     assert "no false death and no paused death in 132 s of virtual time (6 runs)" in outcome.out
-    assert "clearly better than the defaults" in outcome.out
+    assert "lower detection (reachable) than the defaults" in outcome.out
+
+
+@pytest.mark.parametrize("long_cut", ["", '{ at = 19, for = 12, cut = ["p1", "rest"] },'])
+def test_timers_that_kill_a_peer_in_a_short_cut_do_not_win(sweep, long_cut):
+    scenario = SCENARIO.replace('pause = "p1" },', f'cut = ["p1", "rest"] }}, {long_cut}')
+    options = "--vary", "suspicion_multiplier=1,3", "--set", "duration=36"
+    outcome = sweep(*options, scenario=scenario, figures=None)
+
+    assert winner(outcome) == 3
+    assert "1 of 2 declared peers dead in a cut that the defaults survive" in outcome.out
+    assert "only with cut for 3 s" in outcome.out
+    assert ("no cut-off death" in outcome.out) == (not long_cut)
+    assert "paused" not in outcome.out
+
+
+def test_each_difference_from_the_defaults_is_shown(sweep):
+    outcome = sweep(*VARY, "--json", figures=lambda s: {"lookups": {"rate": 0.2 / multiplier(s)}})
+
+    findings = json.loads(outcome.out)["best"]["findings"]
+    assert "lookups stale: 20 %; defaults: 5 %" in findings
+    assert "tested: only with pause for 3 s and host crash" in findings
+    assert findings[-1].endswith("but worse in lookups stale")
+    assert not any("recovery" in line or "cut" in line for line in findings)
 
 
 def test_a_peer_accepts_the_file_with_the_profile_and_all_fixed_settings(sweep, tmp_path):
@@ -211,5 +234,5 @@ def test_the_guide_leads_to_settings_that_beat_the_defaults(tmp_path, monkeypatc
 
     outcome = gossamer(*example.splitlines()[0].split()[2:])
 
-    assert "clearly better than the defaults" in outcome.out
+    assert "lower detection (reachable) than the defaults" in outcome.out
     assert example.rstrip().endswith((tmp_path / "tuned/best.toml").read_text().rstrip())

@@ -119,7 +119,7 @@ def test_a_crash_is_not_known_behind_a_partition():
 def test_a_partition_excuses_only_its_own_accusations():
     """Those of a later fault are mistakes of the detector."""
     cut = 'at = 1, for = 10, cut = ["a", "rest"]'
-    alone = run(cut).false_accusations
+    alone = run(cut, duration=45).false_accusations
     both = run(cut, 'at = 20, disturb = "a", loss = 0.95', duration=45).false_accusations
 
     assert both.suspicions_by_cut == alone.suspicions_by_cut

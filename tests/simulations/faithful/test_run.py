@@ -270,7 +270,7 @@ def test_a_crash_that_lasts_ends_with_a_new_life() -> None:
     assert report.converged
     assert report.series.wrong[-1] == 0
     assert report.series.bands[0][-1] == "a"
-    assert report.convergence.changes == 1
+    assert report.convergence.changes - report.convergence.probes == 1
 
 
 @pytest.mark.long
@@ -366,7 +366,7 @@ def test_a_restart_is_another_life(graceful: bool) -> None:
     assert report.series.wrong[-1] == 0
     assert report.series.alive[-1] == 8 * 7
     assert report.detection.crashes == (0 if graceful else 3)
-    assert report.convergence.changes == 3
+    assert report.convergence.changes - report.convergence.probes == 3
 
 
 @pytest.mark.long

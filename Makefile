@@ -229,7 +229,7 @@ pictures: $(VENV)/.installed-test-all
 
 # These need only Debian's packages and axe-core, so CI runs them.
 OWN_INTEROP := $(wildcard $(addprefix tests/interop/test_,dashboard*.py web_server*.py replay.py \
-	prometheus.py dns.py gateways.py containers.py))
+	prometheus.py dns.py gateway*.py containers.py))
 
 interop-own: $(VENV)/.installed-test-all
 	@$(MAKE) --no-print-directory -C tests/interop javascript

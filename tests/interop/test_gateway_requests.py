@@ -1,0 +1,323 @@
+"""One table of requests runs against each gateway file of `deploy/`, with an ordinary application.
+
+What a file's comment promises is a row, and a limit in `gateways.md` is that row's expected result.
+`test_gateways.py` has the promises about instances that come and go.
+"""
+
+import socket
+import time
+from base64 import b64encode
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from functools import partial
+from http.client import HTTPResponse
+from typing import NamedTuple
+from unittest.mock import ANY
+
+import httpx
+import pytest
+from real.needed import only_all
+from vendors.gateway_programs import DEPLOY, PROGRAMS, find_program
+from vendors.gateway_shop import Shop
+from wsproto import ConnectionType, WSConnection
+from wsproto.events import AcceptConnection, Request, TextMessage
+
+FILES = {
+    "haproxy-dns": ["haproxy/dns.cfg"],
+    "haproxy-runtime": ["haproxy/runtime.cfg", "haproxy/orders.cfg.j2"],
+    "haproxy-agent": ["haproxy/agent.cfg"],
+    "haproxy-edge": ["haproxy/edge.cfg", "haproxy/mobile.lua"],
+    "nginx-resolve": ["nginx/resolve.conf"],
+    "nginx-file": ["nginx/orders.conf.j2"],
+    "nginx-edge": ["nginx/edge.conf", "nginx/mobile.json", "nginx/partners"],
+    "caddy": ["caddy/Caddyfile"],
+    "caddy-file": ["caddy/Caddyfile.j2"],
+}
+ALL = tuple(FILES)
+HAPROXY, NGINX, CADDY, EDGE = (
+    tuple(kind for kind in ALL if word in kind) for word in ("haproxy", "nginx", "caddy", "edge")
+)
+
+AUTHORIZATION = f"Basic {b64encode(b'shop:secret').decode()}"
+CLAIMS = {"X-Forwarded-For": "203.0.113.9", "X-Forwarded-Proto": "https"}
+BEHIND_A_PROXY = (
+    ("http-request set-header X-Forwarded-", "# "),
+    ("proxy_set_header X-Forwarded-", "# "),
+    ("# trusted_proxies PROXY_ADDRESS", "trusted_proxies 127.1.0.0/16"),
+)
+SHORT_TIMEOUTS = (
+    ("timeout server 30s", "timeout server 1s"),
+    ("proxy_connect_timeout 1s;", "proxy_connect_timeout 1s; proxy_read_timeout 1s;"),
+)
+
+
+def second_users_invoice(client, headers, service="orders", second_host="shop.test"):
+    """Two users request one URL, whose response has `headers`; return whose the second one gets."""
+    get = partial(client.get, f"/{service}/invoice/{client.address}", params=headers)
+    # The edge files set X-User from the password; the others pass it on.
+    sets_user = client.get("/echo", auth=None).status_code == 401
+
+    def download(user, host):
+        identity = {} if sets_user else {"X-User": user}
+        return get(auth=(user, "secret"), headers={"Host": host, **identity}).text
+
+    assert download("shop", "shop.test") == "shop"
+    return download("mall", second_host)
+
+
+def send_at_once(client, request_line, headers="", body=""):
+    """Return the status. HAProxy retries only requests that arrive in one piece, as curl's do."""
+    head = f"{request_line}\r\nAuthorization: {AUTHORIZATION}\r\nContent-Length: {len(body)}\r\n"
+    with connect(client) as connection, HTTPResponse(connection) as response:
+        connection.sendall(f"{head}{headers}\r\n{body}".encode())
+        response.begin()
+        return response.status
+
+
+def connect(client):
+    gateway = client.base_url.host, client.base_url.port
+    return socket.create_connection(gateway, client.timeout.read, (client.address, 0))
+
+
+def status_and_attempts(client, method, fault, service="orders"):
+    line = f"{method} /{service}/fault/{fault}/{client.address} HTTP/1.1"
+    status = send_at_once(client, line, "Host: 127.0.0.1\r\n", "x=1" if method == "POST" else "")
+    return status, client.get(f"/attempts/{client.address}").json()
+
+
+def redirect_target(client):
+    return client.get("/items").headers["Location"].replace(str(client.base_url), "GATEWAY")
+
+
+def submit_form(client):
+    fields = {"csrfmiddlewaretoken": client.get("/django/form").text, "item": "book"}
+    response = client.post("/django/form", data=fields, headers={"Origin": str(client.base_url)})
+    return response.status_code, response.text
+
+
+def chat(client, then_idle=False):
+    """Return the reply to a message, or else what arrives while the client is idle afterwards."""
+    websocket = WSConnection(ConnectionType.CLIENT)
+    with connect(client) as connection:
+
+        def exchange(event):
+            connection.sendall(websocket.send(event))
+            while (reply := next(websocket.events(), None)) is None:
+                websocket.receive_data(connection.recv(4096) or None)
+            return reply
+
+        headers = [("Authorization", AUTHORIZATION)]
+        handshake = exchange(Request("127.0.0.1", "/chat", extra_headers=headers))
+        assert isinstance(handshake, AcceptConnection)
+        reply = exchange(TextMessage("hello")).data
+        return connection.recv(1) if then_idle else reply
+
+
+def read_events(client):
+    """The application sends the second event only after the first has arrived."""
+    path, events = f"/events/{client.address}", []
+    with client.stream("GET", path) as response:
+        for line in filter(None, response.iter_lines()):
+            events.append(line)
+            client.post(path)
+    return events
+
+
+def received(client, names, headers):
+    """Return what the application sees of a request."""
+    seen = client.get("/echo", headers=headers).json()
+    return [seen.get(name, "").replace(client.address, "CLIENT") for name in names]
+
+
+def upload(client, size):
+    return client.post("/upload", content=bytes(size)).status_code
+
+
+def status(client, path, **options):
+    return client.get(path, **options).status_code
+
+
+def mobile_page(client, field, user="shop"):
+    response = client.get("/mobile/home", auth=(user, "secret"), headers=CLAIMS)
+    assert response.headers["Content-Type"] == "application/json"
+    parts = [response.json()[service] for service in ("orders", "payments")]
+    return [part and part[field].replace(client.address, "CLIENT") for part in parts]
+
+
+def statuses_of_a_burst(client):
+    """Return the statuses of the first 100 requests, and whether one of the next is refused."""
+    allowed = {status(client, "/echo") for _ in range(100)}
+    return allowed, any(status(client, "/echo") == 429 for _ in range(400))
+
+
+class Row(NamedTuple):
+    request: Callable
+    expected: dict
+    """The result for each group of gateways; a later group overrides an earlier one."""
+    edits: tuple = ()
+
+
+def row(request, expected, edits=(), **arguments):
+    return Row(partial(request, **arguments), expected, edits)
+
+
+def private(headers, **arguments):
+    return row(second_users_invoice, {ALL: "mall"}, headers=headers, **arguments)
+
+
+def cached(headers):
+    return row(second_users_invoice, {ALL: "mall", EDGE: "shop"}, headers=headers)
+
+
+def fault(method, name, expected, **arguments):
+    return row(status_and_attempts, expected, method=method, fault=name, **arguments)
+
+
+MAX_AGE = {"Cache-Control": "max-age=60"}
+FORWARDED = "x-forwarded-for", "scheme"
+TABLE = {
+    "no cache headers": private({}),
+    "a download": private({"ETag": '"1"', "Last-Modified": "Thu, 01 Jan 2026 00:00:00 GMT"}),
+    "max-age=0": private({"ETag": '"1"', "Cache-Control": "public, max-age=0"}),
+    "s-maxage=0": private({"Cache-Control": "max-age=60, s-maxage=0"}),
+    "private": private({"Cache-Control": "max-age=60, private"}),
+    "private first": private({"Cache-Control": "private, max-age=60"}),
+    "no-cache": private({"Cache-Control": "no-cache, max-age=60"}),
+    "no-store": private({"Cache-Control": "max-age=60, no-store"}),
+    "Expires alone": private({"Expires": "Fri, 01 Jan 2100 00:00:00 GMT"}),
+    "a session cookie": private(MAX_AGE | {"Set-Cookie": "session=1"}),
+    "Vary by user": private(MAX_AGE | {"Vary": "Accept-Encoding, X-User"}),
+    "Vary by password": private(MAX_AGE | {"Vary": "Authorization"}),
+    "max-age at another host": private(MAX_AGE, second_host="shop.test:81"),
+    "max-age of payments": private(MAX_AGE, service="payments"),
+    "max-age": cached(MAX_AGE),
+    "public max-age": cached({"Cache-Control": "public, max-age=60"}),
+    "s-maxage": cached({"Cache-Control": "s-maxage=60"}),
+    "a POST fails": fault("POST", "500", {ALL: (500, 1)}),
+    "a payment fails": fault("POST", "500", {ALL: (500, 1)}, service="payments"),
+    "a POST crashes": fault("POST", "crash-once", {ALL: (502, 1)}),
+    "a POST hangs": fault("POST", "hang", {HAPROXY + NGINX: (504, 1)}, edits=SHORT_TIMEOUTS),
+    "a GET fails": fault("GET", "500", {ALL: (500, 1), HAPROXY: (500, 4)}),
+    "a GET crashes": fault("GET", "crash-once", {ALL: (200, 2)}),
+    "a GET hangs": fault("GET", "hang", {HAPROXY: (504, 4), NGINX: (504, 2)}, edits=SHORT_TIMEOUTS),
+    "a redirect": row(redirect_target, {ALL: "GATEWAY/items/"}),
+    "a form": row(submit_form, {ALL: (200, "book")}),
+    "any Host": row(
+        received, {ALL: ["shop.test:81"]}, names=["host"], headers={"Host": "shop.test:81"}
+    ),
+    "no Host": row(send_at_once, {NGINX: 200}, request_line="GET http://shop.test/echo HTTP/1.0"),
+    "a WebSocket": row(chat, {ALL: "HELLO"}),
+    "an idle WebSocket": row(chat, {HAPROXY + NGINX: b""}, SHORT_TIMEOUTS, then_idle=True),
+    "another upgrade": row(
+        received,
+        {NGINX: [""]},
+        names=["upgrade"],
+        headers={"Connection": "upgrade", "Upgrade": "h2c"},
+    ),
+    "an event stream": row(read_events, {ALL: ["data: first", "data: second"]}),
+    "a body of 1 MB": row(upload, {ALL: 200}, size=2**20),
+    "a larger body": row(upload, {ALL: 200, NGINX: 413}, size=2**20 + 1),
+    "the client's address": row(received, {ALL: ["CLIENT"]}, names=["client"], headers={}),
+    "a claimed address": row(received, {ALL: ["CLIENT", "http"]}, names=FORWARDED, headers=CLAIMS),
+    "behind a proxy": row(
+        received,
+        {ALL: ["203.0.113.9", "https"], CADDY: ["203.0.113.9, CLIENT", "https"]},
+        BEHIND_A_PROXY,
+        names=FORWARDED,
+        headers=CLAIMS,
+    ),
+    "no password": row(status, {ALL: 200, EDGE: 401}, path="/echo", auth=None),
+    "a wrong password": row(status, {EDGE: 401}, path="/echo", auth=("shop", "wrong")),
+    "a claimed user": row(
+        received,
+        {EDGE: ["shop", ""]},
+        names=["x-user", "authorization"],
+        headers={"X-User": "admin"},
+    ),
+    "an admin path": row(status, {ALL: 200, EDGE: 404}, path="/admin/users"),
+    "an internal path": row(status, {ALL: 200, EDGE: 404}, path="/internal/users"),
+    "an encoded admin path": row(status, {ALL: 200, EDGE: 404}, path="/%61dmin/users"),
+    "a wrongly encoded path": row(
+        send_at_once, {EDGE: 400}, request_line="GET /admin/%zz HTTP/1.0"
+    ),
+    "X-Powered-By": row(
+        lambda client: client.get("/echo").headers.get("X-Powered-By"), {ALL: "FastAPI", EDGE: None}
+    ),
+    "a burst": row(statuses_of_a_burst, {EDGE: ({200}, True)}),
+    "the app's page": row(mobile_page, {EDGE: ["/orders/latest", "/payments/open"]}, field="path"),
+    "the app's user": row(mobile_page, {EDGE: ["shop", "shop"]}, field="x-user"),
+    "the app's address": row(mobile_page, {EDGE: ["CLIENT", "CLIENT"]}, field="client"),
+    "the app without a password": row(status, {EDGE: 401}, path="/mobile/home", auth=None),
+    "the app while payments fails": row(
+        mobile_page, {("haproxy-edge",): ["mall", None]}, field="x-user", user="mall"
+    ),
+}
+
+# Whether all POST requests succeed. With one DNS server down, Caddy's do only by chance.
+OUTAGES = [
+    pytest.param(Shop.peers_killed, [0], {ALL: True, ("caddy",): ANY}, id="first stopped"),
+    pytest.param(Shop.peers_killed, [1], {ALL: True, ("caddy",): ANY}, id="second stopped"),
+    pytest.param(Shop.peers_killed, [0, 1], {ALL: True, ("caddy",): False}, id="both stopped"),
+    pytest.param(
+        Shop.peers_frozen, [0], {ALL: True, ("caddy",): ANY}, id="first frozen", marks=only_all
+    ),
+    pytest.param(
+        Shop.peers_frozen, [1], {ALL: True, ("caddy",): ANY}, id="second frozen", marks=only_all
+    ),
+]
+# Longer than the files keep a DNS response, and then wait for the next one.
+OUTAGE_SECONDS = 4
+
+
+def by_kind(expected):
+    return {kind: result for kinds, result in expected.items() for kind in kinds}
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory):
+    with ExitStack() as stack:
+        yield Shop(tmp_path_factory.mktemp("shop"), stack)
+
+
+def test_the_table_covers_each_file():
+    shipped = {path for name in ("haproxy", "nginx", "caddy") for path in (DEPLOY / name).iterdir()}
+    assert shipped == {DEPLOY / file for files in FILES.values() for file in files}
+
+
+# A row with edits starts each gateway once more.
+@pytest.mark.parametrize(
+    ("kind", "name"),
+    [
+        pytest.param(kind, name, marks=only_all if edits else ())
+        for name, (_, expected, edits) in TABLE.items()
+        for kind in by_kind(expected)
+    ],
+)
+def test_request(shop, kind, name):
+    if find_program(kind) is None:
+        pytest.skip(f"needs {PROGRAMS[kind]}")
+    request, expected, edits = TABLE[name]
+    with shop.client(kind, edits) as client:
+        assert request(client) == by_kind(expected)[kind]
+
+
+def all_posts_succeed(client):
+    deadline = time.monotonic() + OUTAGE_SECONDS
+    with client:
+        while time.monotonic() < deadline:
+            try:
+                client.post("/echo").raise_for_status()
+            except httpx.HTTPError:
+                return False
+            time.sleep(0.1)  # stays below the rate limit
+    return True
+
+
+@pytest.mark.parametrize(("outage", "peer_numbers", "expected"), OUTAGES)
+def test_requests_while_peers_are_down(shop, outage, peer_numbers, expected):
+    """All gateways share an outage, which saves time."""
+    clients = {kind: shop.client(kind) for kind in ALL if find_program(kind)}
+    with outage(shop, peer_numbers), ThreadPoolExecutor(len(clients)) as threads:
+        results = dict(zip(clients, threads.map(all_posts_succeed, clients.values()), strict=True))
+    assert results == {kind: by_kind(expected)[kind] for kind in clients}

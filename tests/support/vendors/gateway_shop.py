@@ -1,0 +1,95 @@
+"""One ordinary application behind all gateways of `deploy/` at once, and clients for them."""
+
+import signal
+import sys
+from contextlib import contextmanager, suppress
+from ipaddress import ip_network
+
+import httpx
+from real.ports import free_address, free_port
+from real.processes import Peers, eventually
+
+from vendors.eureka_programs import CLIENTS, Program, ends
+from vendors.gateway_programs import DEPLOY, LIMIT, Site
+
+_INSTANCES = {"127.0.0.11": "orders", "127.0.0.12": "orders", "127.0.0.21": "payments"}
+# The partner `mall` has the password of `shop`.
+_SECOND_PARTNER = {
+    "userlist partners\n": "userlist partners\n    user mall insecure-password secret\n",
+    "shop:$apr1": (DEPLOY / "nginx/partners").read_text().replace("shop", "mall") + "shop:$apr1",
+}
+_client_addresses = ip_network("127.1.0.0/16").hosts()
+
+
+class Client(httpx.Client):
+    """The partner `shop` at a gateway. Each client has its own address and rate limit."""
+
+    def __init__(self, port):
+        self.address = str(next(_client_addresses))
+        # Without TLS, loading the trusted certificates would only cost time.
+        transport = httpx.HTTPTransport(local_address=self.address, verify=False)
+        url = f"http://127.0.0.1:{port}"
+        super().__init__(base_url=url, auth=("shop", "secret"), transport=transport, timeout=15)
+
+
+class Shop:
+    """The application, the two peers that gateways use, and a third that owns the instances."""
+
+    def __init__(self, directory, stack):
+        self._directory, self._stack = directory, stack
+        self._port = free_port()
+        command = [sys.executable, str(CLIENTS / "web_shop.py"), str(self._port), *_INSTANCES]
+        ends(stack, Program(directory, "shop", command))
+        self._starter = Peers(directory, stack)
+        self._owner = self._starter.start("owner")
+        for address, service in _INSTANCES.items():
+            self._owner.register(service, address, address=address, port=self._port, ttl=3600)
+        self._addresses = [(free_address(), free_address(), free_address()) for _ in range(2)]
+        self._peers = [self._start_peer(number) for number in range(2)]
+        self._gateway_ports = {}
+        eventually(lambda: _responds(f"http://127.0.0.11:{self._port}/echo"), LIMIT)
+
+    def client(self, kind, edits=()):
+        """Return a new client of a gateway that serves; `edits` has pairs of old and new text."""
+        if (kind, edits) not in self._gateway_ports:
+            site = Site(self._directory, self._peers, self._stack)
+            site.instance_port, site.edits = self._port, _SECOND_PARTNER | dict(edits)
+            site.open_gateway(kind)
+            self._gateway_ports[kind, edits] = site.port
+        port = self._gateway_ports[kind, edits]
+        urls = [f"http://127.0.0.1:{port}/{service}/1" for service in ("orders", "payments")]
+        eventually(lambda: all(map(_responds, urls)), LIMIT, what=f"a response of {kind}")
+        return Client(port)
+
+    @contextmanager
+    def peers_killed(self, numbers):
+        for number in numbers:
+            self._peers[number].kill()
+        try:
+            yield
+        finally:
+            for number in numbers:
+                self._peers[number] = self._start_peer(number)
+
+    @contextmanager
+    def peers_frozen(self, numbers):
+        for number in numbers:
+            self._peers[number].signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            for number in numbers:
+                self._peers[number].signal(signal.SIGCONT)
+
+    def _start_peer(self, number):
+        gossip, http, dns = self._addresses[number]
+        flags = "--join", self._owner.gossip, "--dns", dns
+        peer = self._starter.start(f"peer-{number}", *flags, bind=gossip, http=http)
+        eventually(lambda: peer.lookup("orders") | peer.lookup("payments") == {*_INSTANCES}, LIMIT)
+        return peer
+
+
+def _responds(url):
+    with Client(httpx.URL(url).port) as client, suppress(httpx.TransportError):
+        return client.get(url).is_success
+    return False

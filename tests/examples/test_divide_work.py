@@ -98,6 +98,20 @@ async def test_both_sides_of_a_partition_do_all_jobs(sides, seconds, autojump_cl
         assert pollers.shares(range(5)) == before
 
 
+async def test_a_canary_rule_moves_no_job(autojump_clock):
+    async with memory_mesh(2, seed=1) as mesh:
+        pollers = Pollers(mesh)
+        await mesh.agreed()
+        before = pollers.shares(range(2))
+
+        canary = mesh.peers[1]
+        canary.register_or_replace(canary.find("pollers", canary.name).change(tags=["v2"]))
+        canary.kv.put("gossamer/traffic/pollers", 'canary = "v2 50%"')
+        await mesh.agreed()
+        assert mesh.peers[0].traffic("pollers").canary
+        assert pollers.shares(range(2)) == before
+
+
 async def test_no_job_has_an_owner_while_no_poller_is_up(autojump_clock):
     async with memory_mesh(1) as mesh:
         pollers = Pollers(mesh)

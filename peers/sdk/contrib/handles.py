@@ -31,6 +31,11 @@ _FIRST_RESPONSE = 1.0
 _PORT_HANDOVER = 12.0
 _NAME_HANDOVER = 1.0
 
+_DISK_FOR_WORKERS = (
+    "if this server has workers, omit data_dir instead, since they cannot share it,"
+    " and let them join a peer with a disk: gossamer run --data-dir DIR"
+)
+
 # By process id, since a fork copies them.
 _offline_peers: dict[int, "ThreadedPeer"] = {}
 _offline_locks: dict[int, threading.Lock] = {}
@@ -131,6 +136,8 @@ def start_own_peer(config: PeerConfig, role: Role) -> "ThreadedPeer":
         try:
             peer = start_peer_in(server, config)
         except ConfigError as error:
+            if error.field == "data_dir" and role.is_server:
+                raise ConfigError("data_dir", f"{error}; {_DISK_FOR_WORKERS}") from error
             if error.field != "bind" or role.master is None or time.monotonic() > deadline:
                 raise
             time.sleep(_BIND_RETRY)

@@ -9,7 +9,7 @@ import pytest
 pytest.importorskip("django")
 
 from real.http_services import http_services
-from real.needed import needs
+from real.needed import needs, sampled
 from real.ports import free_port
 from real.processes import eventually
 from real.web_servers import servers_in
@@ -61,6 +61,15 @@ peer = register(Flask(__name__), {_CONFIG}, "shop", port=1)
 
 def call(_=None):
     print("instances", len(peer.lookup("orders")), flush=True)
+"""
+_WITH_DIRECTORY = f"""
+import os
+from flask import Flask
+from gossamer import PeerConfig
+from gossamer.contrib.flask import register
+
+app = Flask(__name__)
+register(app, {_CONFIG}.merge(data_dir="state"), "shop", port=1)
 """
 
 
@@ -305,6 +314,14 @@ create_app(**{settings})
         output = python("-c", _FACTORY + program)
     assert "before use: 0\ninstances: [1, 1, 1] 1\n" in output
     assert "and not the server, set GOSSAMER_OFFLINE=1" in output
+
+
+@pytest.mark.parametrize("options", sampled(["-w2", "-w2 --preload"], in_ci=["-w2"]))
+def test_workers_that_share_a_directory_are_told_to_run_a_peer(seed, tmp_path, options):
+    (tmp_path / "stored.py").write_text(_WITH_DIRECTORY)
+    output = python("-m", "gunicorn", *options.split(), "-b", "127.0.0.1:0", "stored:app")
+    assert "state is in use by another peer" in output
+    assert "join a peer with a disk: gossamer run --data-dir DIR" in output
 
 
 def in_task(body):

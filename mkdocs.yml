@@ -65,6 +65,7 @@ nav:
           - Call services by name: guides/embed/clients.md
           - Load balancing: guides/embed/balance.md
           - Model servers and long calls: guides/embed/model-servers.md
+          - Change settings at run time: guides/embed/live-settings.md
           - Divide work among instances: guides/embed/divide-work.md
           - Test your program: guides/embed/testing.md
       - Integrate:

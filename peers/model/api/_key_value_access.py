@@ -37,6 +37,8 @@ class KeyValueAccess(Protocol):
     def get(self, key: str, *, region: str | None = None) -> KeyValue | None:
         """Return the value of a key, with its stamp and writer; None if it has none.
 
+        An embedded peer does not wait for its mesh, so call `peer.joined(timeout=30)` first.
+        While `kv.reasons` is not empty, None may mean that the key has not arrived yet.
         With `region`, read the keys that another region exports; nobody here can change them.
         `*` gives the value of the local region, or else that of the nearest one that has the key.
         """

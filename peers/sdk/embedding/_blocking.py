@@ -264,6 +264,7 @@ def start_peer(config: PeerConfig, *, network: Network | None = None) -> Threade
     """Run a peer in a thread until `close` is called, or the program exits.
 
     For programs that have no place for a `with` block, such as a module of a WSGI application.
+    It returns before the peer has joined, so call `peer.joined(timeout=30)` before the first read.
     Raises `ConfigError` when the peer cannot start.
     """
     return start_peer_in(NO_SERVER, config, network)

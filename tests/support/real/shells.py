@@ -25,8 +25,9 @@ def shows(sample: str, output: str) -> bool:
 class Shell:
     """A bash process that reads commands from a pipe, and writes to a file."""
 
-    def __init__(self, process: subprocess.Popen[str], log: Path) -> None:
+    def __init__(self, process: subprocess.Popen[str], log: Path, network: str) -> None:
         self.process = process
+        self.network = network
         self._log = log
         self._seen = 0
 
@@ -90,7 +91,7 @@ def shells_in(directory: Path, **variables: str) -> Iterator[Callable[[], Shell]
                 text=True,
                 start_new_session=True,
             )
-            shell = Shell(stack.enter_context(process), log)
+            shell = Shell(stack.enter_context(process), log, network)
             stack.callback(shell.kill)
             return shell
 

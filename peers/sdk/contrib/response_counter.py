@@ -56,6 +56,8 @@ _LONG_POLL = re.compile(
     r"(^|[^a-z]|long)(poll(ing)?|wait|watch|subscribe|timeout)([^a-z]|$)", re.IGNORECASE
 )
 _IDENTIFIER = re.compile(r"[^/]*\d[^/]*")
+# What a gateway on the caller's own host forwards; it is the same on all hosts.
+_OWN_HOST = "127.0.0.1", "::1", "::ffff:127.0.0.1"
 _BODY_MESSAGES = "http.response.body", "http.response.pathsend", "http.response.zerocopysend"
 
 
@@ -110,8 +112,7 @@ class _Request:
         address = self._read("client", "REMOTE_ADDR")
         direct = address if isinstance(address, str) else address[0]
         for hop in self.header("x-forwarded-for").split(","):
-            # A gateway on the caller's own host reports loopback, which all hosts have in common.
-            if (forwarded := hop.strip()) not in ("", "127.0.0.1", "::1"):
+            if (forwarded := hop.strip()) and forwarded not in _OWN_HOST:
                 return forwarded[:64]
         return direct
 

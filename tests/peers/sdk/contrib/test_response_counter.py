@@ -105,7 +105,12 @@ def test_an_exception_is_a_failure_of_the_caller_behind_the_gateway():
 
 @pytest.mark.parametrize(
     ("forwarded", "caller"),
-    [("127.0.0.1", "10.0.0.9"), ("::1", "10.0.0.9"), ("127.0.0.1,10.0.0.8", "10.0.0.8")],
+    [
+        ("127.0.0.1", "10.0.0.9"),
+        ("::1", "10.0.0.9"),
+        ("::ffff:127.0.0.1", "10.0.0.9"),
+        ("127.0.0.1,10.0.0.8", "10.0.0.8"),
+    ],
 )
 def test_a_caller_with_a_gateway_on_its_own_host_has_the_address_of_that_host(forwarded, caller):
     counter = make_counter()

@@ -73,6 +73,9 @@ WORLDS = {
 REGIONAL_FAULTS = {
     "90 % fail at home, 60 calls a second": Fault(60, at_home=0.9),
     "90 % fail at home, 2 calls a second": Fault(2, at_home=0.9, seconds=180),
+    "all fail at home, 60 calls a second; one caller sends 95 %": Fault(
+        60, at_home=1, caller_weights=(95, 5)
+    ),
     "all fail at home, 2 calls a second; one caller sends 95 %": Fault(
         2, at_home=1, caller_weights=(95, 5), seconds=180
     ),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from shutil import get_terminal_size
 from typing import NamedTuple
 
@@ -11,7 +12,7 @@ from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient, with_release
 from gossamer.cli.common.drains import drain_extent
 from gossamer.cli.common.failures import harmless
-from gossamer.cli.common.mesh_problems import find_problems
+from gossamer.cli.common.mesh_problems import GetMembers, find_problems
 from gossamer.cli.common.options import peer_options
 from gossamer.cli.common.output import brief, moment, number, print_json, show_pairs, terminal
 from gossamer.cli.common.suggestions import render, render_reason, suggest
@@ -79,10 +80,11 @@ def show_info(
     if as_json:
         print_json(document)
         return
-    findings = _diagnose(client, document)
+    get_members = cache(lambda: client.ask(routes.MEMBERS)["members"])
+    findings = _diagnose(client, document, get_members)
     _print_summary(document, findings)
     drains = [_drain(drain) for drain in document.get("drains", ())]
-    details = [*_disk_note(client, document), *_details(document, every=every)]
+    details = [*_disk_note(document, get_members), *_details(document, every=every)]
     styled = {"red": findings.troubles, "yellow": findings.notes, "magenta": drains, "": details}
     width = max((len(name) for pairs in styled.values() for name, _ in pairs), default=0)
     for style, pairs in styled.items():
@@ -95,7 +97,7 @@ def show_info(
         )
 
 
-def _diagnose(client: PeerClient, document: Json) -> _Findings:
+def _diagnose(client: PeerClient, document: Json, get_members: GetMembers) -> _Findings:
     document = {**document, "other_meshes": other_meshes(document)}
     # Older peers lack some of these fields.
     troubles = [
@@ -103,7 +105,7 @@ def _diagnose(client: PeerClient, document: Json) -> _Findings:
     ]
     has_unnamed = bool(troubles)  # problems without a clause of their own
     clauses = []
-    problems = list(find_problems(client, document))
+    problems = list(find_problems(client, document, get_members))
     for problem in problems:
         clauses.append(problem.clause)
         troubles.append((problem.label, problem.names))
@@ -133,13 +135,12 @@ def _diagnose(client: PeerClient, document: Json) -> _Findings:
     return _Findings(clauses, troubles, notes)
 
 
-def _disk_note(client: PeerClient, document: Json) -> list[tuple[str, str]]:
+def _disk_note(document: Json, get_members: GetMembers) -> list[tuple[str, str]]:
     """Return a line if the keys are on no disk; that is no problem in a mesh for development."""
     keys = document.get("counters", {}).get("kv_keys")
     if not keys or not document.get("joined"):
         return []
-    members = client.ask(routes.MEMBERS)["members"]
-    live = (member for member in members if member["status"] in ("alive", "suspect"))
+    live = (member for member in get_members() if member["status"] in ("alive", "suspect"))
     # Peers before 0.13.0 do not announce their disk.
     if any(member.get("disk") is not False for member in live):
         return []

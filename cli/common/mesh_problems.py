@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from gossamer.peers.inputs import Json, routes
@@ -14,6 +14,9 @@ from .suggestions import suggest
 
 # The names in one line; other commands list all of them.
 _NAMED = 5
+
+GetMembers = Callable[[], Sequence[Json]]
+"""Fetches the list of members, which may be long and is not always needed."""
 
 
 class Problem(NamedTuple):
@@ -27,11 +30,11 @@ class Problem(NamedTuple):
     """The command that ends the problem, if that does not end by itself."""
 
 
-def find_problems(client: PeerClient, info: Json) -> Iterator[Problem]:
+def find_problems(client: PeerClient, info: Json, get_members: GetMembers) -> Iterator[Problem]:
     """Yield the problems that the peer with this `info` knows, in all readable namespaces."""
     counts = info.get("members", {})
     has_silent = counts.get("dead") or counts.get("suspect")
-    members = client.ask(routes.MEMBERS)["members"] if has_silent else []
+    members = get_members() if has_silent else []
     yield from _silent_members(members)
 
     listing = _all_services(client)

@@ -70,7 +70,7 @@ def failovers(regions: Sequence[Json]) -> Iterator[Problem]:
     """Yield the services that have failed over, for each region that serves some."""
     for region in regions:
         if names := region.get("failed_over"):
-            label = f"failed over to {region['name']}"
+            label = f"failed over to region {region['name']}"
             clause = _count(names, "service", f"has {label}", f"have {label}")
             yield Problem(clause, label, _some(names, "regions", json=True))
 

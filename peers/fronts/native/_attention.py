@@ -592,7 +592,7 @@ def _failovers(info: PeerInfo) -> Iterator[Problem]:
     for region in info.regions:
         if names := region.failed_over:
             subject = f"{names[0]} has" if len(names) == 1 else f"{len(names):,} services have"
-            title = f"{subject} failed over to {region.name}"
+            title = f"{subject} failed over to region {region.name}"
             cause = "No local instance is healthy, or has been for long enough."
             yield Problem("warning", "region", title, cause, services=names)
 

@@ -149,6 +149,6 @@ def test_of_many_failing_or_failed_over_services_a_few_are_named(answers):
     answers["/v1/info"] = {**INFO, "regions": [region]}
     answers["/v1/services"]["failing"] = dict.fromkeys(names, 1)
     sentence, failing, failed_over, *_ = gossamer("info").out.splitlines()
-    assert sentence.endswith("have failing instances and 7 services have failed over to us.")
+    assert sentence.endswith("have failing instances and 7 services have failed over to region us.")
     assert failing.endswith("s4 and 2 more; see: gossamer services --namespace '*' --json")
     assert failed_over.endswith("s4 and 2 more; see: gossamer regions --json")

@@ -61,9 +61,9 @@ async def test_the_commands_name_a_failover(eu, autojump_clock, fault):
     FAULTS[fault](eu)
     await until(lambda: failed_over(eu) == ("orders",), 1)
     sentence, *lines = (await run_at(eu, "info")).out.splitlines()
-    assert sentence.endswith("1 service has failed over to us.")
-    assert "failed over to us orders" in [" ".join(line.split()) for line in lines]
-    assert "1 service has failed over to us: orders" in (await run_at(eu, "regions")).err
+    assert sentence.endswith("1 service has failed over to region us.")
+    assert "failed over to region us orders" in [" ".join(line.split()) for line in lines]
+    assert "1 service has failed over to region us: orders" in (await run_at(eu, "regions")).err
 
 
 @pytest.mark.parametrize("fault", ["failing", "down"])

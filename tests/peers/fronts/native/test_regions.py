@@ -220,7 +220,7 @@ async def test_a_token_sees_only_the_failovers_of_its_namespaces(autojump_clock,
         for path, shown in {
             "/v1/regions": b'"failed_over":["orders"]',
             "/v1/info": b'"failed_over":["orders"]',
-            "/v1/overview": b"orders has failed over to us",
+            "/v1/overview": b"orders has failed over to region us",
             "/v1/services?namespace=*": b'"failing":{"orders":1}',
             "/metrics": b'gossamer_service_failed_over{namespace="",service="orders",to="us"} 1',
         }.items():

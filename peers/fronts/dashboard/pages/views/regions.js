@@ -23,7 +23,7 @@ function remarksOn({ name, reasons, failed_over: services = [] }) {
   const texts = reasons.map(({ text }) => text);
   if (!services.length) return texts;
   const more = services.length > NAMED ? ` and ${services.length - NAMED} more` : "";
-  return [...texts, `Failed over to ${name}: ${services.slice(0, NAMED).join(", ")}${more}`];
+  return [...texts, `Failed over to region ${name}: ${services.slice(0, NAMED).join(", ")}${more}`];
 }
 
 const REGION_COLUMNS = [

@@ -90,8 +90,8 @@ class KeyValueAccess(Protocol):
     ) -> Sequence[KeyValue]:
         """Write up to 64 keys atomically; None deletes a key.
 
-        Readers see all values or none, even after a crash. It is no transaction: a concurrent
-        write can win for single keys.
+        One call of `items` has all values or none, in any thread and after a crash.
+        It is no transaction: a concurrent write can win for single keys.
         Raises `BadInput`, `NotFound` for the instance, `TooLarge` or `Unavailable`, with nothing
         changed.
         """

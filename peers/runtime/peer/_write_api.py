@@ -341,8 +341,8 @@ class Actions(Changing, Operator):
     async def replicated(self, instance: Instance, peers: int = 2) -> tuple[str, ...]:
         """Wait until that many other peers have replicated an instance; return their names.
 
-        A registration that others hold outlives this peer's machine. The call waits while there
-        are fewer peers.
+        Peers on the same host count too, such as the other workers of a web server.
+        The call waits while there are fewer peers.
         Raises `Conflict` for an instance of another owner, `Unavailable` when this peer stops.
         """
         return await wait_for_holders(self._gossip, self._life, instance, peers)

@@ -65,8 +65,16 @@ def describe_key(key_id: int, me: Speaker = Speaker.PEER, *, held: bool) -> str:
     return f"encrypts with key {key_id}, which {me} does not accept"
 
 
-def key_remedy(me: Speaker, *, is_plain: bool) -> str:
-    """Return what to do about a sender of plain text, or one with an unknown key."""
+def key_remedy(me: Speaker, *, is_plain: bool, may_be_deleted: bool = False) -> str:
+    """Return what to do about a sender of plain text, or one with an unknown key.
+
+    `may_be_deleted` if an edit that still waits at the sender may have deleted that key here.
+    """
+    if me is Speaker.PEER and may_be_deleted:
+        return (
+            "give this peer the mesh's key file (if it has that file, the mesh may still use a key"
+            " that the file no longer has: a running member logs what the rotation waits for)"
+        )
     if me is Speaker.PEER:
         return f"{'start that peer with' if is_plain else 'give this peer'} the mesh's key file"
     if is_plain:

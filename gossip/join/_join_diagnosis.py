@@ -15,7 +15,7 @@ from math import ceil
 
 from gossamer.gossip.admission import Seeds, SeedWait
 from gossamer.gossip.context import REFUSAL, Component, Context
-from gossamer.gossip.envelope import PLAIN, ForeignKey, key_remedy
+from gossamer.gossip.envelope import PLAIN, ChecksumSeal, ForeignKey, key_remedy
 from gossamer.gossip.state import Address, ConditionChanged, NobodyMet, Reason
 from gossamer.gossip.sync import SILENCE, ContactPings, Exchanges, SyncExchange, explain
 from gossamer.gossip.util import Speaker, compose, describe_time, join_clauses, the_setting
@@ -62,6 +62,7 @@ class JoinDiagnosis(Component):
         self._joining = joining
         self._siblings = siblings
         self._seed_wait = seed_wait
+        self._has_keys = not isinstance(context.seal, ChecksumSeal)
         self._wait_left = 0.0
         self._reported: Reason | None = None
         self._began_at: float | None = None
@@ -178,11 +179,17 @@ class JoinDiagnosis(Component):
         is_seed = len(seeds.others) < len(seeds.addresses)
         return is_seed and all(cause == REFUSAL for cause in causes)
 
+    def _key_cause(self, exchange: SyncExchange) -> str | None:
+        if not isinstance(exchange.refused, ForeignKey):
+            return None
+        if exchange.refused.key_id == PLAIN:
+            return "plain text"
+        return "missing key" if self._has_keys and not exchange.refused.held else None
+
     def _exchange_ended(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         self._was_deferred |= exchange.retry_after is not None
         if exchange.address in self._seeds:
-            is_plain = isinstance(exchange.refused, ForeignKey) and exchange.refused.key_id == PLAIN
-            self._causes[exchange.address] = "plain text" if is_plain else reason or ""
+            self._causes[exchange.address] = self._key_cause(exchange) or reason or ""
         if exchange.address in self._unmet:
             is_fine = reason is None or exchange.retry_after is not None
             self._unmet[exchange.address] = (
@@ -288,8 +295,11 @@ class JoinDiagnosis(Component):
         alternative = _STAY_APART if is_scanned else ""
         if cause == "plain text":
             return compose(key_remedy(self._speaker, is_plain=True), alternative)
-        if cause in ("key", "key refused"):
-            return compose(key_remedy(self._speaker, is_plain=False), alternative)
+        if cause in ("key", "key refused", "missing key"):
+            remedy = key_remedy(
+                self._speaker, is_plain=False, may_be_deleted=cause == "missing key"
+            )
+            return compose(remedy, alternative)
         return ""
 
     def _failures(self) -> Iterator[tuple[str, Address | None, str]]:

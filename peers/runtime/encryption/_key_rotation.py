@@ -180,12 +180,22 @@ class Keys:
         if ring.accepted != before.accepted:
             self._hear_again(now)
         self._tell(now)
-        problems = [f"the edit of {self._file} waits: {objection}" for objection in objections]
+        problems = [self._describe_wait(objection) for objection in objections]
         if reason := self.why_restart():
             problems.append(f"the edit of {self._file} needs a restart: {reason}")
         if removed := ", ".join(map(key_label, held.unsaved_removals)):
             problems.append(f"the mesh has removed {removed}: edit {self._file} before a restart")
         return problems
+
+    def _describe_wait(self, objection: str) -> str:
+        sentence = f"the edit of {self._file} waits: {objection}"
+        if not self._gossip.joined:
+            return sentence  # it waits for no member
+        return compose(
+            f"{sentence}; do not restart any peer yet, and if a member is gone for good, run '",
+            the_command("forget"),
+            " NAME'",
+        )
 
     def why_restart(self) -> str | None:
         """Return the part of an edit that only a restart applies, if there is one."""

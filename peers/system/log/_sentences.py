@@ -378,4 +378,4 @@ def _foreign_key(where: str, key_id: int, held: bool, me: Speaker) -> str:
     if held:
         return compose(problem, _WORDING[me].key_differs)
     condition = "if both are of one mesh, " if me is Speaker.PEER else ""
-    return compose(problem, condition, key_remedy(me, is_plain=False))
+    return compose(problem, condition, key_remedy(me, is_plain=False, may_be_deleted=True))

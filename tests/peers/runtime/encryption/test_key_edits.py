@@ -102,6 +102,30 @@ async def test_an_edit_waits_for_a_member_behind_a_partition_and_is_shown(fleet,
     assert (states(*peers), problems(peers[0])) == ({(2, (2,))}, "")
 
 
+@pytest.mark.long
+async def test_a_restart_during_the_wait_for_a_dead_member_gets_advice_that_works(
+    fleet, autojump_clock
+):
+    first, second, dead = await fleet.start(ring(ONE))
+    dead.abort()
+    await until(lambda: status(first, "p3") == "dead", 60)
+    await fleet.edit(ring(TWO), first, second)
+    result = await first._fronts.settings.reload()
+    assert result["restart_required"] == result["refused"] == []
+    for warning in (*result["ignored"], problems(first)):
+        assert "p3 (dead); do not restart" in warning
+        assert "'gossamer forget NAME'" in warning
+
+    await second.leave()
+    second = await fleet.town.start(2, key_file=fleet.folder / "p2")
+    await trio.sleep(SECONDS)
+    advice = " ".join(reason.text for reason in second.lookup("orders").reasons)
+    assert "the mesh may still use a key that the file no longer has" in advice
+    first.forget("p3")
+    await until(lambda: alive(second) == 2 and not problems(first), 60)
+    assert states(first, second) == {(2, (2,))}
+
+
 async def test_a_command_does_not_overwrite_an_edit_that_waits(fleet, autojump_clock):
     peers = await fleet.start(ring(ONE, TWO))
     await fleet.edit(ring(TWO), peers[1])

@@ -7,6 +7,7 @@ The core handles seeds that are down: it tries all addresses without end.
 import socket
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
+from itertools import chain
 from pathlib import Path
 
 import trio
@@ -209,7 +210,7 @@ class SeedAddresses:
             case SeedKind.ADDRESS:
                 return await self._in_time(partial(self._resolve, seed.target, seed.port))
             case SeedKind.SERVICE:
-                return await self._in_time(partial(self._resolve_service, seed.target))
+                return await self._look_up_service(seed.target)
             case SeedKind.FILE:
                 return await self._read(seed)
             case SeedKind.MDNS:
@@ -244,6 +245,9 @@ class SeedAddresses:
             return _NOTHING if error.errno in NO_SUCH_NAME else _NO_SERVER
         if limit.cancelled_caught:
             return _NO_SERVER
+        return self._usable(addresses)
+
+    def _usable(self, addresses: list[Address]) -> Resolved:
         usable = [each for each in addresses if (self._six if ":" in each[0] else self._four)]
         if usable or not addresses:
             return Resolved(tuple(dict.fromkeys(usable))) if usable else _NOTHING
@@ -257,19 +261,31 @@ class SeedAddresses:
             return [(literal, port)]
         return await self._network.resolve(host, port)
 
-    async def _resolve_service(self, name: str) -> list[Address]:
-        found = await self._network.services(name)
-        addresses: list[Address] = []
-        failure: OSError | None = None
-        for host, port in found:
+    async def _look_up_service(self, name: str) -> Resolved:
+        """Return the addresses of those targets of an SRV record that resolve in time."""
+        targets: dict[Address, list[Address]] = {}
+        errors: list[OSError] = []
+
+        async def resolve(target: Address) -> None:
             try:
-                addresses += await self._resolve(host, port)
+                targets[target] = await self._resolve(*target)
             except OSError as error:
-                if failure is None or error.errno not in NO_SUCH_NAME:
-                    failure = error
-        if failure is not None and not addresses:
-            raise failure
-        return addresses
+                errors.append(error)
+
+        async def find() -> list[Address]:
+            targets.update((target, []) for target in await self._network.services(name))
+            async with trio.open_nursery() as nursery:
+                for target in targets:
+                    nursery.start_soon(resolve, target)
+            if errors and not any(targets.values()):
+                raise min(errors, key=lambda error: error.errno in NO_SUCH_NAME)
+            return addresses()
+
+        def addresses() -> list[Address]:
+            return list(chain.from_iterable(targets.values()))
+
+        resolved = await self._in_time(find)
+        return self._usable(addresses()) if addresses() else resolved
 
     async def _read(self, seed: Seed) -> Resolved:
         """Look up the seeds in a file; a file that cannot be read changes nothing."""

@@ -38,7 +38,7 @@ class WatchedFiles(Generic[Content]):
         peer: str | None = None,
     ) -> None:
         """Read the files. `read` raises `invalid` for a bad one; only this call passes that on."""
-        self._paths = paths
+        self.paths = paths
         self.name = name_files(paths)
         self._read = read
         self._invalid = invalid
@@ -104,7 +104,7 @@ class WatchedFiles(Generic[Content]):
                 logger.info("read %s again", self.name, extra=extra)
 
     def _look(self) -> list[_Stamp | None]:
-        return [_stamp(path) for path in self._paths]
+        return [_stamp(path) for path in self.paths]
 
 
 def name_files(paths: Sequence[Path]) -> str:

@@ -49,6 +49,7 @@ class AccessFiles(Generic[Content]):
     ) -> None:
         """`changed` gets the old and the new content, on the loop."""
         self._watched = watched
+        self.paths = watched.paths
         self._threads = threads
         self._changed = changed
         self._poll_at = trio.current_time() + POLL_INTERVAL

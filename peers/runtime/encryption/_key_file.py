@@ -59,9 +59,6 @@ _KNOWN = {"use", "plain", "decided", "keys"}
 # The name of an entry of a later version; a key in the wrong place is longer.
 _SETTING = re.compile("[a-z][a-z0-9_-]{0,31}")
 
-# In seconds. A write waits for the disk twice.
-_WRITE_TIMEOUT = 3.0
-
 StrPath = str | os.PathLike[str]
 
 
@@ -97,6 +94,7 @@ class KeyFile:
 
     def read(self) -> KeyRing:
         """Return the ring that the file has now, or else its last good one."""
+        self.threads.probe([self._watched.paths])
         with suppress(FileTimeout):
             self.threads.call(self._watched.name, self._watched.latest)
         return self.ring
@@ -120,7 +118,7 @@ class KeyFile:
         try:
             with waiting_for_disk():
                 write = partial(self._save, ring, decisions)
-                self.threads.call(self._watched.name, write, _WRITE_TIMEOUT)
+                self.threads.call(self._watched.name, write)
         except FileTimeout as error:
             raise _FILES.unusable(self.path, "cannot be written", error) from None
 

@@ -254,9 +254,10 @@ class BridgePort:
     def reload(self, threads: FileThreads, mesh_ring: KeyRing | None) -> None:
         """Read the key file again; if it is wrong, the log says so, and the keys stay."""
         assert self._config.bridge_key_file is not None
-        file = str(Path(self._config.bridge_key_file).absolute())
+        path = Path(self._config.bridge_key_file).absolute()
+        threads.probe([[path]])
         try:
-            ring = threads.call(file, partial(read_bridge_keys, self._config, mesh_ring))
+            ring = threads.call(str(path), partial(read_bridge_keys, self._config, mesh_ring))
         except (ConfigError, FileTimeout) as error:
             self._log.error("%s; the earlier keys stay in use", error)
             return

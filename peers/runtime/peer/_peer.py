@@ -340,12 +340,11 @@ class Peer(Lookups, Actions, Broadcasting):
         If a file is damaged, the log names it, and its earlier content stays valid.
         The same holds for a file that hangs; the call then returns after about a second.
         """
-        threads = self._security.threads
-        with threads.sharing_timeout():
-            self._fronts.reload()
-            self._security.reload()
-            if self._life.bridge is not None:
-                self._life.bridge.reload(threads, self._security.stored_ring)
+        self._security.probe()
+        self._fronts.reload()
+        self._security.reload()
+        if self._life.bridge is not None:
+            self._life.bridge.reload(self._security.threads, self._security.stored_ring)
 
     def securing(
         self, *, durable: bool | None = None, replicas: int | None = None

@@ -127,6 +127,11 @@ class Security:
                     nursery.start_soon(self._follow, refresh)
                 await self._follow(refreshes[0])  # most peers have one file, and need no task
 
+    def probe(self) -> None:
+        """Find the files that hang all at once, so that a reload does not wait for each."""
+        groups = [] if self.access is None else [files.paths for files in self.access.files]
+        self.threads.probe(groups if self._key_file is None else [*groups, [self._key_file.path]])
+
     def reload(self) -> None:
         """Apply the key file even if it was written just now, and update the warnings."""
         if self._key_file is not None:

@@ -4,6 +4,7 @@
   interrupt the access, so it continues after a timeout.
 - A file has one access at a time. So a file that hangs holds one thread, and further accesses to it
   fail at once.
+- A caller that cannot await first probes the file, to tell a slow one from one that hangs.
 - On a virtual clock, accesses run in place, so that simulated peers stay deterministic. So do
   those from outside the loop, as while a peer loads its data directory.
 """
@@ -11,25 +12,26 @@
 import errno
 import threading
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from math import inf
+from pathlib import Path
 from time import monotonic, time
 from typing import Any, Generic, TypeVar
 
 import trio
 
 from gossamer.peers.inputs.trio_tasks import in_trio_task
+from gossamer.peers.inputs.watched_files import name_files
 from gossamer.peers.model import FailingComponent
 
 from ._clocks import is_virtual_clock
-from ._task_supervisor import name_some
 
 MAX_THREADS = 32
 # In seconds. After this time, a file counts as hanging.
-_TIMEOUT = 3.0
-# Callers that cannot await block the loop, so they wait less.
-_MAX_BLOCK = 1.0
+_TIMEOUT = 5.0
+# Shorter, since a probe blocks the loop.
+_PROBE_TIMEOUT = 1.0
 BRIEF_BLOCK = 0.1
 """For a request; also how long files wait behind a slow one until they get another thread."""
 # A local file responds within this time, and blocking costs less than another pass of the loop.
@@ -80,8 +82,11 @@ class _Access(Generic[T]):
         self._running.release()
 
     def block(self, max_age: float) -> None:
-        if not self.is_done:
-            self._running.acquire(timeout=max(0.0, self.started_at + max_age - monotonic()))
+        while not self.is_done and (remaining := self.started_at + max_age - monotonic()) > 0:
+            started_at = self.started_at
+            self._running.acquire(timeout=remaining)
+            if self.started_at == started_at:  # else it has made progress
+                return
 
     async def wait(self, deadline: float = inf) -> None:
         self.block(_QUICK)
@@ -100,6 +105,23 @@ class _Access(Generic[T]):
         return self._value
 
 
+class _Probe(_Access[None]):
+    """Touches files that are read together; each response restarts the timeout."""
+
+    def __init__(self, paths: Sequence[Path]) -> None:
+        super().__init__(name_files(paths), self._touch)
+        self._paths = paths
+
+    def _touch(self) -> None:
+        for path in self._paths:
+            is_file = path.is_file()  # a cache may have this response
+            self.started_at = monotonic()
+            if is_file:
+                with path.open("rb", buffering=0) as file:
+                    file.read(1)
+                self.started_at = monotonic()
+
+
 class FileThreads:
     """The accesses of one component to its files; `file` is always the name for messages."""
 
@@ -109,7 +131,6 @@ class FileThreads:
         self._in_place = in_place
         self._accesses: dict[str, _Access[Any]] = {}
         self._free_threads = threading.Semaphore(MAX_THREADS)
-        self._block_until = inf
 
     @property
     def trouble(self) -> FailingComponent | None:
@@ -122,7 +143,7 @@ class FileThreads:
         }
         if not ages:
             return None
-        reason = name_some([str(FileTimeout(file)) for file in ages])
+        reason = "; ".join(str(FileTimeout(file)) for file in ages)
         reason += "; the content that was read before stays in use"
         since = time() - max(ages.values())
         return FailingComponent(self._component, True, len(ages), since, reason)
@@ -133,7 +154,7 @@ class FileThreads:
             await earlier.wait()
             if not earlier.is_done:
                 raise FileTimeout(file)
-        access = self._start(file, function)
+        access = self._start(_Access(file, function))
         await access.wait()
         return access.result()
 
@@ -155,25 +176,23 @@ class FileThreads:
                 await access.wait()
         return [access.result for access in accesses]
 
-    def call(self, file: str, function: Callable[[], T], timeout: float = _MAX_BLOCK) -> T:
-        """As `run`, for a caller that cannot await."""
-        timeout = max(BRIEF_BLOCK, min(timeout, self._block_until - monotonic()))
+    def probe(self, groups: Iterable[Sequence[Path]]) -> None:
+        """Block briefly for groups of files; `call` then fails at once for those that hang."""
+        probes = [
+            self._unfinished(probe.file) or self._start(probe) for probe in map(_Probe, groups)
+        ]
+        for probe in probes:
+            probe.block(_PROBE_TIMEOUT)
+
+    def call(self, file: str, function: Callable[[], T], timeout: float = _TIMEOUT) -> T:
+        """As `run`, but it blocks the loop: call `probe` first, or give a short timeout."""
         if earlier := self._unfinished(file):
-            earlier.block(min(timeout, _MAX_BLOCK))
+            earlier.block(BRIEF_BLOCK)
             if not earlier.is_done:
                 raise FileTimeout(file)
-        access = self._start(file, function)
+        access = self._start(_Access(file, function))
         access.block(timeout)
         return access.result()
-
-    @contextmanager
-    def sharing_timeout(self) -> Iterator[None]:
-        """Let all uses of `call` in a block wait about as long as a single one."""
-        self._block_until = monotonic() + _MAX_BLOCK
-        try:
-            yield
-        finally:
-            self._block_until = inf
 
     def _unfinished(self, file: str) -> _Access[Any] | None:
         access = self._accesses.get(file)
@@ -183,8 +202,7 @@ class FileThreads:
         accesses = (*self._accesses.values(), *started)
         self._accesses = {access.file: access for access in accesses if not access.is_done}
 
-    def _start(self, file: str, function: Callable[[], T]) -> _Access[T]:
-        access = _Access(file, function)
+    def _start(self, access: _Access[T]) -> _Access[T]:
         self._track([access])
         self._add_thread(deque([access]))
         return access

@@ -52,6 +52,8 @@ class JsonApi:
 
     def __init__(self, answer: Callable[[str], Said | Told]) -> None:
         self.answer = answer
+        self.intercept = None
+        """An async function of the target, which may wait, and may return another response."""
         self.asked: list[str] = []
         self.headers: list[dict[str, str]] = []
         self._serving = trio.CancelScope()
@@ -77,7 +79,7 @@ class JsonApi:
                 target = request.target.decode()
                 self.asked.append(target)
                 self.headers.append({k.decode(): v.decode() for k, v in request.headers})
-                found = self.answer(target)
+                found = (self.intercept and await self.intercept(target)) or self.answer(target)
                 status, headers = (
                     (found.status, found.headers) if isinstance(found, Said) else (200, {})
                 )

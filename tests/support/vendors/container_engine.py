@@ -97,7 +97,7 @@ class Engine:
             listed = list(self.running.values())
             if "health" in target:
                 listed = [each for each in listed if _is_healthy(each)]
-            return Said([{"Id": each["Id"]} for each in listed])
+            return Said([{"Id": each["Id"], "Names": [each.get("Name", "")]} for each in listed])
         if "/images/" in target and (image := self.images.get(target.split("/")[3])):
             return Said(image)
         name = target.split("/")[-2].removesuffix("-id")

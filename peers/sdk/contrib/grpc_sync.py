@@ -34,6 +34,8 @@ from .grpc_targets import Resolver
 _STATES = {state.value[0]: state for state in State}
 # In seconds, as in grpcio; `close` waits for a watch to end.
 _WATCH = 0.2
+# In seconds: after a pause, a short watch comes before we trust `READY`.
+_PAUSE, _SHORT_WATCH = 0.02, 0.001
 
 _Subscriber = Callable[[State], object]
 
@@ -42,17 +44,23 @@ class _SyncReal(RealChannel):
     def __init__(self, settings: ChannelSettings, target: str) -> None:
         super().__init__(settings.open(grpc, target))
         self._watcher: Thread | None = None
+        self._checked_at = 0.0
 
     def state(self, try_to_connect: bool) -> State:
         # The public `subscribe` reports late, and its thread raises if the channel closes.
         core = self.channel
         while not hasattr(core, "check_connectivity_state"):
             core = core._channel  # tracers add wrappers
+        if time.monotonic() - self._checked_at > _PAUSE and not self._is_watched():
+            _start_thread(_watch, core, State.READY, _SHORT_WATCH).join()
+        self._checked_at = time.monotonic()
         state = _STATES[core.check_connectivity_state(try_to_connect)]
-        is_watched = self._watcher is not None and self._watcher.is_alive()
-        if state is not State.READY and not is_watched:
-            self._watcher = _start_thread(_watch, core, state)
+        if state is not State.READY and not self._is_watched():
+            self._watcher = _start_thread(_watch, core, state, _WATCH)
         return state
+
+    def _is_watched(self) -> bool:
+        return self._watcher is not None and self._watcher.is_alive()
 
     def discard(self) -> None:
         # `close` waits for the channel's own thread, and a callback in it may be our caller.
@@ -60,13 +68,14 @@ class _SyncReal(RealChannel):
             _start_thread(self.channel.close)
 
 
-def _watch(core: Any, state: State) -> None:
-    """Let a channel connect: in grpcio 1.68, it does so only while a call or a watch polls it.
+def _watch(core: Any, state: State, seconds: float) -> None:
+    """Poll a channel's sockets while it has this state.
 
+    In grpcio 1.68, a channel without calls otherwise neither connects nor sees a connection close.
     Not for the main thread: after an interrupted watch, `close` would wait forever.
     """
     with suppress(ValueError):  # the channel is closed
-        core.watch_connectivity_state(state.value[0], time.time() + _WATCH)
+        core.watch_connectivity_state(state.value[0], time.time() + seconds)
 
 
 def _start_thread(function: Callable[..., object], *args: object) -> Thread:

@@ -278,7 +278,7 @@ def test_a_wait_follows_a_crashed_server_to_its_new_port(start, connect, waits_i
     stock = connect(listed)
     assert stock.call() == "a:"
     crashed.stop()
-    assert stock.error().startswith("UNAVAILABLE")
+    time.sleep(0.05)  # an idle channel must notice the crash by itself
 
     def call():
         if waits_in == "readiness":

@@ -1,16 +1,15 @@
 """Calls the services of the shop in a loop, each time at a healthy instance."""
 
+import json
 import os
 import sys
 import time
 from contextlib import suppress
-from functools import lru_cache
 
-import grpc
 import httpx
 
-from gossamer import Instance, PeerConfig, run_in_thread
-from gossamer.balance import Balancer
+from gossamer import PeerConfig, run_in_thread
+from gossamer.contrib.grpc import channel
 from gossamer.contrib.httpx import transport
 
 URLS = {
@@ -20,45 +19,41 @@ URLS = {
     "accounts": "http://accounts/accounts/ann",
 }
 
-
-@lru_cache(maxsize=100)
-def open_channel(netloc: str) -> grpc.Channel:
-    """Return a channel to an instance; later calls reuse it."""
-    return grpc.insecure_channel(netloc)
-
-
-def count(stock: Balancer, item: str) -> tuple[Instance, str]:
-    """Ask for the stock of an item; try up to three instances."""
-    tried: list[Instance] = []
-    while True:
-        try:
-            with stock.call(exclude=tried) as instance:
-                tried.append(instance)
-                ask = open_channel(instance.netloc).unary_unary(
-                    "/shop.Stock/Count", str.encode, bytes.decode
-                )
-                return instance, ask(item, timeout=5)
-        except grpc.RpcError:
-            if len(tried) == 3:
-                raise
+# `Count` changes nothing, so gRPC may repeat it at another instance.
+RETRY_COUNT = {
+    "name": [{"service": "shop.Stock", "method": "Count"}],
+    "retryPolicy": {
+        "maxAttempts": 4,
+        "initialBackoff": "0.05s",
+        "maxBackoff": "1s",
+        "backoffMultiplier": 2,
+        "retryableStatusCodes": ["UNAVAILABLE"],
+    },
+}
+GRPC_OPTIONS = [("grpc.service_config", json.dumps({"methodConfig": [RETRY_COUNT]}))]
 
 
 def main() -> None:
     """Call the services given as arguments, or all."""
     services = sys.argv[1:] or [*URLS, "stock"]
     config = PeerConfig(bind="127.0.0.1:0", join=[os.environ["SEED"]])
-    with run_in_thread(config) as peer, httpx.Client(transport=transport(peer)) as http:
-        stock = Balancer(peer, "stock")
+    with (
+        run_in_thread(config) as peer,
+        httpx.Client(transport=transport(peer)) as http,
+        channel(peer, "stock", options=GRPC_OPTIONS) as stock,
+    ):
+        # With a .proto file, this is `StockStub(stock).Count`.
+        count = stock.unary_unary("/shop.Stock/Count", str.encode, bytes.decode)
         for service in services:
             peer.wait_for(service, timeout=60)
         while True:
             for service in services:
                 if service == "stock":
-                    instance, answer = count(stock, "tea")
+                    server, answer = count("tea", timeout=5).split()
                 else:
                     response = http.get(URLS[service]).raise_for_status()
-                    instance, answer = response.extensions["instance"], response.json()
-                print(service, instance.netloc, answer, flush=True)
+                    server, answer = response.extensions["instance"].netloc, response.json()
+                print(service, server, answer, flush=True)
             time.sleep(0.02)
 
 

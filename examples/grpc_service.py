@@ -12,13 +12,14 @@ from gossamer import PeerConfig, run_in_thread
 STOCK = {"tea": 12, "coffee": 3}
 
 
-def count(item: str, _context: grpc.ServicerContext) -> str:
-    """Return how many pieces of an item are in stock."""
-    return str(STOCK.get(item, 0))
-
-
 def make_server(port: int) -> grpc.Server:
     """Return a server. Its messages are plain text, so that the example needs no .proto file."""
+    address = f"127.0.0.1:{port}"
+
+    def count(item: str, _context: grpc.ServicerContext) -> str:
+        """Return who responds, and how many pieces of an item are in stock."""
+        return f"{address} {STOCK.get(item, 0)}"
+
     method = grpc.unary_unary_rpc_method_handler(
         count, request_deserializer=bytes.decode, response_serializer=str.encode
     )
@@ -26,7 +27,7 @@ def make_server(port: int) -> grpc.Server:
     server.add_generic_rpc_handlers(
         [grpc.method_handlers_generic_handler("shop.Stock", {"Count": method})]
     )
-    server.add_insecure_port(f"127.0.0.1:{port}")
+    server.add_insecure_port(address)
     return server
 
 
@@ -39,7 +40,7 @@ def main() -> None:
     server = make_server(port)
     with run_in_thread(PeerConfig(bind="127.0.0.1:0", join=[os.environ["SEED"]])) as peer:
         server.start()
-        peer.register("stock", port=port)
+        peer.register("stock", port=port, scheme="grpc")
         stop.wait()
         peer.drain(grace=5)
         server.stop(grace=5).wait()

@@ -7,7 +7,8 @@
 Each library makes one GET at a time, with its default pool and timeout. The instances are ports of
 one other process on loopback. Each checkout has a process of its own, and they take turns in short
 rounds, so that a change of the machine's speed affects all alike. Times are medians of the rounds;
-`reconnects` is a share of all their calls.
+`reconnects` is a share of all their calls. gRPC makes unary calls, and has no figure for
+`--against`.
 
 `--policies` runs on a virtual clock instead; docs/explanation/balancing.md explains its table.
 """
@@ -35,6 +36,7 @@ from gossamer import PeerConfig, run_in_thread
 
 CALLS_PER_ROUND = 30
 HTTPX_TIMEOUT = 5.0
+GRPC_LIBRARIES = "grpc", "grpc-aio"
 
 
 class Responder(asyncio.Protocol):
@@ -147,7 +149,8 @@ def main() -> None:
     """Print a table."""
     parser = argument_parser(__doc__)
     parser.add_argument("--against", type=Path, metavar="DIR")
-    parser.add_argument("--libraries", nargs="+", choices=LIBRARIES, default=LIBRARIES)
+    libraries = [*LIBRARIES, *GRPC_LIBRARIES]
+    parser.add_argument("--libraries", nargs="+", choices=libraries, default=libraries)
     parser.add_argument("--instances", nargs="+", type=int, default=[3, 30, 300])
     parser.add_argument("--rounds", type=int, default=15)
     parser.add_argument("--policies", action="store_true")
@@ -171,7 +174,14 @@ def main() -> None:
         sides = compared(options.against)
         callers = [stack.enter_context(start_caller(side, trusted)) for side in sides]
         for row in product(options.libraries, options.instances, ("http", "https")):
-            figures = runner.run(measure_row(callers, folder, row, options.rounds))
+            if row[0] in GRPC_LIBRARIES:
+                from benchmarks.embedding._grpc_calls import measure_grpc
+
+                direct, ratio, reconnects = runner.run(measure_grpc(folder, row, options.rounds))
+                before = "| " if options.against else ""
+                figures = f"{direct:.2f} | {ratio:.2f} | {before}{reconnects:.2f}"
+            else:
+                figures = runner.run(measure_row(callers, folder, row, options.rounds))
             say(f"| {' | '.join(map(str, row))} | {figures} |")
 
 

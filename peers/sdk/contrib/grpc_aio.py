@@ -100,6 +100,10 @@ class _LoopChannel:
         self._dead_end = settings.open(untraced, NOWHERE, interceptors=_DIVERTERS)
         self._calls = WeakSet[aio.Call]()
 
+    @property
+    def has_calls(self) -> bool:
+        return not all(call.done() for call in self._calls)
+
     def start(self, method: Method, *args: Any, **kwargs: Any) -> Any:
         call = _start_diverted(partial(self._send, method), method.at(self._entry), *args, **kwargs)
         self._calls.add(call)
@@ -130,12 +134,17 @@ class _LoopChannel:
 
     async def close(self, grace: float | None) -> None:
         wait = Wait(grace or 0)
-        while not wait.has_expired and not all(call.done() for call in self._calls):
+        while not wait.has_expired and self.has_calls:
             await asyncio.sleep(wait.next_pause())
         for call in list(self._calls):
             call.cancel()
         for real in self.pool.close():
-            await real.channel.close()
+            await real.close()
+
+
+def _has_ended(loop: asyncio.AbstractEventLoop, own: _LoopChannel) -> bool:
+    """Some programs never close their loops; one that runs again gets new connections."""
+    return loop.is_closed() or not (loop.is_running() or own.has_calls)
 
 
 class _Callable:
@@ -226,7 +235,7 @@ class AsyncChannel(aio.Channel):
         # It need not run yet, as in `loop.run_until_complete(stub.Count(item))`.
         loop = asyncio.get_event_loop()
         if loop not in self._loops:
-            self._leave([other for other in list(self._loops) if other.is_closed()])
+            self._leave([old for old, own in list(self._loops.items()) if _has_ended(old, own)])
             self._loops[loop] = self._open()
         return self._loops[loop]
 

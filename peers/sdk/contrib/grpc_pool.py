@@ -2,8 +2,7 @@
 
 1. Each current target has at most one real channel, which opens at its first use.
 2. A call holds a *lease* on its real channel until it ends, or is collected.
-3. Each use of the pool closes the channels that have neither a current target nor a lease. The
-   garbage collector cannot do that: with fork support, grpcio refers to each open channel.
+3. Each use of the pool closes the channels that have neither a current target nor a lease.
 """
 
 import time
@@ -154,6 +153,10 @@ class RealChannel(ABC):
     def __init__(self, channel: Any) -> None:
         self.channel = channel
         self.leases = WeakSet[Lease]()
+
+    def close(self) -> Any:
+        """Cancel its calls, and close it; await the result for `grpc.aio`."""
+        return self.channel.close()
 
     @abstractmethod
     def state(self, try_to_connect: bool) -> State:

@@ -45,6 +45,9 @@ class _SyncReal(RealChannel):
         super().__init__(settings.open(grpc, target))
         self._watcher: Thread | None = None
         self._checked_at = 0.0
+        # With fork support, grpcio refers to each open channel, and so never collects one.
+        self._finalizer = weakref.finalize(self, _close_in_thread, self.channel)
+        self._finalizer.atexit = False
 
     def state(self, try_to_connect: bool) -> State:
         # The public `subscribe` reports late, and its thread raises if the channel closes.
@@ -62,10 +65,18 @@ class _SyncReal(RealChannel):
     def _is_watched(self) -> bool:
         return self._watcher is not None and self._watcher.is_alive()
 
+    def close(self) -> None:
+        self._finalizer.detach()
+        super().close()
+
     def discard(self) -> None:
-        # `close` waits for the channel's own thread, and a callback in it may be our caller.
-        with suppress(RuntimeError):  # no thread starts while the interpreter exits
-            _start_thread(self.channel.close)
+        self._finalizer()
+
+
+def _close_in_thread(channel: grpc.Channel) -> None:
+    # `close` waits for the channel's own thread, and a callback in it may be our caller.
+    with suppress(RuntimeError):  # no thread starts while the interpreter exits
+        _start_thread(channel.close)
 
 
 def _watch(core: Any, state: State, seconds: float) -> None:
@@ -294,7 +305,7 @@ class SyncChannel(grpc.Channel):
         notice_fork()
         self._is_closed = True
         for real in self._pool.close():
-            real.channel.close()
+            real.close()
 
     def __enter__(self) -> Self:
         return self

@@ -74,6 +74,8 @@ class History:
         registry.groups = [{last}]
         for stub, kind in itertools.product([self.blocking, self.asynchronous], KINDS):
             await self.call(stub, kind, False)
+        for make in channel, async_channel:  # dropped without `close`
+            await self.call(Stub(make(registry, "stock")), rng.choice(KINDS), False)
 
     async def call(self, stub, kind, waits):
         groups, request = self.registry.groups, next(REQUESTS)

@@ -267,6 +267,17 @@ def test_before_the_join_a_call_says_so(connect):
         assert "seed" in error
 
 
+def test_a_hanging_peer_does_not_hold_an_event_loop_for_its_first_wait():
+    async def call(address):
+        async with attach(address, first_wait=10 * LIMIT) as attached:
+            async with async_channel(attached, "stock") as stock, asyncio.timeout(LIMIT):
+                return await Stub(stock).unary_unary("").code()
+
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        code = asyncio.run(call(f"127.0.0.1:{silent.getsockname()[1]}"))
+    assert code is grpc.StatusCode.UNAVAILABLE
+
+
 def test_a_real_channel_never_waits(serve, connect):
     serve("a").stop()
     assert connect(options=method_config(waitForReady=True)).error().startswith("UNAVAILABLE")

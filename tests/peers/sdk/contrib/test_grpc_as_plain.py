@@ -5,7 +5,7 @@ import gc
 import inspect
 import queue
 from contextlib import contextmanager
-from itertools import product
+from itertools import count, product
 
 import pytest
 
@@ -184,6 +184,17 @@ async def no_server(world):
         assert call.exception() is error
         assert call.traceback() is not None
         assert not any([call.is_active(), call.running()])
+
+
+@program(["sync"], ["stream_unary", "stream_stream"])
+async def no_server_for_endless_or_silent_requests(world):
+    world.open()
+    method, endless, silent = getattr(world.stub, world.kind), count(), queue.SimpleQueue()
+    for requests in map(str, endless), iter(silent.get, None):
+        with pytest.raises(grpc.RpcError, match="UNAVAILABLE"):
+            next(method(requests))
+    silent.put(None)
+    assert next(endless) < 100
 
 
 @program()

@@ -4,7 +4,7 @@ import asyncio
 import gc
 import threading
 from collections import Counter
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
@@ -65,6 +65,29 @@ def test_open_loops_may_take_turns(peer, register, servers):
             assert loop.run_until_complete(stub.unary_unary("", timeout=LIMIT)) == "a:"
         first.run_until_complete(stock.close())
     asyncio.set_event_loop(None)
+
+
+def test_a_loop_that_is_left_open_keeps_its_channels_only_for_its_calls(peer, register, servers):
+    def count_channels():
+        gc.collect()
+        return sum(grpc.aio.Channel in type(value).__mro__ for value in gc.get_objects())
+
+    async def start(request):
+        call = stub.unary_unary(request, timeout=LIMIT)
+        await stub.unary_unary("", timeout=LIMIT)
+        return call
+
+    register("stock", servers[0])
+    stub, counts = Stub(async_channel(peer, "stock")), set()
+    with ExitStack() as stack:
+        first, *others = (stack.enter_context(closing(asyncio.new_event_loop())) for _ in range(5))
+        held = first.run_until_complete(start("hold"))
+        for loop in others:
+            loop.run_until_complete(loop.run_until_complete(start("")))
+            counts.add(count_channels())
+        servers[0].release("hold")
+        assert first.run_until_complete(held) == "a:hold"
+    assert len(counts) == 1
 
 
 def test_a_callback_may_call_after_a_change(peer, register, servers):

@@ -52,7 +52,8 @@ def _addresses(_c: click.Context, _p: click.Parameter, texts: tuple[str, ...]) -
     default=("127.0.0.1:15010",),
     show_default=True,
     callback=_addresses,
-    help="A peer's --xds address; repeat for failover.",
+    help="A peer's --xds address; repeat it, and Envoy fails over. A running gRPC client does"
+    " not: it keeps its instances until its peer returns.",
 )
 @click.option("--zone", metavar="Z", default="", help="Zone to prefer.")
 @click.option(

@@ -77,6 +77,7 @@ _NEVER_RETRIED = (
     "lab/test_quorum.py",
     "peers/features/keys/test_compare_and_set.py",
     "peers/features/keys/test_group_commit.py",
+    "peers/sdk/contrib/test_grpc_used.py",
     "peers/sdk/contrib/test_used_clients.py",
     *_STORED,
     "real/test_moves_and_drains.py",

@@ -269,9 +269,11 @@ def test_before_the_join_a_call_says_so(connect):
 
 def test_a_hanging_peer_does_not_hold_an_event_loop_for_its_first_wait():
     async def call(address):
-        async with attach(address, first_wait=10 * LIMIT) as attached:
-            async with async_channel(attached, "stock") as stock, asyncio.timeout(LIMIT):
-                return await Stub(stock).unary_unary("").code()
+        async with attach(address, first_wait=2 * LIMIT) as attached:
+            began = time.monotonic()
+            code = await Stub(async_channel(attached, "stock")).unary_unary("").code()
+            assert time.monotonic() - began < LIMIT
+            return code
 
     with socket.create_server(("127.0.0.1", 0)) as silent:
         code = asyncio.run(call(f"127.0.0.1:{silent.getsockname()[1]}"))

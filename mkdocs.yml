@@ -63,6 +63,7 @@ nav:
           - Python HTTP client: guides/embed/remote.md
           - One API for all handles: guides/embed/handles.md
           - Call services by name: guides/embed/clients.md
+          - gRPC services: guides/embed/grpc.md
           - Load balancing: guides/embed/balance.md
           - Model servers and long calls: guides/embed/model-servers.md
           - Change settings at run time: guides/embed/live-settings.md

@@ -288,6 +288,8 @@ def test_the_libraries_have_the_internals_that_the_adapters_use(peer, certificat
         limits = library._config.DEFAULT_LIMITS
         assert limits.max_connections == httpx_pool._MAX_REQUESTS
         assert limits.keepalive_expiry == httpx_connections._IDLE_SECONDS
+        assert isinstance(library._utils.get_environment_proxies(), dict)
+        assert callable(library.AsyncClient._transport_for_url)
         for plain in (library.HTTPTransport, library.AsyncHTTPTransport):
             pool = plain(verify=False)._pool
             assert {"_connections", "_requests", "_optional_thread_lock"} <= vars(pool).keys()

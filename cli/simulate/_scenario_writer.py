@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
@@ -78,7 +79,7 @@ def mesh_file(mesh: Mesh) -> str:
     peerless = [kind.zone for kind in kinds if kind.zone and kind.zone not in names]
     all_zones = names | _named(peerless, "zone-", can_name_zone, taken)
     parts = [
-        _heading(mesh, names),
+        _heading(mesh, names, regions),
         _members(mesh, members, hosts, names, regions),
         _zones(mesh, names, own),
         _regions(mesh, regions, names),
@@ -153,7 +154,7 @@ def _rate(services: int, zones: Sequence[int]) -> float:
     return float(f"{min(1.0, max(affordable, _ZONE_LOOKUPS / min(zones))):.2g}")
 
 
-def _heading(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
+def _heading(mesh: Mesh, names: Mapping[str, str], regions: Mapping[str, str]) -> Iterator[str]:
     where = f" in {number(len(names), 'zone')}" if names else ""
     yield f"# Your mesh: {number(len(mesh.peers), 'peer')}{where}, as {mesh.asked[0]} sees it."
     if mesh.has_groups:
@@ -161,9 +162,8 @@ def _heading(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
     yield "#"
     yield "# Which faults cause an outage?"
     yield f"#   {suggest('simulate', 'find-outages', 'mine.toml')}"
-    if mesh.regions:
-        yield "# What happens if a service stops here, and the nearest region is lost?"
-        yield f"#   {suggest('simulate', 'region-loss', mesh='mine.toml')}"
+    if regions:
+        yield from _region_rehearsal(list(regions.values()))
     elif len(names) > 1:
         yield "# What happens if a zone goes away?"
         change = f"zone={next(iter(names.values()))}"
@@ -177,6 +177,20 @@ def _heading(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
         yield "# Each run with this file says this in its verdict."
         yield f"left_out = {toml_value('; '.join(parts))}"
         yield ""
+
+
+def _region_rehearsal(regions: Sequence[str]) -> Iterator[str]:
+    command = suggest("simulate", "region-loss", mesh="mine.toml")
+    match regions:
+        case [_, other]:
+            # Callers at a dead bridge of the own region would keep the other region's instances.
+            bridge = shlex.quote(f"bridge={other}.bridge")
+            yield "# What happens if a service stops here, and the other region is lost later?"
+            yield "# To survive both at once, as without --set, a service needs three regions."
+            yield f"#   {command} --set lost_at=50 --set duration=90 --set {bridge}"
+        case _:
+            yield "# What happens if a service stops here, and the nearest region is lost?"
+            yield f"#   {command}"
 
 
 def _members(

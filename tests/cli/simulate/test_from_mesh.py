@@ -1,5 +1,7 @@
 """`gossamer simulate from-mesh`: a running mesh as a scenario, and other scenarios on it."""
 
+import re
+import shlex
 from collections import defaultdict
 from contextlib import ExitStack
 from pathlib import Path
@@ -108,6 +110,33 @@ def test_other_regions_are_written_as_the_own_one_sees_them(
     assert {each.peers for each in scenario.callers} == {("eu",)}
     assert "the real size of us and all" in scenario.left_out
     assert load_scenario("region-loss", mesh=tmp_path / "mine.toml").parameters["region"] == "us"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("regions", "fails_over"),
+    [
+        (["eu", "us"], True),
+        pytest.param(["eu", "us"], False, marks=pytest.mark.outside_ci),
+        pytest.param(["us", "eu"], True, marks=pytest.mark.outside_ci),
+        pytest.param(["eu", "all"], True, marks=pytest.mark.outside_ci),
+        pytest.param(["eu", "us", "ap"], True, marks=pytest.mark.outside_ci),
+    ],
+)
+def test_the_suggested_rehearsal_passes_if_the_service_fails_over(
+    monkeypatch, tmp_path, regions, fails_over
+):
+    home, *others = regions
+    rule = Traffic(failover=("nearest",) if fails_over else ())
+    scenario_of(
+        tmp_path,
+        peers=[Peer(name, "") for name in "abcd"],
+        regions=[Region(home, 2), *(Region(name, 2, 0.08, 2) for name in others)],
+        services=[Service("orders", at(a=1, b=1), rule, dict.fromkeys(others, 2))],
+    )
+    monkeypatch.chdir(tmp_path)
+    (command,) = re.findall("gossamer (simulate region-loss .*)", Path("mine.toml").read_text())
+    assert ("\nOK: " if fails_over else "\nFAILED: ") in gossamer(*shlex.split(command)).out
 
 
 @pytest.fixture

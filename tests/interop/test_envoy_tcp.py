@@ -6,6 +6,7 @@ import socket
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
@@ -15,10 +16,13 @@ import pytest
 from real.needed import only_all
 from real.ports import free_port
 from real.processes import GOSSAMER, Peers, eventually
+from real.silent_hosts import Server, can_vanish
 from samples.certificates import identity
 from samples.service_certificates import issue
 from vendors.eureka_programs import Program, ends
 from vendors.xds_programs import ENVOY, LIMIT, bootstrap
+
+from gossamer.peers.fronts.xds._clusters import has_max_rto
 
 HOME = "127.0.0.1"
 AUTHORITY = identity("authority")
@@ -174,6 +178,43 @@ def test_a_server_may_read_nothing_for_a_while(mesh: Mesh) -> None:
     connection.sendall(bytes(30_000_000))
     connection.shutdown(socket.SHUT_WR)
     assert connection.recv(99) == b"30000000"
+
+
+@pytest.mark.skipif(not has_max_rto(), reason="needs Linux 6.15")
+@pytest.mark.skipif(not can_vanish(), reason="needs the right to filter TCP sockets")
+def test_only_connections_to_a_vanished_host_end(mesh: Mesh) -> None:
+    """An idle connection and a slow reader at another host wait twice as long, and survive."""
+    dead, alive = (mesh.stack.enter_context(closing(Server(name))) for name in ("dead", "alive"))
+    ports = {dead: free_port(), alive: free_port()}
+    for server in ports:
+        mesh.hub.register(server.name, "a", address=HOME, port=server.port, scheme="tcp", ttl=600)
+    mesh.sidecar("web", f"--port 1 --upstream dead={ports[dead]} --upstream alive={ports[alive]}")
+    eventually(lambda: [get(port, "any") for port in ports.values()] == ["dead", "alive"], LIMIT)
+
+    def send(connection: HTTPConnection, size: int = 1) -> str:
+        connection.request("POST", "/", bytes(size))
+        return connection.getresponse().read().decode()
+
+    def connect(server: Server) -> HTTPConnection:
+        connection = HTTPConnection(HOME, ports[server], timeout=LIMIT)
+        mesh.stack.callback(connection.close)
+        assert send(connection) == server.name
+        return connection
+
+    writing, waiting, idle, uploading = map(connect, (dead, dead, alive, alive))
+    alive.holds = "upload"
+    with ThreadPoolExecutor() as threads:
+        upload = threads.submit(send, uploading, 30_000_000)
+        alive.wait_until_held()
+        dead.vanish()
+        began = time.monotonic()
+        with pytest.raises(ConnectionError):
+            send(writing)
+        assert waiting.sock.recv(1) == b""
+        assert time.monotonic() - began < 25
+        wait([upload], 20)
+        alive.resume.set()
+        assert upload.result() == send(idle) == "alive"
 
 
 @only_all

@@ -125,9 +125,10 @@ def cluster_fields(features: frozenset[str]) -> bytes:
         # A silent stream has nothing to send again, so only probes show that its host is dead.
         probes = {"keepaliveTime": 4, "keepaliveInterval": 2, "keepaliveProbes": 3}
         document["upstreamConnectionOptions"] = {"tcpKeepalive": probes}
-        if sys.platform == "linux" and PLAIN_TCP not in features:
-            option = _MAX_RTO if _SAME_KERNEL in features and has_max_rto() else _GIVE_UP
-            document["upstreamBindConfig"] = {"socketOptions": [option]}
+        if _SAME_KERNEL in features and has_max_rto():
+            document["upstreamBindConfig"] = {"socketOptions": [_MAX_RTO]}
+        elif sys.platform == "linux" and PLAIN_TCP not in features:
+            document["upstreamBindConfig"] = {"socketOptions": [_GIVE_UP]}
     return encode(document, Cluster())
 
 

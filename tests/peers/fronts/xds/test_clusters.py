@@ -79,3 +79,17 @@ def test_envoy_gets_only_socket_options_that_its_kernel_has(
     features = frozenset({_clusters.ENVOY, *node["metadata"]["features"]})
     cluster = _clusters.Cluster.FromString(_clusters.cluster_fields.__wrapped__(features))
     assert [entry.name for entry in cluster.upstream_bind_config.socket_options] == [option]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="the options are those of Linux")
+@pytest.mark.parametrize(
+    ("listed", "is_new_kernel", "options"),
+    [(["same-kernel"], True, [44]), (["same-kernel"], False, []), ([], True, [])],
+)
+def test_plain_tcp_gets_only_the_option_that_spares_slow_readers(
+    monkeypatch, listed, is_new_kernel, options
+) -> None:
+    monkeypatch.setattr(_clusters, "has_max_rto", lambda: is_new_kernel)
+    features = frozenset({_clusters.ENVOY, _clusters.PLAIN_TCP, *listed})
+    cluster = _clusters.Cluster.FromString(_clusters.cluster_fields.__wrapped__(features))
+    assert [entry.name for entry in cluster.upstream_bind_config.socket_options] == options

@@ -9,7 +9,8 @@ import ssl
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    _Original = _Native = ssl.SSLContext
+    _Original = ssl.SSLContext
+    _Native = ssl.SSLContext
 else:
     _Original = next(base for base in ssl.SSLContext.__mro__ if base.__module__ == "ssl")
     _Native = _Original.__base__

@@ -105,7 +105,7 @@ def _protect(logger: logging.Logger) -> None:
     The logger stays the same object, of the class that the program may have set.
     """
     handle = _late_bound(logger, "handle")
-    make = _late_bound(logger, "makeRecord")
+    make: Callable[..., logging.LogRecord] = _late_bound(logger, "makeRecord")
     call_handlers = _late_bound(logger, "callHandlers")
 
     def try_to(step: Callable[[logging.LogRecord], None], record: logging.LogRecord) -> None:

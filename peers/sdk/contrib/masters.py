@@ -163,12 +163,9 @@ def find_role() -> Role:
 def server_number(master: Master | None) -> int:
     """Return the number that the peers of a server share; 0 in a process of no such server.
 
-    Without `master`, it is found from the stack. A master that preloads may have a peer too.
+    Without `master`, it is found from the stack.
     """
-    master = master or find_role().master
-    server = uwsgi()
-    is_master = preloading() is not None or (server and server.masterpid() == os.getpid())
-    process = Process.find(os.getpid()) if is_master else master and master.process
+    process = _find_master() if master is None else master.process
     if process is None:
         return 0
     # Containers, and hosts from one image, may have the same process ids and start times.
@@ -177,6 +174,15 @@ def server_number(master: Master | None) -> int:
         system = Path("/proc/sys/kernel/random/boot_id").read_text()
     digest = hashlib.sha256(repr((system, pid_namespace(), *process)).encode()).digest()
     return int.from_bytes(digest[:4]) or 1
+
+
+def _find_master() -> Process | None:
+    """Return this process if it is a master, which may have a peer too; else its master."""
+    server = uwsgi()
+    if preloading() is not None or (server is not None and server.masterpid() == os.getpid()):
+        return Process.find(os.getpid())
+    master = find_role().master
+    return None if master is None else master.process
 
 
 def pid_namespace() -> int:

@@ -12,6 +12,7 @@ from contextlib import suppress
 from math import inf
 
 from gossamer.peers.model import GossamerError
+from gossamer.peers.system.log import logger
 
 # All in seconds.
 _POLL = 0.5
@@ -50,7 +51,10 @@ class SeedPortWatch:
     def _run(self) -> None:
         while True:
             time.sleep(_POLL)
-            self.step(time.monotonic())
+            try:
+                self.step(time.monotonic())
+            except Exception as error:  # noqa: BLE001 - nothing else would reopen the port
+                logger.warning("the port of a seed may stay closed: %r", error)
             with self._lock:
                 if self._until is None or time.monotonic() > self._until:
                     self._until, self._vacant_since = None, inf

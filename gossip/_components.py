@@ -208,7 +208,14 @@ class Components:
             context, self.local_member, self.exchanges, self.joining, self.seeds
         )
         self.siblings = Siblings(
-            context, self.local_member, self.exchanges, self.seeds, self.admission, self.joining
+            context,
+            self.local_member,
+            self.membership,
+            self.contacts,
+            self.exchanges,
+            self.seeds,
+            self.admission,
+            self.joining,
         )
         self.join_diagnosis = JoinDiagnosis(
             context,

@@ -34,6 +34,8 @@ class Identity:
     """How many times this process was moved to another mesh."""
     tail: bytes = OWN_TAIL
     """The items behind the frozen ones in its update; changes only with epoch or incarnation."""
+    server: int = 0
+    """The number that it shares with its siblings, copied from the tail for speed."""
 
     @property
     def born(self) -> int:
@@ -56,14 +58,10 @@ class Identity:
         """The address of another process that claims this peer's name; all members receive it."""
         return read_tail(self.tail).rival
 
-    @property
-    def server(self) -> int:
-        """The number that this peer shares with its siblings; 0 outside a web server."""
-        return read_tail(self.tail).server
-
     def say(self, **changes: Any) -> None:
         """Change items of the tail; they take effect with the next incarnation or epoch."""
         self.tail = write_tail(self.tail, **changes)
+        self.server = changes.get("server", self.server)
 
     def update(self) -> MemberUpdate:
         """Return the update about this peer itself."""

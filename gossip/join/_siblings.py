@@ -9,6 +9,8 @@ Votes and thresholds still count them, as older peers do.
 - **A partition.** A sibling is no survivor, no replacement and no returning seed; the registry's
   `SuspectedPartition` has these terms. A server also reports `loss` while its last other members
   die one by one, which a single process learns from its failing probes.
+- **Healing.** The other side's keepers may have moved, and rumors of that are faster than their
+  instances. So a server that was cut off is `catching-up` until it has another member's state.
 - **New workers** may meet each other first, or join just before the loss. So a peer that has heard
   only siblings asks the oldest one whether the server is cut off.
 
@@ -16,18 +18,28 @@ No rule applies to a peer without the number.
 """
 
 from collections.abc import Iterator
+from itertools import islice
 from math import inf
 
 from gossamer.gossip.admission import MeshAdmission, Seeds
 from gossamer.gossip.context import PROBE_LOSS, Component, Context
-from gossamer.gossip.membership import LocalMember
+from gossamer.gossip.membership import LocalMember, Membership
 from gossamer.gossip.state import ConditionChanged, LossInherited, Member, Reason, Status
-from gossamer.gossip.sync import Exchanges, SyncExchange
+from gossamer.gossip.sync import ContactPings, Exchanges, SyncExchange
 
 from ._joining import Joining
 
 # In probe intervals: a death this recent may have the same cause as the present suspicions.
 _RECENT = 30.0
+# In probe intervals: shorter than a suspicion, and longer than the gap between two pings.
+_SILENCE = 3.0
+# With this many other members left, a partition shows in the probes.
+_MANY = 8
+# In probe intervals; the member that has returned may vanish again.
+_CATCH_UP_LIMIT = 10.0
+_CATCHING_UP = Reason(
+    "catching-up", "this peer's server was cut off, and is fetching the changes that it has missed"
+)
 
 
 class Siblings(Component):
@@ -37,6 +49,8 @@ class Siblings(Component):
         self,
         context: Context,
         local_member: LocalMember,
+        membership: Membership,
+        contacts: ContactPings,
         exchanges: Exchanges,
         seeds: Seeds,
         admission: MeshAdmission,
@@ -44,19 +58,25 @@ class Siblings(Component):
     ) -> None:
         super().__init__(context)
         self._local_member = local_member
+        self._membership = membership
+        self._contacts = contacts
         self._exchanges = exchanges
         self._seeds = seeds
         self._admission = admission
         self._joining = joining
         self._has_met_mesh = False
-        # Whether this peer can judge a loss without its siblings.
-        self._is_informed = False
         # The oldest sibling and the number of dead members, as of its last response.
         self._last_response: tuple[str, int] | None = None
+        # When this peer last heard a member that is no sibling.
+        self._heard_at = -inf
+        self._catching_up_until = -inf
         self.reason: Reason | None = None
-        """`loss`, from the first death until the registry can decide."""
+        """The mark just before the registry's own `loss`, and just after it."""
         context.signals.joined.listen(self._joined)
         context.signals.departed.listen(self._departed)
+        context.signals.revived.listen(self._revived)
+        context.signals.answered.listen(self._answered)
+        context.signals.contact_answered.listen(lambda name, _, now: self._answered(name, now))
         exchanges.ended.listen(self._exchange_ended)
 
     def announce(self, server: int, now: float) -> None:
@@ -91,8 +111,14 @@ class Siblings(Component):
         if self.are_alone:
             self._meet_mesh(now)
         if (oldest := self._sibling_to_ask()) is not None:
-            self._exchanges.start_sync("repair", oldest.address, now, row=oldest)
+            self._exchange_with_one([oldest], now)
+        if now < self._catching_up_until:
+            self._exchange_with_one([*self._living_others()], now)
         self._update_reason(now)
+        # Most probes may go to siblings, so silence alone would prove nothing.
+        if self.reason or len(self._membership.suspicions):
+            for row in self._silent_survivors(now) or ():
+                self._contacts.contact(row, [])
 
     @property
     def _applies(self) -> bool:
@@ -100,6 +126,11 @@ class Siblings(Component):
 
     def _is_sibling(self, row: Member) -> bool:
         return row.about.is_sibling_of(self._me)
+
+    def _exchange_with_one(self, rows: list[Member], now: float) -> None:
+        if rows:
+            row = self._rng.choice(rows)
+            self._exchanges.start_sync("repair", row.address, now, row=row)
 
     def _joined(self, _now: float) -> None:
         if self._applies:
@@ -109,6 +140,19 @@ class Siblings(Component):
         if self._applies:
             self._update_reason(now)
 
+    def _answered(self, name: str, now: float) -> None:
+        row = self._table.get(name) if self._me.server else None
+        if row is not None and not self._is_sibling(row):
+            self._heard_at = now
+            self._update_reason(now)
+
+    def _revived(self, name: str, _epoch: int, now: float) -> None:
+        if not (self._admission.lost or self.reason) or not self._applies:
+            return
+        if [row.name for row in islice(self._alive_others(), 2)] == [name]:
+            self._catching_up_until = now + _CATCH_UP_LIMIT * self._config.probe_interval
+            self._update_reason(now)
+
     def _exchange_ended(self, exchange: SyncExchange, failure: str | None, now: float) -> None:
         row = self._table.get(exchange.peer or "")
         is_complete = failure is None and exchange.owners is None
@@ -116,7 +160,8 @@ class Siblings(Component):
             return
         if self.are_alone and row in self._mesh_members():
             self._end_alone()
-        self._is_informed |= not self._is_sibling(row)
+        if not self._is_sibling(row):
+            self._heard_at, self._catching_up_until = now, -inf
         # An initiator greets before it knows that the other side is a sibling.
         if exchange.purpose != "inbound" and row is self._sibling_to_ask():
             self._last_response = row.name, len(self._table.dead)
@@ -135,8 +180,7 @@ class Siblings(Component):
     def _meet_mesh(self, now: float) -> None:
         members = self._mesh_members()
         if living := [row for row in members if row.status.living]:
-            row = self._rng.choice(living)
-            self._exchanges.start_sync("repair", row.address, now, row=row)
+            self._exchange_with_one(living, now)
         elif members or self._seeds.require_self:
             self._end_alone()
 
@@ -152,15 +196,13 @@ class Siblings(Component):
     def _living_others(self) -> Iterator[Member]:
         return (row for row in self._living() if not self._is_sibling(row))
 
+    def _alive_others(self) -> Iterator[Member]:
+        return (row for row in self._living_others() if row.status is Status.ALIVE)
+
     def _sibling_to_ask(self) -> Member | None:
         """Return the oldest sibling, if it may know of a loss that this peer has missed."""
-        self._is_informed = (
-            self._is_informed
-            or self._admission.lost > 0
-            or any(row.heard > -inf for row in self._living_others())
-        )
-        if self._is_informed:
-            return None
+        if self._heard_at > -inf or self._catching_up_until > -inf:
+            return None  # it has later evidence than that sibling may have
         siblings = (row for row in self._living() if self._is_sibling(row))
         oldest = min(siblings, key=lambda row: row.born, default=None)
         if oldest is None or oldest.born >= self._me.born:
@@ -168,17 +210,33 @@ class Siblings(Component):
         return None if self._last_response == (oldest.name, len(self._table.dead)) else oldest
 
     def _update_reason(self, now: float) -> None:
-        reason = PROBE_LOSS if self._is_losing_last_members(now) else None
+        reason = None
+        if self._is_losing_last_members(now):
+            reason = PROBE_LOSS
+        elif now < self._catching_up_until:
+            reason = _CATCHING_UP
         if reason != self.reason:
             self.reason = reason
             self._events.append(ConditionChanged())
 
+    def _silent_survivors(self, now: float) -> list[Member] | None:
+        """Return the other members that count as alive; None if many are, or one was just heard."""
+        if now - self._heard_at <= self._config.probe_interval:
+            return None
+        alive = [*islice(self._alive_others(), _MANY)]
+        return alive if len(alive) < _MANY else None
+
     def _is_losing_last_members(self, now: float) -> bool:
-        if any(row.status is Status.ALIVE for row in self._living_others()):
+        """Whether a member has died of a silence in which this peer heard only siblings."""
+        if self._silent_survivors(now) is None:
             return False
-        if not any(self._living_others()) and self._sibling_to_ask() is None:
+        interval = self._config.probe_interval
+        recently = now - _RECENT * interval
+        # A new worker drops a member that it has never heard, until a sibling reports its death.
+        has_dropped = any(when > recently for when in self._membership.quorum.dropped.values())
+        if not (any(self._living_others()) or has_dropped or self._sibling_to_ask()):
             return False  # the registry has decided
-        since = now - _RECENT * self._config.probe_interval
+        since = max(recently, self._heard_at + _SILENCE * interval)
         dead = (self._table.rows[name] for name in self._table.dead)
         silent = (row for row in dead if not row.definite and row.since > since)
         return any(not self._is_sibling(row) for row in silent)

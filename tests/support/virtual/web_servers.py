@@ -1,11 +1,11 @@
 """The peers of a web server with workers, on a virtual clock; they start as the helpers do it."""
 
 import random
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import trio
 
-from gossamer import PeerConfig
+from gossamer import ConfigError, PeerConfig
 from gossamer.peers.model.keepers import keeper_name
 from gossamer.peers.runtime.peer import open_peer_in
 from gossamer.peers.runtime.settings import WebServer
@@ -60,7 +60,8 @@ class Server:
 
     async def take_seed_port(self):
         if (port := self.vacant_seed_port()) is not None:
-            await self.replace_keeper(port, self.keeper.address)
+            with suppress(ConfigError):  # the keeper may not know the port's new worker yet
+                await self.replace_keeper(port, self.keeper.address)
 
     async def replace_keeper(self, ports="7941-7960", sibling=None):
         name = keeper_name("web", self.service, self._rng.randbytes(3))

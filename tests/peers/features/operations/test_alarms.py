@@ -1,12 +1,14 @@
 """A dead member raises an alarm only while someone must act, and the alarm names the command."""
 
 import random
+from functools import partial
 from itertools import count
 
 import pytest
 import trio
 from virtual.http_wire import open_peer_lab
 from virtual.seeds import trial_seeds
+from virtual.web_servers import Server, marks, open_server_town
 from virtual.whole_peers import alive, open_town, schedule_by_seed, status, until, vanish
 
 from gossamer import Unavailable
@@ -96,6 +98,70 @@ async def test_all_peers_report_exactly_the_deaths_that_need_attention(
             await step(history)
             await trio.sleep(3)
             await assert_alarms(history.peers, history.unsettled)
+
+
+SERVER_STEPS = [
+    Server.recycle,
+    partial(Server.recycle, crashes=True),
+    Server.reload,
+    partial(Server.reload, overlaps=False),
+]
+
+
+async def start_servers(town, rng):
+    """Start a server beside another one, or beside plain seeds; the other side has `db`."""
+    workers, plain = rng.choice([1, 2, 4]), rng.randrange(4)
+    if not plain:
+        seeds = ["10.0.0.9:7941", "10.0.0.8:7941"]
+        other = await Server(town, 8, seeds, rng, "db").start(workers)
+        return [await Server(town, 9, seeds, rng).start(workers), other]
+    peers = await town.start_many(plain)
+    rng.choice(peers).register("db", port=5432)
+    seeds = [peer.address[0] for peer in peers[:2]] + rng.choice([[], ["10.0.0.9:7941"]])
+    return [await Server(town, 9, seeds, rng).start(workers)]
+
+
+# With 6, the other keeper moves during the cut. With 12, a member dies before the next is suspect.
+@pytest.mark.parametrize("seed", sorted({6, 12, *trial_seeds(200, quick=0)}))
+async def test_workers_report_a_cut_for_as_long_as_it_lasts(seed, monkeypatch, autojump_clock):
+    async def replace_workers(times):
+        for _ in range(times):
+            await trio.sleep(rng.uniform(0, 6))
+            server = rng.choice(servers)
+            await rng.choice(SERVER_STEPS)(server)
+            await server.take_seed_port()
+
+    def knows_of_cut(peer):
+        living = [member for member in peer.members() if member.status in ("alive", "suspect")]
+        return len(living) == len(servers[0].peers)
+
+    async def look_up():
+        while True:
+            for worker in servers[0].workers:
+                assert worker.lookup("db") or marks(worker), (worker.name, trio.current_time())
+            await trio.sleep(0.1)
+
+    schedule_by_seed(monkeypatch, seed)
+    rng = random.Random(seed)
+    async with open_server_town(seed) as town:
+        servers = await start_servers(town, rng)
+        await trio.sleep(5)
+        town.nursery.start_soon(look_up)
+        await replace_workers(1)
+        town.network.cut(["10.0.0.9"], [f"10.0.0.{host}" for host in (1, 2, 3, 8)])
+        for _ in range(2):
+            await replace_workers(2)
+            await until(lambda: all(map(knows_of_cut, servers[0].peers)), 90, interval=1)
+            await trio.sleep(2)
+            for peer in servers[0].peers:
+                assert marks(peer) & {"loss", "isolated"}, peer.name
+                assert peer.lookup("db"), peer.name
+        town.network.heal()
+        await replace_workers(1)
+        peers = [*town.peers, *(peer for server in servers for peer in server.peers)]
+        await until(lambda: all(alive(peer) == len(peers) for peer in peers), 60, interval=1)
+        await until(lambda: not any(map(marks, peers)), 60, interval=1)
+        assert all(peer.lookup("db") and peer.lookup("shop") for peer in peers)
 
 
 async def test_an_accepted_partition_is_reported_again_if_it_recurs(autojump_clock):

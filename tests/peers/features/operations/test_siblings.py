@@ -131,15 +131,18 @@ async def test_three_servers_lose_one_without_a_lasting_mark(autojump_clock):
         await others[0].workers[0].kv.put("mode", "on", cas=0)
 
 
-async def test_a_crashed_worker_and_a_vanished_job_are_no_loss(autojump_clock):
+@pytest.mark.parametrize("seed", [SEED, OWN_SEED])
+async def test_a_crashed_worker_and_a_vanished_job_are_no_loss(seed, autojump_clock):
     async with open_server_town() as town:
-        server = await start_server(town, OWN_SEED)
+        await town.start(1)
+        server = await start_server(town, seed, workers=4)
         job = await town.start(2, name="cron-0123abcd", join=[OWN_SEED])
         await trio.sleep(5)
         server.workers.pop().abort()
-        await assert_never_marked(server.peers, 40)
+        await assert_never_marked(server.peers, 20)
         vanish(town.network, job)
-        await assert_never_marked(server.peers, 40)
+        await assert_never_marked(server.peers, 15)
+        assert status(server.keeper, job.name) == "dead"
 
 
 @pytest.mark.parametrize("remedy", ["accept-loss", "a neighbor", "a second server"])

@@ -19,7 +19,7 @@ def test_a_server_without_its_database_is_failing():
     import grpc
 
     (example,) = (
-        block for block in code_blocks(manual_page("xds.md"), "python") if "except" in block
+        block for block in code_blocks(manual_page("grpc.md"), "python") if "except" in block
     )
     with run_in_thread(PeerConfig(bind="127.0.0.1:0")) as peer, ThreadPoolExecutor(1) as threads:
         names = {"peer": peer, "grpc": grpc, "database": SimpleNamespace(load=_refuse)}

@@ -316,7 +316,8 @@ class RegionWorld(World):
             self._crossings.open.clear()
         crossing = ((subject, since) for subject, (since, _) in self._crossings.open.items())
         self._crossing_waits.sample(crossing, self.now)
-        self._failover_waits.sample(filter(self._awaits_failover, self._calling_peers), self.now)
+        waiting = (key for key in self._calling_peers if self._awaits_failover(key))
+        self._failover_waits.sample(waiting, self.now)
         self._observe_losses()
 
     def _awaits_failover(self, key: tuple[str, str]) -> bool:

@@ -146,7 +146,8 @@ def _disk_note(document: Json, get_members: GetMembers) -> list[tuple[str, str]]
         return []
     risk = f"no live member has a disk, so {number(keys, 'KV key')} would be lost if all peers stop"
     remedy = suggest("run", data_dir="DIR", join=document.get("address"))
-    return [("note", f"{risk}; add a peer with a disk: {remedy}")]
+    where = "on another host or with its own --bind and --http"
+    return [("note", f"{risk}; add a peer with a disk, {where}: {remedy}")]
 
 
 def other_meshes(document: Json) -> list[str]:

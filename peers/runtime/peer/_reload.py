@@ -26,15 +26,12 @@ from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import FileTimeout, installation, name_some
 
 from ._peer import Peer
+from ._security import NotChecked
 
 if TYPE_CHECKING:
     from gossamer.peers.runtime.sources.files import FileSource
 
 _LIVE_SETTINGS = ("log_level", "log_format")
-
-
-class NotChecked(ConfigError):
-    """A file hangs, so it is unknown whether it is valid."""
 
 
 class Reloader:

@@ -9,7 +9,7 @@ import trio
 
 from gossamer.gossip import PLAIN, KeyRing, Metric, gauge
 from gossamer.peers.inputs.watched_files import POLL_INTERVAL
-from gossamer.peers.model import FailingComponent, Unavailable
+from gossamer.peers.model import ConfigError, FailingComponent, Unavailable
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import FileThreads, FileTimeout, Supervisor, name_some
@@ -33,6 +33,10 @@ _EXPIRY = gauge(
 _EXPIRING = gauge(
     "tls_expiring", "state", "Whether the TLS chain has expired, or is about to.", in_info=False
 )
+
+
+class NotChecked(ConfigError):
+    """A file hangs, so a reload cannot tell whether it is valid."""
 
 
 def describe_security(

@@ -20,8 +20,7 @@ from gossamer.peers.system.process import FileThreads, FileTimeout
 
 from ._build import check_durable
 from ._fronts_and_sources import SOURCES, check_fronts
-from ._reload import NotChecked
-from ._security import describe_security
+from ._security import NotChecked, describe_security
 
 _DISK_TIMEOUT = 5.0
 

@@ -163,12 +163,15 @@ class Keyspace:
 
     def values(self, prefix: str) -> Iterator[KeyValue]:
         """Yield the present values of the keys that begin with a prefix, in order."""
-        start, prefix = self._shown.next_group, one_name(prefix)
-        writes = {key: self._shown.get(key) for key in self._stored(prefix)}
-        if changes := start.changes_from_here():
-            writes |= {key: changes[key] for key in changes if one_name(key).startswith(prefix)}
-            writes = dict(sorted(writes.items(), key=lambda item: (one_name(item[0]), item[0])))
-        found = [(self.name_of(key), write) for key, write in writes.items()]
+        start = self._shown.next_group
+        keys = self._stored(prefix)
+        writes = [*map(self._shown.get, keys)]
+        if start.group:
+            merged = dict(zip(keys, writes, strict=True)) | start.changes_from_here()
+            names = sorted((one_name(key), key) for key in merged)
+            keys = [key for name, key in names if name.startswith(one_name(prefix))]
+            writes = [merged[key] for key in keys]
+        found = zip([*map(self.name_of, keys)] if self._spellings else keys, writes, strict=True)
         return (write.show(name) for name, write in found if write is not None)
 
     def history(self, key: str) -> Writes:

@@ -50,6 +50,8 @@ class ShownValues(dict[str, Write]):
 
     def set_all(self, group: Group) -> None:
         """Change several values in one step."""
+        if not group:
+            return  # readers take an empty slot for the end of the list
         slot = self.next_group
         slot.group = group
         for key, write in group.items():

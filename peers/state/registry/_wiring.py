@@ -11,6 +11,7 @@ from gossamer.gossip import (
     LeasesRenewed,
     LossInherited,
     LostMembersReplaced,
+    Member,
     MemberFailed,
     MemberForgotten,
     MemberJoined,
@@ -333,8 +334,8 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
         case Refuted() | MeshesMerged():
             inside.readiness.reconnected(now)
             inside.loss_reports.reconnected(now)
-        case Joined(_, lost) | LossInherited(lost):
-            _inherit_losses(inside, lost, now)
+        case Joined() | LossInherited():
+            _inherit_losses(inside, event, now)
             inside.loss_reports.reconnected(now)
         case _:
             if type(event) is MemberReturned:
@@ -398,8 +399,16 @@ def _update_losses(inside: RegistryObjects, event: Event, name: str, now: float)
         inside.lost_services.heard_again(event.member, now)
 
 
-def _inherit_losses(inside: RegistryObjects, lost: int, now: float) -> None:
+def _lists_lost_sibling(inside: RegistryObjects) -> bool:
+    dead = (member for member in inside.mesh.members.values() if member.status is Status.DEAD)
+    return any(not member.definite and member.about.is_sibling_of(inside.mesh) for member in dead)
+
+
+def _inherit_losses(inside: RegistryObjects, event: Joined | LossInherited, now: float) -> None:
     """Take over the losses of the mesh, if it may be cut off or this peer shows its disk."""
+    lost = event.lost
+    if lost and isinstance(event, Joined) and _lists_lost_sibling(inside):
+        lost = 0  # that side had lost this peer's own server, and has just found it again
     if not lost and not has_effect(inside.mesh.reasons, Effect.FROM_DISK):
         return
     members = [x for x in inside.mesh.members.values() if not isinstance(x, MemberFromDisk)]
@@ -447,6 +456,14 @@ def _update_preservation(event: Event, preservation: SelfPreservation, now: floa
             preservation.forgotten(name, now)
 
 
+def _siblings_of(member: Member, inside: RegistryObjects) -> list[str]:
+    """Return the peers of a member's web server, if they can matter for a loss."""
+    if not (inside.partition.names and member.about.server):
+        return []
+    members = inside.mesh.members.values()
+    return [other.name for other in members if other.about.is_sibling_of(member.about)]
+
+
 def _update_partition(event: Event, inside: RegistryObjects, now: float) -> None:
     """Pass an event of a member to the suspicion of a partition."""
     match event:
@@ -460,6 +477,6 @@ def _update_partition(event: Event, inside: RegistryObjects, now: float) -> None
             inside.partition.ended(member.name)
         case MemberReturned(member) | MemberJoined(member) | MemberUpdated(member):
             if member.status.living:
-                inside.partition.lives(member.name)
+                inside.partition.lives(member.name, _siblings_of(member, inside))
         case MemberForgotten(name):
             inside.partition.forgotten(name)

@@ -41,7 +41,7 @@ from ._self_preservation import SelfPreservation, accepted_name
 #
 # So lookups stay degraded until there is a sign that the partition is over:
 #
-# - one of the lost members is alive,
+# - one of the lost members is alive, or a new peer of a web server that was lost as a whole,
 # - a seed answers at an address where no living member was known,
 # - as many new members have joined as were lost, as when hosts are replaced under new names,
 # - after some time, the seeds show that they are gone (gossip/join/_lost_members.py),
@@ -119,13 +119,14 @@ class SuspectedPartition:
         """The number of lost members in memory."""
         return len(self._lost)
 
-    def lives(self, name: str) -> None:
+    def lives(self, name: str, its_siblings: Collection[str] = ()) -> None:
         """Handle a member that is alive or suspect."""
         self._suspects.pop(name, None)
         if name in self._living:
             return
+        was_server_gone = self._living.isdisjoint(its_siblings)
         self._living.add(name)
-        if name in self._lost:
+        if name in self._lost or (was_server_gone and self._lost.keys() & its_siblings):
             self.end()
         elif self._lost and not self._is_sibling(name):
             self._newcomers.add(name)

@@ -6,6 +6,7 @@ from itertools import count
 
 import pytest
 import trio
+from real.needed import sampled
 from virtual.http_wire import open_peer_lab
 from virtual.seeds import trial_seeds
 from virtual.web_servers import Server, marks, open_server_town
@@ -122,7 +123,8 @@ async def start_servers(town, rng):
 
 
 # With 6, the other keeper moves during the cut. With 12, a member dies before the next is suspect.
-@pytest.mark.parametrize("seed", sorted({6, 12, *trial_seeds(200, quick=0)}))
+# With 15, a new worker joins through the other side at the healing.
+@pytest.mark.parametrize("seed", sampled(trial_seeds(200, quick=16), in_ci=[12, 15]))
 async def test_workers_report_a_cut_for_as_long_as_it_lasts(seed, monkeypatch, autojump_clock):
     async def replace_workers(times):
         for _ in range(times):

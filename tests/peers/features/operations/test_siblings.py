@@ -167,6 +167,20 @@ async def test_the_loss_of_the_only_other_member_ends_as_for_one_process(remedy,
         await assert_never_marked([*server.peers, *newcomers], 5)
 
 
+async def test_healing_ends_loss_although_a_server_has_fewer_and_only_new_peers(autojump_clock):
+    async with open_server_town() as town:
+        first = await town.start(1)
+        server = await start_server(town, SEED, OWN_SEED)
+        town.network.cut(["10.0.0.1"], [server.ip])
+        await until(lambda: first.info().members["dead"] == 3, 120, interval=1)
+        await server.workers.pop().leave()
+        await server.reload()
+        await server.take_seed_port()
+        await until(lambda: not server.keeper.info().members["left"], 90, interval=1)
+        town.network.heal()
+        await until(lambda: all_marked([first, *server.peers]), 60, interval=1)
+
+
 async def test_a_sibling_confirms_a_write(autojump_clock):
     async with open_server_town() as town:
         server = await start_server(town)

@@ -106,6 +106,18 @@ class HostNames(Dependency):
         return self.peer.lookup(item)[0].ip == ip_of(item, version)
 
 
+class OneHostName(HostNames):
+    """No other name's deadline wakes the refresh."""
+
+    async def start(self):
+        peer = await self.site.town.start(1)
+        peer.register("first", port=80, address="first.test")
+        return peer
+
+    def shows(self, _item, version):
+        return super().shows("first", version)
+
+
 def ip_of(item, version):
     return f"10.7.{ITEMS.index(item)}.{version}"
 
@@ -287,7 +299,9 @@ MARGIN = 3
 
 
 @pytest.mark.parametrize("fault", ["is slow", "fails", "hangs"])
-@pytest.mark.parametrize("row", [*WITH_ITEMS, WholeEngine, Kubernetes, RenderCheck, RenderReload])
+@pytest.mark.parametrize(
+    "row", [*WITH_ITEMS, OneHostName, WholeEngine, Kubernetes, RenderCheck, RenderReload]
+)
 async def test_the_truth_shows_after_a_fault_without_another_event(
     autojump_clock, site, row, fault
 ):

@@ -295,10 +295,10 @@ class JoinDiagnosis(Component):
         alternative = _STAY_APART if is_scanned else ""
         if cause == "plain text":
             return compose(key_remedy(self._speaker, is_plain=True), alternative)
-        if cause in ("key", "key refused", "missing key"):
-            remedy = key_remedy(
-                self._speaker, is_plain=False, may_be_deleted=cause == "missing key"
-            )
+        if cause in ("key", "key refused"):
+            return compose(key_remedy(self._speaker, is_plain=False), alternative)
+        if cause == "missing key":
+            remedy = key_remedy(self._speaker, is_plain=False, may_be_deleted=True)
             return compose(remedy, alternative)
         return ""
 

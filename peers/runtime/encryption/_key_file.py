@@ -109,7 +109,7 @@ class KeyFile:
         return self._watched.is_changing
 
     def save(self, ring: KeyRing, decisions: KeyDecisions) -> None:
-        """Write another ring and other decisions.
+        """Write another ring and other decisions; call `read` first, which finds a hang sooner.
 
         Raises `ConfigError` for `key_file`, and leaves the file unchanged, if it cannot be read or
         written, or has a key that another peer added. A write that times out may still complete,

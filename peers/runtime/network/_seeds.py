@@ -264,6 +264,14 @@ class SeedAddresses:
     async def _look_up_service(self, name: str) -> Resolved:
         """Return the addresses of those targets of an SRV record that resolve in time."""
         targets: dict[Address, list[Address]] = {}
+        resolved = await self._in_time(partial(self._resolve_targets, name, targets))
+        addresses = list(chain.from_iterable(targets.values()))
+        return self._usable(addresses) if addresses else resolved
+
+    async def _resolve_targets(
+        self, name: str, targets: dict[Address, list[Address]]
+    ) -> list[Address]:
+        """Fill `targets`, which keeps the early results after a timeout or an error."""
         errors: list[OSError] = []
 
         async def resolve(target: Address) -> None:
@@ -272,20 +280,13 @@ class SeedAddresses:
             except OSError as error:
                 errors.append(error)
 
-        async def find() -> list[Address]:
-            targets.update((target, []) for target in await self._network.services(name))
-            async with trio.open_nursery() as nursery:
-                for target in targets:
-                    nursery.start_soon(resolve, target)
-            if errors and not any(targets.values()):
-                raise min(errors, key=lambda error: error.errno in NO_SUCH_NAME)
-            return addresses()
-
-        def addresses() -> list[Address]:
-            return list(chain.from_iterable(targets.values()))
-
-        resolved = await self._in_time(find)
-        return self._usable(addresses()) if addresses() else resolved
+        targets.update((target, []) for target in await self._network.services(name))
+        async with trio.open_nursery() as nursery:
+            for target in targets:
+                nursery.start_soon(resolve, target)
+        if errors:  # a failing name server says more than an unknown name
+            raise min(errors, key=lambda error: error.errno in NO_SUCH_NAME)
+        return list(chain.from_iterable(targets.values()))
 
     async def _read(self, seed: Seed) -> Resolved:
         """Look up the seeds in a file; a file that cannot be read changes nothing."""

@@ -50,17 +50,24 @@ class _SyncReal(RealChannel):
         self._finalizer.atexit = False
 
     def state(self, try_to_connect: bool) -> State:
+        state = _STATES[self._core.check_connectivity_state(try_to_connect)]
+        if state is not State.READY and not self._is_watched():
+            self._watcher = _start_thread(_watch, self._core, state, _WATCH)
+        return state
+
+    def is_ready_for_call(self) -> bool:
+        if time.monotonic() - self._checked_at > _PAUSE and not self._is_watched():
+            _start_thread(_watch, self._core, State.READY, _SHORT_WATCH).join()
+        self._checked_at = time.monotonic()
+        return super().is_ready_for_call()
+
+    @property
+    def _core(self) -> Any:
         # The public `subscribe` reports late, and its thread raises if the channel closes.
         core = self.channel
         while not hasattr(core, "check_connectivity_state"):
             core = core._channel  # tracers add wrappers
-        if time.monotonic() - self._checked_at > _PAUSE and not self._is_watched():
-            _start_thread(_watch, core, State.READY, _SHORT_WATCH).join()
-        self._checked_at = time.monotonic()
-        state = _STATES[core.check_connectivity_state(try_to_connect)]
-        if state is not State.READY and not self._is_watched():
-            self._watcher = _start_thread(_watch, core, state, _WATCH)
-        return state
+        return core
 
     def _is_watched(self) -> bool:
         return self._watcher is not None and self._watcher.is_alive()

@@ -12,7 +12,8 @@ Votes and thresholds still count them, as older peers do.
 - **Healing.** The other side's keepers may have moved, and rumors of that are faster than their
   instances. So a server that was cut off is `catching-up` until it has another member's state.
 - **New workers** may meet each other first, or join just before the loss. So a peer that has heard
-  only siblings asks the oldest one whether the server is cut off.
+  only siblings asks the oldest one whether the server is cut off. If it has found that one only
+  after its join, and a seed is missing, it is `catching-up` until the response.
 
 No rule applies to a peer without the number.
 """
@@ -38,7 +39,7 @@ _MANY = 8
 # In probe intervals; the member that has returned may vanish again.
 _CATCH_UP_LIMIT = 10.0
 _CATCHING_UP = Reason(
-    "catching-up", "this peer's server was cut off, and is fetching the changes that it has missed"
+    "catching-up", "this peer has just reached further members, and is still fetching their state"
 )
 
 
@@ -64,6 +65,7 @@ class Siblings(Component):
         self._seeds = seeds
         self._admission = admission
         self._joining = joining
+        self._joined_at = inf
         self._has_met_mesh = False
         # The oldest sibling and the number of dead members, as of its last response.
         self._last_response: tuple[str, int] | None = None
@@ -130,9 +132,10 @@ class Siblings(Component):
     def _exchange_with_one(self, rows: list[Member], now: float) -> None:
         if rows:
             row = self._rng.choice(rows)
-            self._exchanges.start_sync("repair", row.address, now, row=row)
+            self._exchanges.start_sync("heal", row.address, now, row=row)
 
-    def _joined(self, _now: float) -> None:
+    def _joined(self, now: float) -> None:
+        self._joined_at = now
         if self._applies:
             self._has_met_mesh |= self._seeds.require_self or bool(self._mesh_members())
 
@@ -147,23 +150,24 @@ class Siblings(Component):
             self._update_reason(now)
 
     def _revived(self, name: str, _epoch: int, now: float) -> None:
-        if not (self._admission.lost or self.reason) or not self._applies:
+        if not self._applies:
             return
-        if [row.name for row in islice(self._alive_others(), 2)] == [name]:
+        was_cut_off = self._admission.lost or self.reason
+        if was_cut_off and [row.name for row in islice(self._alive_others(), 2)] == [name]:
             self._catching_up_until = now + _CATCH_UP_LIMIT * self._config.probe_interval
-            self._update_reason(now)
+        self._update_reason(now)
 
     def _exchange_ended(self, exchange: SyncExchange, failure: str | None, now: float) -> None:
         row = self._table.get(exchange.peer or "")
-        is_complete = failure is None and exchange.owners is None
+        is_complete = failure is None and exchange.owners is None and not exchange.has_left_out
         if row is None or not is_complete or not self._applies:
             return
         if self.are_alone and row in self._mesh_members():
             self._end_alone()
         if not self._is_sibling(row):
             self._heard_at, self._catching_up_until = now, -inf
-        # An initiator greets before it knows that the other side is a sibling.
-        if exchange.purpose != "inbound" and row is self._sibling_to_ask():
+        # Only these bring all dead members, and a greeting that was meant for a sibling.
+        if exchange.purpose in ("join", "heal") and row is self._sibling_to_ask():
             self._last_response = row.name, len(self._table.dead)
             if exchange.greeting is not None and exchange.greeting.lost:
                 self._events.append(LossInherited(exchange.greeting.lost))
@@ -209,11 +213,19 @@ class Siblings(Component):
             return None
         return None if self._last_response == (oldest.name, len(self._table.dead)) else oldest
 
+    def _awaits_own_server(self) -> bool:
+        """Whether this peer joined a mesh of new workers, and lacks the state of the older ones."""
+        oldest = self._sibling_to_ask()
+        if oldest is None or oldest.since <= self._joined_at:
+            return False
+        absent = set(self._seeds.without_member())
+        return any(absent.intersection(seed.addresses) for seed in self._seeds.required.values())
+
     def _update_reason(self, now: float) -> None:
         reason = None
         if self._is_losing_last_members(now):
             reason = PROBE_LOSS
-        elif now < self._catching_up_until:
+        elif now < self._catching_up_until or self._awaits_own_server():
             reason = _CATCHING_UP
         if reason != self.reason:
             self.reason = reason

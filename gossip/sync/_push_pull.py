@@ -177,6 +177,8 @@ class SyncExchange(Exchange):
         """The name of the other peer, as soon as this side trusts it."""
         self.owners = owners
         """The owners whose parts are compared; None for all."""
+        self.has_left_out = False
+        """Whether it leaves some parts to other exchanges, which may end later."""
         self.retry_after: float | None = None
         """If the other side was busy: the seconds after which this peer may try again."""
         self.refusal: Refusal | None = None
@@ -452,7 +454,9 @@ class SyncExchange(Exchange):
         """Return the owners whose parts other exchanges are bringing."""
         if purpose == "join" or not self._first_copy.has_joined():
             return set()
-        return self._sync_context.arrivals.claimed(self._parts.peer, now)
+        owners = self._sync_context.arrivals.claimed(self._parts.peer, now)
+        self.has_left_out |= bool(owners)
+        return owners
 
     def _asks_little(self, heads: list[object] | None) -> bool:
         if not self.owners or heads is None or max(len(self.owners), len(heads) / 3) > _BRIEF_PARTS:

@@ -53,6 +53,9 @@ async def test_a_default_never_replaces_the_value_at_a_seed_that_returns(seed, a
 
     async with open_server_town(seed) as town:
         first = await town.start(1)
+        # A large part comes in one exchange, while others end without it.
+        for number in range(8):
+            first.kv.put(f"large/{number}", Random(number).randbytes(200_000))
         first.kv.put("mode", "off")
         town.network.cut(["10.0.0.1"], ["10.0.0.9"])
         server = await start_server(town, SEED, workers=4)

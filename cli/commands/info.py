@@ -145,9 +145,8 @@ def _disk_note(document: Json, get_members: GetMembers) -> list[tuple[str, str]]
     if any(member.get("disk") is not False for member in live):
         return []
     risk = f"no live member has a disk, so {number(keys, 'KV key')} would be lost if all peers stop"
-    remedy = suggest("run", data_dir="DIR", join=document.get("address"))
-    where = "on another host or with its own --bind and --http"
-    return [("note", f"{risk}; add a peer with a disk, {where}: {remedy}")]
+    remedy = suggest("run", data_dir="DIR")
+    return [("note", f"{risk}; run a seed of this mesh with one: {remedy}")]
 
 
 def other_meshes(document: Json) -> list[str]:

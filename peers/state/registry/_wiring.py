@@ -419,6 +419,7 @@ def _inherit_losses(inside: RegistryObjects, event: Joined | LossInherited, now:
     inside.preservation.place_self(inside.zone, inside.mesh.address, now)
     for name in inside.preservation.inherit(members, now, is_cut_off=bool(lost)):
         inside.acceptances.lost(name, now)
+        inside.view.reader.member_changed(name, now)  # its part may have come before its death
 
 
 def _accept_replacement(inside: RegistryObjects, now: float) -> None:

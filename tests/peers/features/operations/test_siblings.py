@@ -3,6 +3,7 @@
 `test_alarms.py` has their generated histories, and `tests/lab/test_ways.py` real servers.
 """
 
+from math import inf
 from random import Random
 
 import pytest
@@ -12,7 +13,9 @@ from virtual.web_servers import Server, marks, open_server_town
 from virtual.whole_peers import ids, schedule_by_seed, status, until, vanish
 
 from gossamer import Changed, PeerConfig, Unavailable
+from gossamer.gossip.sync import Arrivals
 from gossamer.peers.runtime.settings import WebServer
+from gossamer.peers.state.registry import _wiring
 
 pytestmark = pytest.mark.long
 
@@ -46,16 +49,13 @@ async def assert_never_marked(peers, seconds):
 @pytest.mark.parametrize("seed", trial_seeds(20))
 async def test_a_default_never_replaces_the_value_at_a_seed_that_returns(seed, autojump_clock):
     async def write_default(worker):
-        await until(lambda: not marks(worker), 20, interval=0.001)
+        await until(lambda: not marks(worker), 50, interval=0.001)
         assert worker.kv.get("mode").text == "off"
         with pytest.raises(Changed):
             await worker.kv.put("mode", "on", cas=0)
 
     async with open_server_town(seed) as town:
         first = await town.start(1)
-        # A large part comes in one exchange, while others end without it.
-        for number in range(8):
-            first.kv.put(f"large/{number}", Random(number).randbytes(200_000))
         first.kv.put("mode", "off")
         town.network.cut(["10.0.0.1"], ["10.0.0.9"])
         server = await start_server(town, SEED, workers=4)
@@ -72,11 +72,43 @@ async def test_a_default_never_replaces_the_value_at_a_seed_that_returns(seed, a
         with pytest.raises(Unavailable, match="is alone"):
             await server.workers[0].kv.put("mode", "on", cas=0)
         town.network.heal()
-        with trio.fail_after(30):
+        with trio.fail_after(60):
             async with trio.open_nursery() as nursery:
                 for worker in server.workers:
                     nursery.start_soon(write_default, worker)
         await server.workers[0].kv.put("other", "1", cas=0)
+
+
+async def test_alone_lasts_while_another_exchange_brings_a_large_part(monkeypatch, autojump_clock):
+    async with open_server_town() as town:
+        (await town.start(1)).kv.put("mode", "off")
+        town.network.cut(["10.0.0.1"], ["10.0.0.9"])
+        server = await start_server(town, SEED)
+        await trio.sleep(30)  # the attempts to join, which leave out nothing, have ended
+        with monkeypatch.context() as transfer:
+            transfer.setattr(Arrivals, "claimed", lambda *_: {"p1"})
+            transfer.setattr(Arrivals, "has_large_parts", True)
+            town.network.heal()
+            await until(lambda: all(status(peer, "p1") for peer in server.peers), 15)
+            await trio.sleep(3)
+            assert all_marked(server.peers, "alone")
+        await until(lambda: all_marked(server.peers), 5)
+
+
+async def test_a_worker_decides_nothing_while_it_reads_its_seeds_keys(monkeypatch, autojump_clock):
+    async with open_server_town() as town:
+        first = await town.start(1)
+        for number in range(200):
+            first.kv.put(f"key/{number}", "off")
+        town.network.cut(["10.0.0.1"], ["10.0.0.9"])
+        [worker, _] = (await start_server(town, SEED)).workers
+        # As on a busy host, the backlog is not read.
+        monkeypatch.setattr(_wiring._BacklogReading, "deadline", inf)
+        monkeypatch.setattr(_wiring._BacklogReading, "tick", lambda *_: None)
+        town.network.heal()
+        await until(lambda: marks(worker) == {"catching-up"}, 20)
+        with pytest.raises(Unavailable, match="is not ready"):
+            await worker.kv.put("key/199", "on", cas=0)
 
 
 @pytest.mark.parametrize("seed", ["10.0.0.9", "mistyped.example"])

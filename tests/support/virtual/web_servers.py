@@ -1,14 +1,15 @@
 """The peers of a web server with workers, on a virtual clock; they start as the helpers do it."""
 
 import random
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 
 import trio
 
-from gossamer import ConfigError, PeerConfig
+from gossamer import PeerConfig
 from gossamer.peers.model.keepers import keeper_name
 from gossamer.peers.runtime.peer import open_peer_in
 from gossamer.peers.runtime.settings import WebServer
+from gossamer.peers.sdk.contrib.seed_port import _SUCCESSOR_WITHIN
 
 from .whole_peers import open_town, until, wall
 
@@ -59,9 +60,10 @@ class Server:
         return self.keeper._gossip.siblings.vacant_seed_port()
 
     async def take_seed_port(self):
+        if self.vacant_seed_port() is not None:
+            await trio.sleep(_SUCCESSOR_WITHIN)
         if (port := self.vacant_seed_port()) is not None:
-            with suppress(ConfigError):  # the keeper may not know the port's new worker yet
-                await self.replace_keeper(port, self.keeper.address)
+            await self.replace_keeper(port, self.keeper.address)
 
     async def replace_keeper(self, ports="7941-7960", sibling=None):
         name = keeper_name("web", self.service, self._rng.randbytes(3))

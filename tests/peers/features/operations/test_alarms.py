@@ -122,9 +122,6 @@ async def start_servers(town, rng):
     return [await Server(town, 9, seeds, rng).start(workers)]
 
 
-# With 6, the other keeper moves during the cut. With 12, a member dies before the next is suspect.
-# With 15, a new worker joins through the other side at the healing.
-# With 19, new workers found a mesh before they meet their keeper.
 @pytest.mark.parametrize("seed", sampled(trial_seeds(200, quick=20), in_ci=[12, 15]))
 async def test_workers_report_a_cut_for_as_long_as_it_lasts(seed, monkeypatch, autojump_clock):
     async def replace_workers(times):

@@ -216,6 +216,17 @@ async def test_healing_ends_loss_although_a_server_has_fewer_and_only_new_peers(
         await until(lambda: all_marked([first, *server.peers]), 60, interval=1)
 
 
+async def test_a_worker_does_not_inherit_the_loss_of_its_own_server(autojump_clock):
+    async with open_server_town() as town:
+        first = await town.start(1)
+        server = await start_server(town, SEED)
+        town.network.cut(["10.0.0.1"], [server.ip])
+        await until(lambda: first.info().members["dead"] == 3, 120, interval=1)
+        town.network.heal()
+        await server.recycle(crashes=True)
+        await until(lambda: all_marked([first, *server.peers]), 60, interval=1)
+
+
 async def test_a_sibling_confirms_a_write(autojump_clock):
     async with open_server_town() as town:
         server = await start_server(town)

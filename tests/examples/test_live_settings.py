@@ -110,7 +110,7 @@ class Workers:
         os.kill(int(min(self._responses("/checkout"))), signal.SIGKILL)
 
 
-@pytest.mark.parametrize("way", sampled(WAYS, in_ci=["preload embedded"]))
+@pytest.mark.parametrize("way", sampled(WAYS, in_ci=["preload embedded", "uvicorn embedded"]))
 def test_all_workers_follow_the_settings_and_never_use_defaults(way, tmp_path):
     kind, handle = way.split()
     save_files(tmp_path, handle)
@@ -136,6 +136,7 @@ def test_all_workers_follow_the_settings_and_never_use_defaults(way, tmp_path):
         user.follow(CHANGE_FLAG)
         workers.wait_for("/checkout", NEW, meanwhile=OLD)
 
+        watch_errors = server.output().count("cannot follow")
         user.follow(FILL_CACHE)
         assert workers.get("/prices/tea") == {(200, "3\n")}
         user.follow(CHANGE_PRICE)
@@ -154,6 +155,8 @@ def test_all_workers_follow_the_settings_and_never_use_defaults(way, tmp_path):
         workers.wait_for("/checkout", NEW, meanwhile=UNKNOWN)
         user.run(RESTORE.replace("STAMP", first_stamp))
         workers.wait_for("/checkout", OLD, meanwhile=NEW)
+        # Each retry of a watch clears the cache, which would look like an invalidation.
+        assert server.output().count("cannot follow") == watch_errors
 
         peer.kill()
         assert workers.get("/checkout") == {OLD}

@@ -226,11 +226,12 @@ class MeshAdmission(Component):
         is_successor = False
         if greeting and update and self._mesh_ids.strange(theirs):
             is_successor = seeds.history.is_successor(greeting, update.name, address, now)
+        listed = self._listed(update)
         return Facts(
             step=step,
-            standing=self._standing(),
+            standing=self._standing(listed),
             theirs=self._their_mesh(greeting),
-            listed=self._listed(update),
+            listed=listed,
             seed=seeds.role(address),
             other_seeds=self._other_seeds(),
             visit=self._visits.result(theirs, now),
@@ -249,8 +250,10 @@ class MeshAdmission(Component):
             remembered=Meeting.REMEMBERED in said,
         )
 
-    def _standing(self) -> Standing:
+    def _standing(self, listed: Listed) -> Standing:
         ids = self._mesh_ids
+        if self._me.server and not ids.all and listed is Listed.THIS_LIFE:
+            return Standing.PROVISIONAL  # siblings list members before they have a mesh id
         if ids.remembered:
             return Standing.RETURNING if self._seeds.lead_back else Standing.MOVED
         if ids.alone:

@@ -8,6 +8,9 @@ members.
 A member that was cut off at that time catches up, because each peer also contacts a random member
 now and then.
 These exchanges carry nothing else.
+
+Siblings (_siblings.py) that wait for a seed found no mesh, and so remain newcomers. Otherwise a
+lone seed would refuse them, or would take an id that its earlier members do not accept.
 """
 
 from bisect import bisect_left
@@ -50,12 +53,14 @@ class MeshMerge(Component):
             return
         ids = self._mesh_ids
         fresh, had_ids = Meeting.FRESH in greeting.meeting, bool(ids.all)
+        is_founding = not had_ids and not greeting.mesh_ids
+        if is_founding and self._both_await_seed(exchange, row):
+            return
         is_strange = ids.strange(greeting.mesh_ids)
         # A mesh of one peer that began alone does not count as another mesh.
         is_new = ids.fresh or fresh or self._have_just_begun(row, now)
         merges = not is_new if is_strange else Meeting.MERGED in greeting.meeting
         has_changed = ids.merge(greeting.mesh_ids, row.nonce, fresh=fresh)
-        is_founding = not had_ids and not greeting.mesh_ids
         ids.add_founders(self._founders(exchange, row) if is_founding else greeting.founders, now)
         if not has_changed:
             return
@@ -67,6 +72,15 @@ class MeshMerge(Component):
                 self._events.append(MeshesMerged(row.address if is_strange else None, is_expected))
         if len(ids.all) > 1 and self._table.living > 2:
             self._start_contacts(now)
+
+    def _both_await_seed(self, exchange: SyncExchange, row: Member) -> bool:
+        """Whether two siblings have seeds, and neither of them is one."""
+        seeds = self._seeds.required.values()
+        if not seeds or not row.about.is_sibling_of(self._me):
+            return False
+        addresses = {exchange.address, row.address, self._me.address}
+        is_seed = any(addresses.intersection(seed.addresses) for seed in seeds)
+        return not (is_seed or self._seeds.require_self)
 
     def _founders(self, exchange: SyncExchange, row: Member) -> list[Founder]:
         """Return which of two peers that have just founded a mesh is the other one's seed."""

@@ -46,3 +46,5 @@ async def test_all_end_in_one_mesh(
         await until(lambda: not any(map(marks, peers)), 60)
         await until(lambda: all(peer.kv.get("mode") for peer in peers), 5)
         assert "another mesh, and the two stay apart" not in caplog.text
+        if key_at == "disk":
+            assert "have merged" not in caplog.text

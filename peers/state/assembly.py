@@ -13,7 +13,7 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, NamedTuple
 
 from gossamer.gossip import STRICT, ConditionChanged, Follower, Gossip, Malformed, Quarantine
-from gossamer.peers.model import DRAIN_KEYS, KEYS_ON_DISK, Effect, RegistryConfig, has_effect
+from gossamer.peers.model import DRAIN_KEYS, KEYS_ON_DISK, RegistryConfig
 from gossamer.peers.state.kv import Core, KeyValueStore
 from gossamer.peers.state.lazy import LazyBroadcasts, LazyDirectory, LazyStore
 from gossamer.peers.state.records import (
@@ -211,7 +211,7 @@ class PeerState:
 
     def _has_keys(self) -> bool:
         # A worker may have joined long before it received the keys of its mesh.
-        if self._gossip.server and has_effect(self.registry.readiness.reasons, Effect.BACKLOG):
+        if self._gossip.server and self.registry.readiness.is_loading_after_alone:
             return False
         awaits_disk = any(reason.code == KEYS_ON_DISK for reason in self._gossip.reasons)
         return self.registry.readiness.joined and not (awaits_disk or self.kv.is_restoring())

@@ -66,6 +66,7 @@ class Readiness:
         self._is_behind = False
         self._apart = set[str]()
         self._apart_until = -inf
+        self._alone_until = -inf
 
     @property
     def is_ready(self) -> bool:
@@ -76,6 +77,11 @@ class Readiness:
     def is_loading(self) -> bool:
         """Whether the core has joined, and the view still reads what it has received."""
         return self._arrived_at < inf
+
+    @property
+    def is_loading_after_alone(self) -> bool:
+        """Whether the view still reads what had arrived when the reason `alone` ended."""
+        return self._backlog.oldest <= self._alone_until
 
     def reconnected(self, now: float) -> None:
         """Note that a partition has ended."""
@@ -102,6 +108,8 @@ class Readiness:
         self._apart = {reason.code for reason in with_effect(reasons, Effect.DISCONNECTED)}
         if not before <= self._apart:
             self.reconnected(now)
+        if "alone" in before - self._apart:
+            self._alone_until = now
         self._has_disk = has_effect(reasons, Effect.FROM_DISK)
         if not self._mesh.joined:
             self.joined, self._arrived_at = False, inf

@@ -95,6 +95,25 @@ async def test_alone_lasts_while_another_exchange_brings_a_large_part(monkeypatc
         await until(lambda: all_marked(server.peers), 5)
 
 
+def stall_backlogs(monkeypatch):
+    """Read no backlog, as on a busy host."""
+    monkeypatch.setattr(_wiring._BacklogReading, "deadline", inf)
+    monkeypatch.setattr(_wiring._BacklogReading, "tick", lambda *_: None)
+
+
+async def test_a_backlog_in_a_healthy_mesh_blocks_no_compare_and_set(monkeypatch, autojump_clock):
+    async with open_server_town() as town:
+        first = await town.start(1)
+        server = await start_server(town, SEED)
+        await trio.sleep(15)
+        stall_backlogs(monkeypatch)
+        for number in range(30):
+            first.kv.put_all({f"key/{key}": str(number) for key in range(64)})
+            await trio.sleep(0.1)
+        assert all_marked(server.peers, "catching-up")
+        await first.kv.put("mode", "on", cas=0)
+
+
 async def test_a_worker_decides_nothing_while_it_reads_its_seeds_keys(monkeypatch, autojump_clock):
     async with open_server_town() as town:
         first = await town.start(1)
@@ -102,9 +121,7 @@ async def test_a_worker_decides_nothing_while_it_reads_its_seeds_keys(monkeypatc
             first.kv.put(f"key/{number}", "off")
         town.network.cut(["10.0.0.1"], ["10.0.0.9"])
         [worker, _] = (await start_server(town, SEED)).workers
-        # As on a busy host, the backlog is not read.
-        monkeypatch.setattr(_wiring._BacklogReading, "deadline", inf)
-        monkeypatch.setattr(_wiring._BacklogReading, "tick", lambda *_: None)
+        stall_backlogs(monkeypatch)
         town.network.heal()
         await until(lambda: marks(worker) == {"catching-up"}, 20)
         with pytest.raises(Unavailable, match="is not ready"):

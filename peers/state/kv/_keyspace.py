@@ -257,6 +257,12 @@ class Keyspace:
             self._completed.pop(record, None)
             self.chunks.release(record, write.needs)
 
+    def missing_chunks(self, marker: str) -> list[str]:
+        """Return the record keys of the chunks that the writes of a commit marker still lack."""
+        writes = filter(None, map(self._incomplete.get, self.chunks.users(marker)))
+        needed = (digest for write in writes if write.marker == marker for digest in write.chunks)
+        return [chunk_key(digest) for digest in needed if digest not in self.chunks]
+
     def completed(self) -> list[tuple[str, Write]]:
         """Return the incomplete writes whose last chunk has arrived, with their record keys."""
         for record in self.chunks.take_supplied():

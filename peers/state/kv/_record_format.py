@@ -200,6 +200,11 @@ class Write:
     """Where `data` has the bytes of a small value, so that a read decodes nothing."""
 
     @property
+    def marker(self) -> str:
+        """The digest of its commit marker; empty if it was written alone."""
+        return "" if self.needs == self.chunks else self.needs[-1]
+
+    @property
     def written_ms(self) -> int:
         """The time of the write, in Unix milliseconds of the mesh's time."""
         return written_at(self.stamp)

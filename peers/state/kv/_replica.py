@@ -24,7 +24,7 @@ from gossamer.peers.model import (
     RegistryConfig,
     Unavailable,
 )
-from gossamer.peers.state.records import KEY_NOTICE, Deadlines, family_of
+from gossamer.peers.state.records import KEY_NOTICE, Deadlines, RecordRefused, family_of
 
 from ._chunks import CHUNKS, check_chunk
 from ._clock_steps import ClockSteps
@@ -135,7 +135,7 @@ class KeyReplica:
             return
         is_new = False
         if family_of(key) == CHUNKS:
-            self.keyspace.chunks.add(check_chunk(key, value), value)
+            self._add_chunk(owner, key, value)
             self._complete(now)
         elif family_of(key) == PACKED:
             for record in self.keyspace.add_packed(key, value, self._mesh.clock.time(now)):
@@ -265,6 +265,15 @@ class KeyReplica:
                 self._drop(record, now)
             else:
                 self.placement.check_soon(record, now)
+
+    def _add_chunk(self, owner: str, record: str, data: bytes) -> None:
+        digest, part = check_chunk(record, data), self._mesh.parts.get(owner)
+        self.keyspace.chunks.add(digest, data)
+        # A large snapshot is sorted by key, so a commit marker may precede chunks of its writes.
+        for chunk in self.keyspace.missing_chunks(digest):
+            if part is not None and (content := part.records.get(chunk)) is not None:
+                with suppress(RecordRefused):  # it is counted when its own turn comes
+                    self.keyspace.chunks.add(check_chunk(chunk, content), content)
 
     def _complete(self, now: float) -> None:
         """Add the writes whose last chunk has arrived, all in one step."""

@@ -82,6 +82,25 @@ async def test_a_watch_wakes_when_the_whole_group_is_shown(autojump_clock):
         assert seen == {state(1)}
 
 
+@pytest.mark.parametrize("size", [1, 5000])
+async def test_groups_stay_whole_when_other_peers_take_them_over(size, autojump_clock):
+    async with open_town() as town:
+        *others, reader = await town.start_many(5)
+        await trio.sleep(5)
+        town.network.cut([reader.address[0]], [peer.address[0] for peer in others])
+        written, seen = set(), set()
+        for number in range(3):
+            others[-1].kv.put_all({f"db/{key}": f"{key}{number}" * size for key in "abcdef"})
+            written.add(read(others[-1]))
+        for _ in range(2):
+            await others.pop().leave()
+            await trio.sleep(20)
+        reader.kv._store.subscribe("db/", lambda _key: seen.add(read(reader)))
+        town.network.heal()
+        await until(lambda: max(written) in seen, 30)
+        assert seen <= written
+
+
 async def test_the_work_of_a_join_is_linear_in_the_number_of_groups(autojump_clock):
     async def lines_of_join(groups):
         async with open_town() as town:

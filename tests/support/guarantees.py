@@ -21,6 +21,11 @@ _ROLLING_UPGRADES = [
     f"::test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback[{commit}]"
     for commit in ("6fc8d742", "04f9cde6")
 ]
+_WAYS_OF_RUNNING = [
+    f"lab/test_ways.py::test_a_promise_holds_in_every_way[{promise}-{way}]"
+    for promise in ("seeds_are_down", "host_is_cut_off", "seed_is_reloaded")
+    for way in ("one-process", "workers", "attached")
+]
 _STORED = [
     f"promises/{path.name}" for path in Path(__file__).parents[1].glob("promises/test_stored*.py")
 ]
@@ -57,6 +62,7 @@ GUARDS = {
         "mesh/test_small_worlds.py::test_what_was_acknowledged_holds_or_the_answer_is_degraded",
         "peers/state/registry/test_partitions.py",
         "peers/features/membership/test_seed_restarts.py::test_restarted_seeds_give_no_unmarked_empty_response",
+        *_WAYS_OF_RUNNING,
     ),
     "Programs of released versions keep working": (
         "promises/test_first_version.py",

@@ -96,6 +96,11 @@ class Siblings(Component):
         """Whether this peer has joined its server, but has met neither a seed nor another host."""
         return self._applies and not self._has_met_mesh and bool(self._seeds.required)
 
+    @property
+    def may_know_more(self) -> bool:
+        """Whether this peer has heard only siblings, and lacks the state of the oldest one."""
+        return self._sibling_to_ask() is not None
+
     def vacant_seed_port(self) -> int | None:
         """Return a port at which a seed led to this server, if no seed leads to it any more."""
         if self._seeds.require_self:

@@ -470,6 +470,15 @@ class Peer(Lookups, Actions, Broadcasting):
             return False
         return readiness.is_loading or self._gossip.seeds_respond
 
+    def _expects_server_state(self) -> bool | None:
+        """As `_expects_registry`, for the state of the older peers of its web server."""
+        readiness = self._registry.readiness
+        if readiness.reasons:
+            return True  # it still reads what it has received
+        if readiness.joined and not self._gossip.siblings.may_know_more:
+            return False
+        return self._gossip.seeds_respond or None
+
     async def settled(self) -> None:
         """Wait until this peer has joined, and no conflict over its name can follow from the start.
 

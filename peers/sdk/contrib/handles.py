@@ -91,10 +91,14 @@ def is_own_host(peer: "ThreadedPeer", address: str) -> bool:
     return False
 
 
-def await_registry(peer: "ThreadedPeer", limit: float) -> None:
-    """Wait up to `limit` seconds for the first copy of the registry, unless no seed responds."""
+def await_registry(peer: "ThreadedPeer", limit: float, *, of_server: bool = False) -> None:
+    """Wait up to `limit` seconds for the first copy of the registry, unless no seed responds.
+
+    With `of_server`, wait for the copy of the older peers of a worker's server.
+    """
+    expects = peer._expects_server_state if of_server else peer._expects_registry
     started = responded = time.monotonic()
-    while (is_coming := peer._expects_registry()) is not False:
+    while (is_coming := expects()) is not False:
         now = time.monotonic()
         if is_coming:
             responded = now

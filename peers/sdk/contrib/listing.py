@@ -76,9 +76,12 @@ class Listing:
 
     def await_registry(self) -> None:
         """Block until the peer has the registry, for as long as the server allows."""
+        self._await_copy(of_server=False)
+
+    def _await_copy(self, *, of_server: bool) -> None:
         # A peer on the caller's own trio loop cannot join meanwhile.
         if hasattr(self._handle, "_delegation"):
-            await_registry(self.peer, self._role.time_to_wait())
+            await_registry(self.peer, self._role.time_to_wait(), of_server=of_server)
 
     def register(self) -> None:
         """Begin to register the server; blocks, and raises only errors that no retry can fix."""
@@ -134,6 +137,9 @@ class Listing:
         if (instance := link.instance) is not None:
             limit = min(ARRIVAL, self._role.time_to_wait())
             wait_until(self.peer, instance, lambda shown: shown is not None, limit)
+        # After a reload, only the keeper may have the registry, and the instance can come first.
+        if not is_attached(self.peer):
+            self._await_copy(of_server=True)
 
     def _bound_to_loop(self, spec: Spec) -> Spec:
         """Return the registration with a check that runs on this thread's loop, if it is async."""

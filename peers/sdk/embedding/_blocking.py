@@ -227,6 +227,10 @@ class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
     def _join_server(self, server: WebServer) -> None:
         self._bridge.call(partial(self._target._join_server, server))
 
+    def _expects_server_state(self) -> bool | None:
+        is_coming = self._bridge.call(self._target._expects_server_state, reads=True)
+        return self.is_running and is_coming
+
     def _vacant_seed_port(self) -> int | None:
         return self._bridge.call(self._target._gossip.siblings.vacant_seed_port)
 

@@ -300,3 +300,19 @@ async def test_a_reload_vacates_only_a_port_that_a_seed_names_for_this_server(
         await server.take_seed_port()
         await server.reload()
         assert server.vacant_seed_port() is None
+
+
+async def test_a_new_worker_expects_its_servers_state_until_it_shows_all_keys(autojump_clock):
+    async with open_server_town() as town:
+        server = await start_server(town, "10.0.0.9:7941")
+        for number in range(200):
+            server.keeper.kv.put(f"key/{number}", "off")
+        await server._stop_workers(2)
+        workers = [await server._start_worker() for _ in range(2)]
+        await server._await_registry(workers)
+        worker = workers[0]
+        assert not worker.kv.keys()  # the new workers have met only each other
+        worker._join_server(WebServer(server._number, server.keeper.address))
+        await until(lambda: status(worker, server.keeper.name), 1, interval=0.0001)
+        await until(lambda: worker._expects_server_state() is False, 1, interval=0.0001)
+        assert (len(worker.kv.keys()), marks(worker)) == (200, set())

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import compress
 
 from gossamer.gossip import Status
 from gossamer.simulations import Address, host_address
@@ -266,10 +267,17 @@ class Reachability:
     """Computes which peers, given by their numbers, can reach one another.
 
     The hosts without a peer follow the peers; they relay no updates.
+    Nor does a peer that is not `running`, which is a live view.
     """
 
-    def __init__(self, peers: int, meshes: Sequence[int] = (), peerless: int = 0) -> None:
-        self._relays = peers
+    def __init__(
+        self,
+        peers: int,
+        meshes: Sequence[int] = (),
+        peerless: int = 0,
+        running: Sequence[bool] = (),
+    ) -> None:
+        self._running = running or [True] * peers
         self._peers = peers = peers + peerless
         self.meshes = meshes or [0] * peers
         """The number of each peer's mesh; there is one for each region."""
@@ -311,6 +319,14 @@ class Reachability:
         self._barriers = rest
         self._classify()
         return True
+
+    def update_relays(self) -> bool:
+        """Call this when a peer has started or stopped; return whether a path has changed."""
+        if not self._barriers:
+            return False
+        before = self._path
+        self._classify()
+        return self._path != before
 
     def silence(self, peer: int, *, held: bool = False) -> None:
         """Add a reason why a peer is unreachable in both directions; `held` packets only wait."""
@@ -417,7 +433,7 @@ class Reachability:
             for row, here in zip(self._direct, keys, strict=True)
         ]
         count = range(len(keys))
-        for via in sorted(set(self._class[: self._relays])):
+        for via in sorted(set(compress(self._class, self._running))):
             for source in count:
                 if self._path[source][via]:
                     for target in count:

@@ -90,7 +90,7 @@ class World:
         """The peers of regions, bridges, members and hosts, by their words in groups."""
         self._regions = [self.groups[region.name] for region in scenario.regions]
         meshes = self._assign_regions(scenario)
-        self.reach = Reachability(capacity, meshes, len(layout.peerless_hosts))
+        self.reach = Reachability(capacity, meshes, len(layout.peerless_hosts), self.present)
         self.peer_downtime = [Downtime(is_down=True) for _ in range(capacity)]
         self.power = HostPower(self.mesh.fabric, addresses, self._power_changed)
         self._is_lossless = worst_latency(scenario) < _PROMPT
@@ -397,6 +397,8 @@ class World:
             self.measures.started(number)
             for neighbor in self.layout.on_host[self.layout.hosts[number]]:
                 self.power.update(neighbor)
+        if self.reach.update_relays():
+            self.reach_changed()
 
     def _stop_serving(self, peer: int) -> None:
         if self.active[peer]:
@@ -453,6 +455,8 @@ class World:
             self.measures.stopped(number, crashed=crashed)
             for provider in owned:
                 self.instance_changed(provider)
+        if self.reach.update_relays():
+            self.reach_changed()
 
     def _end_standalone(self, number: int) -> None:
         for provider in self.truth.of(number):

@@ -42,6 +42,8 @@ def simulate(
     `scenario` may also be a built-in name or a path, as for `load_scenario`, or a mapping with the
     keys of a file: `{"peers": 12, "zone": [{"name": "eu"}, {"name": "us"}],
     "event": [{"at": 10, "for": 30, "cut": ["eu", "us"]}]}`.
+    Unlike in `gossamer simulate`, peers need no CPU time here, so the figures can differ; for those
+    of the command, pass `dataclasses.replace(load_scenario(path), costs=Costs.builtin())`.
     `progress` is called from time to time, in the same thread.
     `events`, an empty `EventLog`, receives the raw events; only the faithful model has them.
     Raises `ScenarioError` if the scenario has a mistake or the chosen model cannot run it, and

@@ -1,5 +1,6 @@
 """Reads the expectations of a scenario from its `[[expect]]` tables."""
 
+import re
 from typing import Final
 
 from ._events import read_service_name
@@ -27,6 +28,8 @@ OF_THE_MESH: Final = ("paused_deaths", "diverged")
 SHARES: Final = ("unreached", "slow_calls", "rate")
 MEASURES: Final = (*OF_CALLS, *OF_LOOKUPS, *ALARMS, *TIMES, *OF_REGIONS, *OF_WRITES, *OF_THE_MESH)
 EXPECT: Final = ("measure", "event", "service", "zone", "at_most")
+# Guesses at `unreached`; by spelling, they are closer to measures that mean something else.
+_FAILED_CALLS: Final = re.compile("failed|failure|error")
 
 
 def read_expectations(
@@ -47,9 +50,8 @@ def read_expectations(
                 raise table.error(key, "is missing: an expectation needs measure and at_most")
         measure = table.text("measure", "", limit=100)
         if measure not in MEASURES:
-            raise table.error(
-                "measure", f"there is no measure {shown(measure)}; {suggestion(measure, MEASURES)}"
-            )
+            near = suggestion("unreached" if _FAILED_CALLS.search(measure) else measure, MEASURES)
+            raise table.error("measure", f"there is no measure {shown(measure)}; {near}")
         if measure in OF_REGIONS and "region" not in top:
             raise table.error("measure", f"{measure} is about regions: add [[region]] tables")
         event = table.text("event", "", limit=100)

@@ -501,7 +501,7 @@ def load_document(name_or_path: str) -> dict[str, Any]:
 
 def from_document(document: Mapping[str, Any], name: str) -> Scenario:
     """Return the scenario of a file with these values; raises `ScenarioError`."""
-    return read_scenario(_as_toml(document), ValueSource(name), {}, name)
+    return read_scenario(_as_toml(document), ValueSource(name, lines={}), {}, name)
 
 
 def _as_toml(value: Any) -> Any:

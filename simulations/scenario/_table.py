@@ -86,7 +86,7 @@ class ValueSource:
     label: str
     """The path from the user, or the name of a built-in scenario."""
     lines: Mapping[TomlPath, int] | None = None
-    """The line of each value in the file; None for a built-in scenario."""
+    """The line of each value in the file; empty for a mapping, None for a built-in scenario."""
     given: dict[TomlPath, str] = field(default_factory=dict)
     """Values that `--set` has changed, with the names of their parameters."""
     referred: dict[TomlPath, str] = field(default_factory=dict)
@@ -137,9 +137,9 @@ class ValueSource:
         key = _key(path)
         if self.lines is None:
             return ScenarioError(f"parameter {self.referred.get(path, key)}: {sentence}")
-        line = line_of(self.lines, path)
+        line = f":{line_of(self.lines, path)}" if self.lines else ""
         reference = f" (${self.referred[path]})" if path in self.referred else ""
-        return ScenarioError(f"{self.label}:{line}: {key}{reference}: {sentence}")
+        return ScenarioError(f"{self.label}{line}: {key}{reference}: {sentence}")
 
 
 # Within `noting`, an invalid value is noted, and the getter returns its default.

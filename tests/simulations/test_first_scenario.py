@@ -38,7 +38,16 @@ def test_a_mapping_has_the_errors_of_a_file(text):
         simulate_text(text)
     with pytest.raises(ScenarioError) as of_mapping:
         simulate(tomllib.loads(text))
-    assert str(of_file.value).endswith(str(of_mapping.value).removeprefix("parameter"))
+    assert str(of_mapping.value) == re.sub(r"^.*?:1:", "scenario:", str(of_file.value))
+
+
+@pytest.mark.parametrize(
+    ("guess", "meant"),
+    [("failed_calls", "unreached"), ("error_rate", "unreached"), ("failover", "failover_max")],
+)
+def test_an_unknown_measure_gets_the_one_that_was_meant(guess, meant):
+    with pytest.raises(ScenarioError, match=f"did you mean {meant}"):
+        simulate({"expect": [{"measure": guess, "at_most": 0}]})
 
 
 @pytest.mark.parametrize(

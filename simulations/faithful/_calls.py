@@ -13,7 +13,7 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, partial
 from heapq import merge
 from math import inf, nan
@@ -210,7 +210,9 @@ class Calls:
         for row in ((service, zone) for service in self._services for zone in self._zones):
             if logs := rows.get(row):
                 unobserved = all_down((log.caller.downtime for log in logs), zero, now)
-                reaches.append(summarize_calls(*row, logs, zero, now, unobserved))
+                reach = summarize_calls(*row, logs, zero, now, unobserved)
+                is_down = any(self._outlooks.would_fail(log.caller, log.history) for log in logs)
+                reaches.append(replace(reach, down_at_end=is_down))
                 series.append(_series(*row, logs, zero, seconds, unobserved))
         return reaches, series
 

@@ -2,6 +2,7 @@
 
 Calls come at random, so they cannot show when an outage begins and ends for a rare caller.
 Rare callers are therefore checked during the whole run, and others while their calls fail.
+All are checked at the end, when an outage may have begun that no call has hit yet.
 A check sends nothing and draws no random number, so it does not change the run.
 """
 
@@ -126,6 +127,12 @@ class OutlookWatcher:
         # The call may have been answered just before a fault.
         if history is not None and self._check(caller, history) is not Outlook.FAILS:
             del self._troubled[caller]
+
+    def would_fail(self, caller: Caller, history: OutlookHistory) -> bool:
+        """Return whether a call would certainly fail now; the history stays as it is."""
+        scratch = OutlookHistory()
+        scratch.connected_until = history.connected_until
+        return self._check(caller, scratch) is Outlook.FAILS
 
     def _set_timer(self, seconds: float) -> None:
         if not self._timer_is_set:

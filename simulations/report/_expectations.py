@@ -143,7 +143,8 @@ def _of_calls(wanted: Expectation, report: SimulationReport) -> _Reading:
     if wanted.measure in SHARES:
         return worst
     ongoing = any(outage.ongoing for row in rows for outage in row.outages)
-    return _so_far(wanted, worst, ongoing=ongoing or any(row.down.censored for row in rare))
+    is_down = any(row.down_at_end for row in rows) or any(row.down.censored for row in rare)
+    return _so_far(wanted, worst, ongoing=ongoing or is_down)
 
 
 def covers(wanted: Expectation | Checked, row: Reach | RareCallers) -> bool:

@@ -370,6 +370,8 @@ class Reach:
     """Share of the calls that succeeded, but took a second or more; None in older reports."""
     slowest: float | None = None
     """The longest of those, in seconds."""
+    down_at_end: bool = False
+    """Whether a caller could reach no instance at the end, so that `outage` is a lower bound."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -133,8 +133,7 @@ class Measure:
     def is_censored(self, result: Result) -> bool:
         """Return whether the figure of one run is only a lower bound."""
         if self.path == ("reach", "outage"):
-            outages = (outage for row in _judged_reach(result) for outage in row.get("outages", ()))
-            return any(outage.get("ongoing") for outage in outages)
+            return any(map(_has_open_outage, _judged_reach(result)))
         return self.bound is not None and bool(_at(result, (*self.bound, "censored")))
 
     def value(self, result: Result) -> float | None:
@@ -388,6 +387,11 @@ def _estimates(results: Sequence[Result]) -> dict[str, Estimate]:
 
 
 # As `SimulationReport.judged_reach`.
+def _has_open_outage(row: Mapping[str, Any]) -> bool:
+    ongoing = any(outage.get("ongoing") for outage in row.get("outages", ()))
+    return ongoing or bool(row.get("down_at_end"))
+
+
 def _judged_reach(result: Result) -> list[Mapping[str, Any]]:
     named = {*(row["service"] for row in result["services"]), *result["uncalled"]}
     return [row for row in result["reach"] if not named or row["service"] in named]

@@ -14,6 +14,11 @@ pytestmark = pytest.mark.long
 IDLE = {"instances": 0, "lookups": 0}
 MESH = {"peers": 4, "duration": 30, "workload": IDLE, "service": [{"name": "web"}]}
 ZONES = {**MESH, "zone": [{"name": "eu"}, {"name": "us"}]}
+REMOTE_DB = {
+    **ZONES,
+    "service": [{"name": "db", "peers": "us"}, {"name": "web"}],
+    "caller": [{"service": "db", "lookups": 2}],
+}
 # Only web can fail over.
 REGIONS = {
     **MESH,
@@ -37,6 +42,12 @@ MISSED = {
     "one region": (REGIONS, LAG, "convergence_p99", 0.1),
     "crash": (MESH, {"crash": "p3", "host": True}, "detection_max", 1),
     "failover": (REGIONS, {"stop": "db", "peers": "eu"}, "failover_max", 2),
+    "outage": (REMOTE_DB, CUT, "outage", 2),
+    "dead hosts": (REMOTE_DB, {"crash": "us", "host": True}, "outage", 2),
+    "healing": (ZONES, CUT, "healing_max", 0.001),
+    "failback": (REGIONS, {"stop": "web", "peers": "eu"}, "failback_max", 0),
+    "loss": (REGIONS, CUT, "lost_max", 1),
+    "crossing": (REGIONS, {"stop": "web", "peers": "us"}, "crossing_max", 0),
 }
 
 
@@ -61,10 +72,11 @@ def disguises(mesh, fault, rng):
     yield [early], {"start": "together"}
     yield [{**early, "at": rng.uniform(24, 25)}], {}
     yield [{**early, "at": rng.uniform(28.5, 30)}, {"at": 2, **other}], {}
+    yield [{**early, "at": rng.uniform(29.5, 30)}], {}
 
 
 @pytest.mark.parametrize("seed", sampled(range(4), in_ci=[0]))
-@pytest.mark.parametrize("kind", sampled(MISSED, in_ci=["lag", "one way", "failover"]))
+@pytest.mark.parametrize("kind", sampled(MISSED, in_ci=["lag", "one way", "failover", "outage"]))
 def test_nothing_hides_a_fault_from_a_limit(kind, seed):
     mesh, fault, *limit = MISSED[kind]
     for events, keys in disguises(mesh, fault, Random(seed)):
@@ -74,6 +86,31 @@ def test_nothing_hides_a_fault_from_a_limit(kind, seed):
         assert not report.expectations[0].met, (events, keys)
         delays = (event["time"] - events[0]["at"] for event in log if event["kind"] == "change")
         assert any(-1e-6 <= delay < 5 for delay in delays), (events, keys)
+
+
+@pytest.mark.parametrize("kind", sampled(MISSED, in_ci=["outage"]))
+def test_an_earlier_sample_does_not_stand_in_for_an_open_one(kind):
+    mesh, fault, measure, _ = MISSED[kind]
+    early = [{**STOP_WEB, "peers": "p0..p1"}, {"at": 6, "for": 14, **fault}]
+    # A failback is due only when its fault ends, and a crossing takes milliseconds.
+    times = {"failback": {"at": 35, "for": 4.9999}, "crossing": {"at": 39.9999}}
+    late = {"at": 39.8, **fault, **times.get(kind, {})}
+    assert run(mesh, early, measure, 25, duration=40).expectations[0].met
+    [check] = run(mesh, [*early, late], measure, 25, duration=40).expectations
+    assert check.status == "not measured"
+
+
+@pytest.mark.parametrize("at", sampled([56, 58, 59.5], in_ci=[56]))
+def test_an_outage_that_no_call_has_hit_yet_is_open(at):
+    mesh = {"peers": 12, "duration": 60, "zone": ZONES["zone"]}
+    [check] = run(mesh, [{"at": at, **CUT}], "outage", 5).expectations
+    assert check.status == "not measured"
+
+
+@pytest.mark.parametrize("fault", [CUT, LAG, {"crash": "p3", "host": True}, {"join": 1}])
+def test_a_late_fault_that_leaves_each_caller_an_instance_is_no_outage(fault):
+    mesh = {**ZONES, "caller": [{"service": "web", "lookups": 2}]}
+    assert run(mesh, [{"at": 29.5, **fault}], "outage", 5).expectations[0].met
 
 
 def test_a_fault_that_is_healed_at_once_has_a_sample():

@@ -183,7 +183,7 @@ def _region_rehearsal(regions: Sequence[str]) -> Iterator[str]:
     command = suggest("simulate", "region-loss", mesh="mine.toml")
     match regions:
         case [_, other]:
-            # Callers at a dead bridge of the own region would keep the other region's instances.
+            # Callers at a dead bridge of this region would keep the other region's instances.
             bridge = shlex.quote(f"bridge={other}.bridge")
             yield "# What happens if a service stops here, and the other region is lost later?"
             yield "# To survive both at once, as without --set, a service needs three regions."

@@ -386,12 +386,12 @@ def _estimates(results: Sequence[Result]) -> dict[str, Estimate]:
     return estimates
 
 
-# As `SimulationReport.judged_reach`.
 def _has_open_outage(row: Mapping[str, Any]) -> bool:
     ongoing = any(outage.get("ongoing") for outage in row.get("outages", ()))
     return ongoing or bool(row.get("down_at_end"))
 
 
+# As `SimulationReport.judged_reach`.
 def _judged_reach(result: Result) -> list[Mapping[str, Any]]:
     named = {*(row["service"] for row in result["services"]), *result["uncalled"]}
     return [row for row in result["reach"] if not named or row["service"] in named]

@@ -294,7 +294,7 @@ class RenderReload(RenderCheck):
 
 FILES = [SeedFiles, ServiceFiles, KeyFile, TokenFile, Certificates]
 WITH_ITEMS = [HostNames, SeedNames, SeedRecords, *FILES, Containers]
-# For a request that is under way when the fault ends.
+# For a request that is in flight when the fault ends.
 MARGIN = 3
 
 

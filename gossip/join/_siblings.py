@@ -67,8 +67,9 @@ class Siblings(Component):
         self._joining = joining
         self._joined_at = inf
         self._has_met_mesh = False
-        # The oldest sibling and the number of dead members, as of its last response.
+        # The oldest sibling and the number of dead members, as of its last greeting.
         self._last_response: tuple[str, int] | None = None
+        self._known_deaths = 0
         # When this peer last heard a member that is no sibling.
         self._heard_at = -inf
         self._catching_up_until = -inf
@@ -173,7 +174,9 @@ class Siblings(Component):
             self._heard_at, self._catching_up_until = now, -inf
         # Only these bring all dead members, and a greeting that was meant for a sibling.
         if exchange.purpose in ("join", "heal") and row is self._sibling_to_ask():
-            self._last_response = row.name, len(self._table.dead)
+            # The greeting is older than the member list, so a new death needs a further one.
+            self._last_response = row.name, self._known_deaths
+            self._known_deaths = len(self._table.dead)
             if exchange.greeting is not None and exchange.greeting.lost:
                 self._events.append(LossInherited(exchange.greeting.lost))
         self.review(now)

@@ -3,6 +3,7 @@
 `test_alarms.py` has their generated histories, and `tests/lab/test_ways.py` real servers.
 """
 
+from dataclasses import replace
 from math import inf
 from random import Random
 
@@ -316,3 +317,26 @@ async def test_a_new_worker_expects_its_servers_state_until_it_shows_all_keys(au
         await until(lambda: status(worker, server.keeper.name), 1, interval=0.0001)
         await until(lambda: worker._expects_server_state() is False, 1, interval=0.0001)
         assert (len(worker.kv.keys()), marks(worker)) == (200, set())
+
+
+async def test_a_new_worker_learns_of_a_loss_that_began_during_its_join(autojump_clock):
+    async with open_server_town() as town:
+        first = await town.start(1)
+        first.register("db", port=5432)
+        server = await start_server(town, SEED)
+        await trio.sleep(5)
+        await server._stop_workers(2)
+        vanish(town.network, first)
+        await trio.sleep(30)
+        # The keeper greets as it did before the death, and then lists the dead member.
+        admission = server.keeper._gossip.siblings._admission
+        greet = admission.greet
+
+        def greet_once_without_loss(*args, **options):
+            del admission.greet
+            return replace(greet(*args, **options), lost=0)
+
+        admission.greet = greet_once_without_loss
+        await server._welcome([await server._start_worker()])
+        [worker] = server.workers
+        await until(lambda: worker.lookup("db") and "loss" in marks(worker), 5)

@@ -122,6 +122,8 @@ class Siblings(Component):
             self._exchange_with_one([oldest], now)
         if now < self._catching_up_until:
             self._exchange_with_one([*self._living_others()], now)
+        else:
+            self._catching_up_until = -inf  # a member that never responded is no evidence
         self._update_reason(now)
         # Most probes may go to siblings, so silence alone would prove nothing.
         if self.reason or len(self._membership.suspicions):

@@ -26,7 +26,7 @@ from pathlib import Path
 
 import trio
 
-from gossamer.gossip import Backoff, KeyRing, compose, slotted, the_command, the_setting
+from gossamer.gossip import Backoff, compose, slotted, the_command, the_setting
 from gossamer.peers.inputs import at_home
 from gossamer.peers.model import (
     FAILOVER,
@@ -66,10 +66,10 @@ _PROGRAM = re.compile(r"""\s*(?:(['"])([\w ./+-]+)\1|((?:~/)?[\w./+-]+))(?=$|[\s
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 
 
-async def check_handlers(config: PeerConfig, ring: KeyRing | None = None) -> None:
+async def check_handlers(config: PeerConfig, *, accepts_plain: bool | None = None) -> None:
     """Raise `ConfigError` if strangers could start the handlers, or if a command cannot run.
 
-    `ring` is that of the key file, if it could be read.
+    Without `accepts_plain`, it reads the key file to find that out.
     """
     if not is_local(config.listens_at[0]):
         remedy = compose("or keep gossip on this host with 127.0.0.1 in ", the_setting("bind"))
@@ -78,7 +78,11 @@ async def check_handlers(config: PeerConfig, ring: KeyRing | None = None) -> Non
             raise ConfigError(
                 "on", compose(f"{danger}: give ", the_setting("key_file"), ", ", remedy)
             )
-        if ring is not None and ring.plain:
+        if accepts_plain is None:
+            from gossamer.peers.runtime.encryption import read_key_file
+
+            accepts_plain = read_key_file(config.key_file).plain
+        if accepts_plain:
             raise ConfigError(
                 "on",
                 compose(

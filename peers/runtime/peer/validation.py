@@ -57,7 +57,7 @@ async def file_errors(config: PeerConfig, threads: FileThreads | None = None) ->
     """
     checks = _Checks(config, threads)
     await checks.run(check_fronts)
-    ring = await checks.run(read_mesh_keys, config.key_file)
+    ring = await checks.run(_read_mesh_keys, config.key_file)
     if config.bridge is not None:
         from ._bridge_port import read_bridge_keys
 
@@ -79,7 +79,7 @@ async def file_errors(config: PeerConfig, threads: FileThreads | None = None) ->
         from ._handlers import check_handlers
 
         try:
-            await check_handlers(config, ring)
+            await check_handlers(config, accepts_plain=ring is not None and ring.plain)
         except ConfigError as error:
             errors.append(error)
     return errors
@@ -107,10 +107,10 @@ async def security_report(config: PeerConfig) -> tuple[str, list[str]]:
 
         access = Authenticator(config)
     warnings = [] if access is None or access.expiry is None else access.expiry.warnings()
-    return describe_security(config, read_mesh_keys(config), access), warnings
+    return describe_security(config, _read_mesh_keys(config), access), warnings
 
 
-def read_mesh_keys(config: PeerConfig) -> KeyRing | None:
+def _read_mesh_keys(config: PeerConfig) -> KeyRing | None:
     """Return the ring of the key file, if there is one; raises `ConfigError`."""
     if config.key_file is None:
         return None

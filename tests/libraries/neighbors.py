@@ -68,17 +68,21 @@ def write_files():
     for name in "own", "other":
         authority = identity(name)
         Path(f"{name}-ca.pem").write_bytes(authority.public)
-        Path(f"{name}.pem").write_bytes(identity("orders", authority).pem)
+        write_settled(f"{name}.pem", identity("orders", authority).pem)
     os.environ["SSL_CERT_FILE"] = "other-ca.pem"
     Path("tokens.toml").write_text(TOKEN_FILE)
     renew_server()
 
 
-def renew_server():
+def write_settled(name, content):
     draft = Path("draft.pem")
-    draft.write_bytes(identity(HOST).pem)
-    os.utime(draft, (0, 0))  # clients wait until a file has settled
-    draft.replace("server.pem")
+    draft.write_bytes(content)
+    os.utime(draft, (0, 0))  # a client reads a change only when all its files have settled
+    draft.replace(name)
+
+
+def renew_server():
+    write_settled("server.pem", identity(HOST).pem)
 
 
 def is_served(port, protocol, certificate):

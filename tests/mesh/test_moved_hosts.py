@@ -37,9 +37,9 @@ def _as_earlier_version(peer: SimulatedPeer) -> None:
     border, seeds = peer.gossip.inside.admission, peer.gossip.inside.seeds
     greet = border.greet
 
-    def greet_all(exchange: Any, name: str, now: float) -> Greeting:
+    def greet_all(exchange: Any, name: str, now: float, **options) -> Greeting:
         meeting = Meeting.INTENDED if exchange.address in seeds else Meeting(0)
-        return replace(greet(exchange, name, now), meeting=meeting)
+        return replace(greet(exchange, name, now, **options), meeting=meeting)
 
     border.greet = greet_all  # type: ignore[method-assign]
     for seed in seeds._seeds.values():

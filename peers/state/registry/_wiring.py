@@ -465,6 +465,13 @@ def _siblings_of(member: Member, inside: RegistryObjects) -> list[str]:
     return [other.name for other in members if other.about.is_sibling_of(member.about)]
 
 
+def _is_sign_of_life(member: Member, inside: RegistryObjects) -> bool:
+    # A new worker learns of members behind the cut from its siblings' suspicions.
+    if member.status is Status.SUSPECT and inside.partition.reason:
+        return not inside.mesh.server
+    return member.status.living
+
+
 def _update_partition(event: Event, inside: RegistryObjects, now: float) -> None:
     """Pass an event of a member to the suspicion of a partition."""
     match event:
@@ -477,7 +484,7 @@ def _update_partition(event: Event, inside: RegistryObjects, now: float) -> None
         case MemberLeft(member):
             inside.partition.ended(member.name)
         case MemberReturned(member) | MemberJoined(member) | MemberUpdated(member):
-            if member.status.living:
+            if _is_sign_of_life(member, inside):
                 inside.partition.lives(member.name, _siblings_of(member, inside))
         case MemberForgotten(name):
             inside.partition.forgotten(name)

@@ -126,6 +126,7 @@ class ScriptedCore:
 
     name = "me"
     address = "10.0.0.100", 7940
+    server = 0
 
     def __init__(self):
         self.now, self.clock = START, ScriptedClock()

@@ -122,7 +122,11 @@ async def start_servers(town, rng):
     return [await Server(town, 9, seeds, rng).start(workers)]
 
 
-@pytest.mark.parametrize("seed", sampled(trial_seeds(200, quick=20), in_ci=[12, 15]))
+# In the two high seeds, a new peer first hears of a member behind the cut as a suspect.
+SERVER_SEEDS = sorted({*trial_seeds(200, quick=20), 127, 130})
+
+
+@pytest.mark.parametrize("seed", sampled(SERVER_SEEDS, in_ci=[12, 15, 127, 130]))
 async def test_workers_report_a_cut_for_as_long_as_it_lasts(seed, monkeypatch, autojump_clock):
     async def replace_workers(times):
         for _ in range(times):

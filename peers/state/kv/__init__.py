@@ -10,6 +10,7 @@ From `put` to the wire, and from a received record to `get`:
     _writer             checks the quota, and publishes writes with the chunks of large values
     _record_format      the record of one write, with its version vector
     _chunks             the records of large values
+    _groups             hides the writes of a `put_all` until all have arrived
     _keyspace           all keys with their writes, and the values that readers get
     _last_writer_wins   which writes of a key are kept, the same at all peers
     _ephemeral          keys that end with an instance

@@ -31,6 +31,15 @@ class _Finder(Protocol):
     def has_kept(self, subject: InstanceKey, time_ms: int, /) -> bool: ...
 
 
+class Readiness(Protocol):
+    """What the store needs of the registry's `Readiness`, which explains each member."""
+
+    before_ready: Callable[[float], object]
+
+    @property
+    def is_ready(self) -> bool: ...
+
+
 class InstanceRegistry(Protocol):
     """What the store needs of the registry. `Registry` implements it, and explains each member."""
 
@@ -39,6 +48,9 @@ class InstanceRegistry(Protocol):
 
     @property
     def noops(self) -> NoopDecisions: ...
+
+    @property
+    def readiness(self) -> Readiness: ...
 
     def get(self, service: str, id: str, /) -> Instance: ...
 

@@ -9,7 +9,7 @@ the name as stored, and a spelling without a value of its own means the one that
 
 from bisect import bisect_left, insort
 from collections import Counter, deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from itertools import islice
@@ -66,6 +66,8 @@ class Keyspace:
             None
         )
         """Called with the writes of a key when the latest one may have changed or ended."""
+        self.hidden_markers: Collection[str] = ()
+        """The commit markers whose writes readers do not get yet; see `_groups.py`."""
         # By record key: writes that do not count yet, because chunks are missing.
         self._incomplete: dict[str, Write] = {}
         # Those of them whose last chunk has arrived.
@@ -257,12 +259,6 @@ class Keyspace:
             self._completed.pop(record, None)
             self.chunks.release(record, write.needs)
 
-    def missing_chunks(self, marker: str) -> list[str]:
-        """Return the record keys of the chunks that the writes of a commit marker still lack."""
-        writes = filter(None, map(self._incomplete.get, self.chunks.users(marker)))
-        needed = (digest for write in writes if write.marker == marker for digest in write.chunks)
-        return [chunk_key(digest) for digest in needed if digest not in self.chunks]
-
     def completed(self) -> list[tuple[str, Write]]:
         """Return the incomplete writes whose last chunk has arrived, with their record keys."""
         for record in self.chunks.take_supplied():
@@ -368,8 +364,8 @@ class Keyspace:
         self._put(key, writes, writes, time_ms)  # no write comes or goes
 
     def update(self, key: str, time_ms: int) -> None:
-        """Show or hide a key, since its instance has come or gone."""
-        self._show(key, shown(self.history(key), time_ms))
+        """Show or hide a key, since its instance has come or gone, or its group is shown."""
+        self._show(key, self.history(key), time_ms)
 
     def _after_packed(self, key: str, writes: Writes) -> Writes:
         """Return the writes of a key that its packed deletion, if there is one, does not end."""
@@ -416,7 +412,7 @@ class Keyspace:
         else:
             self._due.set(key, due)
         self.writes_changed(key, after, time_ms)
-        self._show(key, shown(after, time_ms))
+        self._show(key, after, time_ms)
 
     def _note_name(self, key: str) -> None:
         name = one_name(key)
@@ -457,7 +453,12 @@ class Keyspace:
                 self.conflicts_dropped += 1
                 self.dropped_last = key
 
-    def _show(self, key: str, write: Write | None) -> None:
+    def _show(self, key: str, writes: Writes, time_ms: int) -> None:
+        if self.hidden_markers and writes and writes[0].marker in self.hidden_markers:
+            writes = tuple(write for write in writes if write.marker not in self.hidden_markers)
+            if not writes or writes[0].id < self.stamp(key):
+                return  # hidden writes have pushed the present value out of the history
+        write = shown(writes, time_ms)
         if write is not None and not self._ephemeral.shows(write):
             write = None
         if self._held is not None:

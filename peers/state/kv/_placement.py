@@ -4,7 +4,6 @@ A write stays in the part of the peer that made it, as long as that peer lives.
 When the peer has left, or has been dead for a minute, another one copies the record into its own
 part, with the same key and bytes.
 `Succession` says which one.
-Writes that share a commit marker move together if there is room, since the marker shows them.
 If several living peers have a write, such as after a partition, all but the first withdraw it.
 A peer that has a write also has its chunks, even if other peers have the same chunks for an equal
 value. So if a peer confirmed a write as durable, its own disk has the whole value.
@@ -16,7 +15,7 @@ A peer with many deletions packs them into one record: see `_packed_tombstones.p
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 from math import inf
 
 from gossamer.gossip import Capacity, RecordTooLarge, Status
@@ -275,12 +274,9 @@ class Placement:
         elif living:
             self._later.discard(record)
         elif is_due or (not holders and now < self._merged_at + RETURN_FOR):
-            self._adopt_group(record, now)
-            if record not in self._history_records.part.records:
-                self._adopt(record, data, now, spare=_SPARE)
+            self._adopt(record, data, now, spare=_SPARE)
         elif record not in self._later:
-            place = self.place(self._marker_of(record) or record, now)
-            self._later.set(record, self._gone_since(holders, now) + STEP * place)
+            self._later.set(record, self._gone_since(holders, now) + STEP * self.place(record, now))
 
     def _withdraw_if_spare(
         self, record: str, holders: Iterable[str], now: float, *, is_due: bool
@@ -305,35 +301,6 @@ class Placement:
             return []
         write = self._keyspace.find(*split_record_key(record))
         return [] if write is None else list(map(chunk_key, write.needs))
-
-    def _marker_of(self, record: str) -> str | None:
-        """Return the record key of a write's commit marker, if it has one."""
-        if family_of(record) != FAMILY:
-            return None
-        write = self._keyspace.find(*split_record_key(record))
-        return chunk_key(write.marker) if write is not None and write.marker else None
-
-    def _adopt_group(self, record: str, now: float) -> None:
-        """Copy the group of a write or a commit marker, with the marker last, if there is room."""
-        marker, part = self._marker_of(record) or record, self._history_records.part
-        if family_of(marker) != CHUNKS or marker in part.records:
-            return
-        writes = [
-            write
-            for write in self._keyspace.chunks.users(marker.partition("\n")[2])
-            if self._marker_of(write) == marker
-            and not any(map(self._is_living, self._holders.get(write, ())))
-        ]
-        chunks = [chunk for write in writes for chunk in self._chunks_of(write) if chunk != marker]
-        records = {
-            key: data
-            for key in (*chunks, *writes, marker)
-            if key not in part.records and (data := self._keyspace.wanted(key)) is not None
-        }
-        if writes and self._has_spare(records, _SPARE):
-            with suppress(RecordTooLarge), self.eviction.keeping_values():
-                self._mesh.publish_all(records, now)
-                self.adopted += len(writes)
 
     def _adopt(self, record: str, data: bytes, now: float, *, spare: int) -> None:
         """Copy a record into this peer's part, if there is room.

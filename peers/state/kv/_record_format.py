@@ -14,7 +14,7 @@ concatenated digests of its chunks; see `_chunks.py`.
 The tail has seven items; null items at its end are omitted:
 
 - the digest of a commit marker. Writes that were made together share a marker, which is a chunk
-  that is published after them, and none of them counts before it arrives;
+  that is published after them, and none of them counts before it arrives (`_groups.py`);
 - the causal context: a version vector as in Dynamo, with stamps for counters (`make_context`);
 - the concatenated ids of known conflicts that must stay conflicts;
 - the instance that the key ends with, as SERVICE/ID, see `_ephemeral.py`;

@@ -24,7 +24,7 @@ from gossamer.peers.model import (
     RegistryConfig,
     Unavailable,
 )
-from gossamer.peers.state.records import KEY_NOTICE, Deadlines, RecordRefused, family_of
+from gossamer.peers.state.records import KEY_NOTICE, Deadlines, family_of
 
 from ._chunks import CHUNKS, check_chunk
 from ._clock_steps import ClockSteps
@@ -32,6 +32,7 @@ from ._deletion_renewal import DeletionRenewal
 from ._disk_notices import DiskNotices
 from ._ephemeral import EphemeralKeys, InstanceRegistry
 from ._eviction import Core, QuotaWarnings
+from ._groups import PartialGroups
 from ._keyspace import Keyspace
 from ._noop_deletions import NoopDeletions
 from ._outdated_ends import OutdatedEnds
@@ -87,6 +88,7 @@ class KeyReplica:
         self.ephemeral = EphemeralKeys(registry)
         # The index starts at the time, so that an index of an earlier life is never valid.
         self.keyspace = Keyspace(int(wall() * 1000), self.ephemeral, quarantine)
+        self._groups = PartialGroups(self.keyspace, mesh.clock, registry.readiness)
         self.placement = Placement(mesh, self.keyspace, config.kv_bytes)
         self.writer = Writer(
             mesh, self.keyspace, self.placement, self.ephemeral, config, self.apply
@@ -135,11 +137,12 @@ class KeyReplica:
             return
         is_new = False
         if family_of(key) == CHUNKS:
-            self._add_chunk(owner, key, value)
+            self.keyspace.chunks.add(check_chunk(key, value), value)
             self._complete(now)
         elif family_of(key) == PACKED:
             for record in self.keyspace.add_packed(key, value, self._mesh.clock.time(now)):
                 self._drop(record, now)
+            self._groups.review_all(now)
         else:
             name, write_id = split_record_key(key)
             known = self.keyspace.find(name, write_id)
@@ -150,6 +153,8 @@ class KeyReplica:
                 if owner != self._mesh.name:
                     self._steps.note_received(name, write, now)
                 self._apply_write(name, write, now)
+                if owner == self._mesh.name:  # a restore may take only some keys of a group
+                    self._groups.show(write.marker, now)
                 if is_unknown and self._may_be_deleted(owner, write):
                     self._returned.set(name, now + _RETURNED_FOR + self.placement.place(key, now))
         self.placement.add_holder(owner, key, now, is_new=is_new)
@@ -164,6 +169,7 @@ class KeyReplica:
             self.recovery.deadline,
             self.placement.deadline,
             self.ephemeral.deadline,
+            self._groups.deadline,
             self._returned.next,
             self._steps.deadline,
             self._renewal.deadline,
@@ -199,10 +205,16 @@ class KeyReplica:
             with self.keyspace.together():
                 for record in self.keyspace.expire(self._mesh.clock.time(now)):
                     self._drop(record, now)
+        self._groups.tick(now)
         self._end_returned(now)
         self.recovery.tick(now)
         self.placement.tick(now)
         self._update_ephemeral_keys(now)
+
+    def restore_from_disk(self, now: float) -> None:
+        """Restore the records from this peer's disk, and show all their writes."""
+        self.recovery.restore_from_disk(now)
+        self._groups.show_all(now)
 
     def _may_be_deleted(self, owner: str, write: Write) -> bool:
         """Whether a write is from the disk of a peer that may have missed its deletion."""
@@ -237,8 +249,10 @@ class KeyReplica:
         if write.request:
             self._note_decided(key, write)
         expired = self.keyspace.expired(key)
+        self._groups.expect(write, now)
         for gone in self.keyspace.add(key, write, self._mesh.clock.time(now)):
             self._drop(gone, now)
+        self._groups.review(key, now)
         if expired is not None:  # it may need a holder now that the key has another write
             self.placement.check_soon(record_key(key, expired.id), now)
         self._ends.watch(key, now)
@@ -265,15 +279,6 @@ class KeyReplica:
                 self._drop(record, now)
             else:
                 self.placement.check_soon(record, now)
-
-    def _add_chunk(self, owner: str, record: str, data: bytes) -> None:
-        digest, part = check_chunk(record, data), self._mesh.parts.get(owner)
-        self.keyspace.chunks.add(digest, data)
-        # A large snapshot is sorted by key, so a commit marker may precede chunks of its writes.
-        for chunk in self.keyspace.missing_chunks(digest):
-            if part is not None and (content := part.records.get(chunk)) is not None:
-                with suppress(RecordRefused):  # it is counted when its own turn comes
-                    self.keyspace.chunks.add(check_chunk(chunk, content), content)
 
     def _complete(self, now: float) -> None:
         """Add the writes whose last chunk has arrived, all in one step."""

@@ -335,7 +335,7 @@ class KeyValueStore:
 
         Otherwise keys would be missing for a moment.
         """
-        self._replica.recovery.restore_from_disk(now)
+        self._replica.restore_from_disk(now)
 
     def is_restoring(self) -> bool:
         """Return whether readers lack keys that the next ticks restore."""

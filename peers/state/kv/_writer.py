@@ -28,6 +28,7 @@ from gossamer.peers.state.records import (
 from ._chunks import CHUNK_BYTES, chunk_key, split_into_chunks
 from ._ephemeral import EphemeralKeys
 from ._eviction import Core, spread
+from ._groups import make_marker
 from ._keyspace import Keyspace
 from ._last_writer_wins import Writes
 from ._placement import Placement
@@ -127,7 +128,8 @@ class Writer:
         """
         me = self._mesh.name
         by = me if by is None else check_by(by)
-        commit = f"{me}\n{self.stamps.next(0, now)}".encode() if len(drafts) > 1 else b""
+        stamps = {draft.key: self._next_stamp(draft, now) for draft in drafts}
+        commit = make_marker(me, stamps) if len(drafts) > 1 else b""
         [digest] = split_into_chunks(commit) or [""]
         records: dict[str, bytes] = {}
         written: dict[str, str] = {}
@@ -137,7 +139,7 @@ class Writer:
             for write in self._keyspace.history(draft.key)[:1]
         ]
         for draft in drafts:
-            write = self._make(draft, by, digest, now, request)
+            write = self._make(draft, stamps[draft.key], by, digest, now, request)
             self.first_stamp = min(self.first_stamp, write.stamp)
             records |= _records_of(draft.key, write, draft.value)
             written[draft.key] = write.id
@@ -238,14 +240,20 @@ class Writer:
 
     def unpublished(self, deletion: Draft, by: str | None, now: float) -> Write:
         """Return the write of a deletion, without publishing it."""
-        return self._make(deletion, self._mesh.name if by is None else check_by(by), "", now)
+        by = self._mesh.name if by is None else check_by(by)
+        return self._make(deletion, self._next_stamp(deletion, now), by, "", now)
 
-    def _make(self, draft: Draft, by: str, commit: str, now: float, request: bytes = b"") -> Write:
+    def _next_stamp(self, draft: Draft, now: float) -> int:
         history = self._keyspace.history(draft.key)
         known = history[0].stamp if history else 0
         if draft.instance:
             known = max(known, self._ephemeral.registered_ms(draft.instance) << 16)
-        stamp, time_ms = self.stamps.next(known, now), self._mesh.clock.time(now)
+        return self.stamps.next(known, now)
+
+    def _make(
+        self, draft: Draft, stamp: int, by: str, commit: str, now: float, request: bytes = b""
+    ) -> Write:
+        history, time_ms = self._keyspace.history(draft.key), self._mesh.clock.time(now)
         ttl_ms, ahead_ms, writer_ms = draft.ttl_ms, written_at(stamp) - time_ms, 0
         if ttl_ms is not None and ahead_ms > _AHEAD_MS:
             ttl_ms, writer_ms = ttl_ms - ahead_ms, time_ms

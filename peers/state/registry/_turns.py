@@ -68,7 +68,7 @@ class Turns:
         if readiness.before_commit(now):
             update_reasons(objects, now, of_core=False)
         objects.notify(services.commit(), now)
-        if readiness.after_commit():
+        if readiness.after_commit(now):
             update_reasons(objects, now, of_core=False)
             objects.notify(services.commit(), now)
         if readiness.joined:

@@ -60,6 +60,8 @@ class Readiness:
         """What it adds to the reasons of the core."""
         self.deadline = inf
         """The time at which `finish` must be called, even without a change."""
+        self.before_ready: Callable[[float], object] = lambda _now: None
+        """Called when the records of the disk or of the join are read, before readers learn it."""
         # When the core joined; infinite unless the records of that time are still read.
         self._arrived_at = inf
         self._has_disk = False
@@ -130,15 +132,18 @@ class Readiness:
         self._is_behind = reads_disk or now < self._apart_until or now - since >= _LATE
         return self._update_reasons()
 
-    def after_commit(self) -> bool:
+    def after_commit(self, now: float) -> bool:
         """Look at the backlog after a commit; return whether `reasons` have changed."""
         if self.joined and not self._is_behind:
             return False  # the usual case
         if self._backlog.since == inf:
             self._is_behind = False
-            if self._has_disk and not self.from_disk:
-                self.from_disk = self._view.has_others  # the own part comes first
+            # The own part comes first.
+            if self._has_disk and not self.from_disk and self._view.has_others:
+                self.before_ready(now)
+                self.from_disk = True
         if self._arrived_at < self._backlog.oldest and self.deadline == inf:
+            self.before_ready(now)
             self.joined, self._arrived_at = True, inf
             self.from_disk &= self._has_disk
         return self._update_reasons()

@@ -101,6 +101,67 @@ async def test_groups_stay_whole_when_other_peers_take_them_over(size, autojump_
         assert seen <= written
 
 
+@pytest.mark.parametrize("reader_was", ["cut off", "absent"])
+@pytest.mark.parametrize("event", ["restart", "restart with a disk", "cut", "later writes"])
+async def test_groups_stay_whole_for_a_peer_that_missed_them(
+    event, reader_was, tmp_path, autojump_clock
+):
+    def note_keys(peer):
+        peer.kv._store.subscribe("db/", lambda _key: seen.add(tuple(peer.kv.keys("db/"))))
+
+    async with open_town() as town:
+        disk, seen = tmp_path if "disk" in event else None, set()
+        *others, reader = await town.start_many(4)
+        writer = await town.start(5, data_dir=disk)
+        await trio.sleep(5)
+        town.network.cut(["10.0.0.4"], ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.5"])
+        keys = tuple(f"db/{letter}" for letter in "abcdef")
+        writer.kv.put_all(dict.fromkeys(keys, "1"))
+        await trio.sleep(1)
+        if event == "cut":
+            with town.network.cut(["10.0.0.5"], [peer.address[0] for peer in others]):
+                await trio.sleep(90)
+        elif event == "later writes":
+            for _ in range(11):
+                others[0].kv.put("db/a", "2")
+                others[1].kv.put("db/b", "2")
+            keys = keys[2:]
+        else:
+            writer.abort()
+            await writer.left()
+            note_keys(await town.start(5, data_dir=disk))
+        await trio.sleep(60)
+        reader = await town.start(6) if reader_was == "absent" else reader
+        note_keys(reader)
+        town.network.heal()
+        await until(lambda: len(reader.kv.items("db/")) == 6, 30)
+        assert {len(shown) for shown in seen if set(shown) & set(keys)} == {6}
+
+
+@pytest.mark.parametrize("source", ["mesh", "own disk", "copies on a disk"])
+async def test_a_start_does_not_wait_for_a_write_that_is_gone(source, tmp_path, autojump_clock):
+    async with open_town() as town:
+        writer = await town.start(1, data_dir=tmp_path / "1")
+        other = await town.start(2, data_dir=tmp_path / "2")
+        writer.kv.put_all({"db/a": "1", "db/b": "1"})
+        # As if its deletion had been dropped for lack of room.
+        [record] = [key for key in writer._gossip.parts["p1"].records if key.endswith("db/b")]
+        writer._gossip.withdraw(record, trio.current_time())
+        writer.kv._store._keyspace.forget(record, 0)
+        await trio.sleep(15)
+        if source == "mesh":
+            reader = await town.start(3)
+            await reader.joined()
+        else:
+            writer.abort()
+            other.abort()
+            await trio.sleep(1)
+            number = 1 if source == "own disk" else 2
+            reader = await town.start(number, data_dir=tmp_path / str(number))
+            await trio.sleep(0.1)
+        assert read(reader) == (("db/a", "1"),)
+
+
 async def test_the_work_of_a_join_is_linear_in_the_number_of_groups(autojump_clock):
     async def lines_of_join(groups):
         async with open_town() as town:

@@ -9,8 +9,9 @@ A member that was cut off at that time catches up, because each peer also contac
 now and then.
 These exchanges carry nothing else.
 
-Siblings (_siblings.py) that wait for a seed found no mesh, and so remain newcomers. Otherwise a
-lone seed would refuse them, or would take an id that its earlier members do not accept.
+Peers of web servers (_siblings.py) that wait for a seed found no mesh with each other, and so
+remain newcomers. Otherwise a lone seed would refuse them, or would take an id that its earlier
+members do not accept.
 """
 
 from bisect import bisect_left
@@ -74,9 +75,9 @@ class MeshMerge(Component):
             self._start_contacts(now)
 
     def _both_await_seed(self, exchange: SyncExchange, row: Member) -> bool:
-        """Whether two siblings have seeds, and neither of them is one."""
+        """Whether two peers of web servers have seeds, and neither of them is one."""
         seeds = self._seeds.required.values()
-        if not seeds or not row.about.is_sibling_of(self._me):
+        if not (seeds and self._me.server and row.about.server):
             return False
         addresses = {exchange.address, row.address, self._me.address}
         is_seed = any(addresses.intersection(seed.addresses) for seed in seeds)

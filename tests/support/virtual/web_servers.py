@@ -23,13 +23,17 @@ async def open_server_town(seed=1):
 
 
 class Server:
-    """Workers and their keeper on one host of a town; the keeper registers `service`."""
+    """Workers and their keeper on one host of a town; the keeper registers `service`.
 
-    def __init__(self, town, host, join, rng, service="shop"):
+    With `has_given_peers`, the program starts each worker's peer, and gives it to the helper.
+    """
+
+    def __init__(self, town, host, join, rng, service="shop", *, has_given_peers=False):
         self.ip, self.service = f"10.0.0.{host}", service
         self.workers, self.keeper = [], None
         self._town, self._join, self._rng = town, join, rng
         self._number = rng.getrandbits(32)
+        self._number_of_new_workers = 0 if has_given_peers else self._number
 
     @property
     def peers(self):
@@ -67,7 +71,10 @@ class Server:
 
     async def replace_keeper(self, ports="7941-7960", sibling=None):
         name = keeper_name("web", self.service, self._rng.randbytes(3))
-        former, keeper = self.keeper, await self._start(name, ports, sibling)
+        former, keeper = (
+            self.keeper,
+            await self._start(name, ports, WebServer(self._number, sibling)),
+        )
         await self._await_registry([keeper])
         keeper.register(self.service, port=8000)
         self.keeper = keeper
@@ -98,12 +105,13 @@ class Server:
         self.workers += workers
 
     async def _start_worker(self):
-        return await self._start(f"web-{self._rng.getrandbits(32):08x}", "7941-7960", None)
+        name = f"web-{self._rng.getrandbits(32):08x}"
+        return await self._start(name, "7941-7960", WebServer(self._number_of_new_workers))
 
-    async def _start(self, name, ports, sibling):
+    async def _start(self, name, ports, server):
         async def run(task_status):
             async with open_peer_in(
-                WebServer(self._number, sibling),
+                server,
                 PeerConfig(name=name, bind=f"{self.ip}:{ports}", join=self._join),
                 network=self._town.network.host(self.ip),
                 wall=wall,

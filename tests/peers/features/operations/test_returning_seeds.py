@@ -13,11 +13,13 @@ pytestmark = pytest.mark.long
 SEEDS = "10.0.0.1:7940", "10.0.0.2:7940"
 
 
-@pytest.mark.parametrize("seed", trial_seeds(10))
+# In the two higher seeds, workers of different servers meet before either has a mesh id.
+@pytest.mark.parametrize("seed", sorted({*trial_seeds(40), 4, 7}))
 @pytest.mark.parametrize("returning", [(1,), (1, 2)], ids=["one seed", "both seeds"])
 @pytest.mark.parametrize("key_at", ["disk", "survivor"])
+@pytest.mark.parametrize("started_by", ["helper", "program"])
 async def test_all_end_in_one_mesh(
-    key_at, returning, seed, tmp_path, monkeypatch, caplog, autojump_clock
+    started_by, key_at, returning, seed, tmp_path, monkeypatch, caplog, autojump_clock
 ):
     async def start_seeds(numbers):
         disks = {number: tmp_path / str(number) for number in numbers if key_at == "disk"}
@@ -36,7 +38,8 @@ async def test_all_end_in_one_mesh(
         # The servers reach the seeds before the survivor does.
         town.network.cut(["10.0.0.3"], ["10.0.0.1", "10.0.0.2"])
         for host in 8, 9:
-            peers += (await Server(town, host, SEEDS, rng).start(2)).peers
+            server = Server(town, host, SEEDS, rng, has_given_peers=started_by == "program")
+            peers += (await server.start(2)).peers
         await trio.sleep(rng.uniform(1, 30))
         peers += await start_seeds(returning)
         await until(lambda: len(peers[-1].lookup("shop")) == 2, 30)

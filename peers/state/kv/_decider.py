@@ -223,7 +223,7 @@ class Decider:
             return Answer(Result.LATEST, latest)
         if (known := self._store.decided.get(question.request)) is not None:
             return Answer(Result.CONTESTED if known.is_contested else Result.WRITTEN, known.id)
-        if (refusal := self._refusal(question, latest, now)) is not None:
+        if (refusal := self._refusal(question, now)) is not None:
             return Answer(Result.REFUSED, refusal)
         if question.step == Step.PREPARE or question.stamp != self._store.stamp(question.key):
             return Answer(Result.LATEST, latest)
@@ -236,7 +236,7 @@ class Decider:
             return Answer(Result.REFUSED, f"cannot write it ({error})")
         return Answer(Result.WRITTEN, self._store.decided[question.request].id)
 
-    def _refusal(self, question: Question, latest: str, now: float) -> str | None:
+    def _refusal(self, question: Question, now: float) -> str | None:
         if question.step not in (Step.PREPARE, Step.DECIDE):
             return "has not received the write"
         if (unfit := self.unfit(now)) is not None:
@@ -247,7 +247,8 @@ class Decider:
             return None
         if question.pair[0] != self._gossip.name or self._is_new(question.key, now):
             return "has only just become responsible for this key"
-        return "lacks the latest write of this key" if latest < question.latest else None
+        is_behind = self._store.is_behind(question.key, question.latest, now)
+        return "lacks the latest write of this key" if is_behind else None
 
     def _is_new(self, key: str, now: float) -> bool:
         """Whether this peer has just met its members, or has just lost one that came before it."""

@@ -31,9 +31,7 @@ class _Finder(Protocol):
     def has_kept(self, subject: InstanceKey, time_ms: int, /) -> bool: ...
 
 
-class Readiness(Protocol):
-    """What the store needs of the registry's `Readiness`, which explains each member."""
-
+class _Readiness(Protocol):
     before_ready: Callable[[float], object]
 
     @property
@@ -50,7 +48,7 @@ class InstanceRegistry(Protocol):
     def noops(self) -> NoopDecisions: ...
 
     @property
-    def readiness(self) -> Readiness: ...
+    def readiness(self) -> _Readiness: ...
 
     def get(self, service: str, id: str, /) -> Instance: ...
 

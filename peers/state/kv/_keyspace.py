@@ -9,7 +9,7 @@ the name as stored, and a spelling without a value of its own means the one that
 
 from bisect import bisect_left, insort
 from collections import Counter, deque
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from itertools import islice
@@ -66,8 +66,8 @@ class Keyspace:
             None
         )
         """Called with the writes of a key when the latest one may have changed or ended."""
-        self.hidden_markers: Collection[str] = ()
-        """The commit markers whose writes readers do not get yet; see `_groups.py`."""
+        self.hidden_groups: dict[str, dict[str, int]] = {}
+        """By commit marker: the stamps of writes that readers do not get yet; see `_groups.py`."""
         # By record key: writes that do not count yet, because chunks are missing.
         self._incomplete: dict[str, Write] = {}
         # Those of them whose last chunk has arrived.
@@ -232,6 +232,11 @@ class Keyspace:
             for key, write in held.items():
                 self._report(key, before[key], write)
 
+    def is_pending(self, key: str) -> bool:
+        """Whether a key's latest write belongs to a hidden group."""
+        writes = self._writes.get(key)
+        return writes is not None and key in self.hidden_groups.get(writes[0].marker, ())
+
     def find(self, key: str, id: str) -> Write | None:
         """Return one write, if it is known."""
         return next((each for each in self._writes.get(key, ()) if each.id == id), None)
@@ -365,7 +370,7 @@ class Keyspace:
 
     def update(self, key: str, time_ms: int) -> None:
         """Show or hide a key, since its instance has come or gone, or its group is shown."""
-        self._show(key, self.history(key), time_ms)
+        self._show(key, shown(self.history(key), time_ms))
 
     def _after_packed(self, key: str, writes: Writes) -> Writes:
         """Return the writes of a key that its packed deletion, if there is one, does not end."""
@@ -412,7 +417,7 @@ class Keyspace:
         else:
             self._due.set(key, due)
         self.writes_changed(key, after, time_ms)
-        self._show(key, after, time_ms)
+        self._show(key, shown(after, time_ms))
 
     def _note_name(self, key: str) -> None:
         name = one_name(key)
@@ -453,12 +458,9 @@ class Keyspace:
                 self.conflicts_dropped += 1
                 self.dropped_last = key
 
-    def _show(self, key: str, writes: Writes, time_ms: int) -> None:
-        if self.hidden_markers and writes and writes[0].marker in self.hidden_markers:
-            writes = tuple(write for write in writes if write.marker not in self.hidden_markers)
-            if not writes or writes[0].id < self.stamp(key):
-                return  # hidden writes have pushed the present value out of the history
-        write = shown(writes, time_ms)
+    def _show(self, key: str, write: Write | None) -> None:
+        if self.hidden_groups and self.is_pending(key):
+            return
         if write is not None and not self._ephemeral.shows(write):
             write = None
         if self._held is not None:

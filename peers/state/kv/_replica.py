@@ -88,7 +88,7 @@ class KeyReplica:
         self.ephemeral = EphemeralKeys(registry)
         # The index starts at the time, so that an index of an earlier life is never valid.
         self.keyspace = Keyspace(int(wall() * 1000), self.ephemeral, quarantine)
-        self._groups = PartialGroups(self.keyspace, mesh.clock, registry.readiness)
+        self._groups = PartialGroups(self.keyspace, mesh.clock, registry)
         self.placement = Placement(mesh, self.keyspace, config.kv_bytes)
         self.writer = Writer(
             mesh, self.keyspace, self.placement, self.ephemeral, config, self.apply
@@ -154,7 +154,7 @@ class KeyReplica:
                     self._steps.note_received(name, write, now)
                 self._apply_write(name, write, now)
                 if owner == self._mesh.name:  # a restore may take only some keys of a group
-                    self._groups.show(write.marker, now)
+                    self._groups.end_wait(write.marker, now)
                 if is_unknown and self._may_be_deleted(owner, write):
                     self._returned.set(name, now + _RETURNED_FOR + self.placement.place(key, now))
         self.placement.add_holder(owner, key, now, is_new=is_new)
@@ -214,7 +214,7 @@ class KeyReplica:
     def restore_from_disk(self, now: float) -> None:
         """Restore the records from this peer's disk, and show all their writes."""
         self.recovery.restore_from_disk(now)
-        self._groups.show_all(now)
+        self._groups.end_all_waits(now)
 
     def _may_be_deleted(self, owner: str, write: Write) -> bool:
         """Whether a write is from the disk of a peer that may have missed its deletion."""

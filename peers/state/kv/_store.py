@@ -264,9 +264,11 @@ class KeyValueStore:
         return wanted._replace(key=self._keyspace.spellings(wanted.key)[0])
 
     def _check_stamp(self, key: str, wanted: str | None) -> None:
+        if wanted is None:
+            return
         if wanted == "" and self._keyspace.stamp(key):
             raise Changed("the key has a value already: read it first", field="stamp")
-        if wanted is not None and wanted != self._keyspace.stamp(key):
+        if wanted != self._keyspace.stamp(key) or self._keyspace.is_pending(key):
             raise Changed("the value has changed since then: read the key again", field="stamp")
 
     # Compare-and-set
@@ -302,6 +304,11 @@ class KeyValueStore:
             if ended is None or time_ms < ended + _ENDED_MS:
                 return write.id
         return ""
+
+    def is_behind(self, key: str, latest: str, now: float) -> bool:
+        """Whether readers lack a key's write `latest`, or one that waits for its group."""
+        is_pending = self._keyspace.is_pending(self._keyspace.spellings(key)[0])
+        return is_pending or self.latest(key, now) < latest
 
     def name_of(self, key: str) -> str:
         """Return the name that users see for the key of a change."""

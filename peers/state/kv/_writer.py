@@ -129,7 +129,10 @@ class Writer:
         me = self._mesh.name
         by = me if by is None else check_by(by)
         stamps = {draft.key: self._next_stamp(draft, now) for draft in drafts}
-        commit = make_marker(me, stamps) if len(drafts) > 1 else b""
+        commit = b""
+        if len(drafts) > 1:
+            ttl_ms = min((draft.ttl_ms for draft in drafts if draft.ttl_ms), default=None)
+            commit = make_marker(me, stamps, ttl_ms)
         [digest] = split_into_chunks(commit) or [""]
         records: dict[str, bytes] = {}
         written: dict[str, str] = {}

@@ -242,7 +242,7 @@ class CompareAndSet:
         if not request.has_looked:
             yield from self._look_for_later(request)
         latest, present = self._store.latest(key, self._now), self._store.get(key)
-        if latest < request.awaited:
+        if self._store.is_behind(key, request.awaited, self._now):
             raise _Again(f"peer {self._gossip.name} lacks the latest write of this key")
         holds = expected.holds(present)
         # A stamp never returns, so any copy with a later one is enough to refuse.

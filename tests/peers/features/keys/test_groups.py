@@ -1,12 +1,14 @@
 """One call of `items` has all values of a `put_all` or none, wherever threads switch."""
 
 import sys
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from itertools import count
 
 import pytest
 import trio
 from virtual.whole_peers import open_town, until
+
+from gossamer import Changed
 
 pytestmark = pytest.mark.long
 
@@ -41,6 +43,13 @@ def read(peer):
 
 def state(number):
     return tuple((key, text) for key, text in group(number).items() if text)
+
+
+def lose_write(writer, key):
+    """Drop a write before it is sent, as if its deletion had been evicted since."""
+    [record] = [name for name in writer._gossip.parts[writer.name].records if name.endswith(key)]
+    writer._gossip.withdraw(record, trio.current_time())
+    writer.kv._store._keyspace.forget(record, 0)
 
 
 async def test_a_reader_that_interrupts_the_peer_sees_whole_groups(autojump_clock):
@@ -144,10 +153,7 @@ async def test_a_start_does_not_wait_for_a_write_that_is_gone(source, tmp_path, 
         writer = await town.start(1, data_dir=tmp_path / "1")
         other = await town.start(2, data_dir=tmp_path / "2")
         writer.kv.put_all({"db/a": "1", "db/b": "1"})
-        # As if its deletion had been dropped for lack of room.
-        [record] = [key for key in writer._gossip.parts["p1"].records if key.endswith("db/b")]
-        writer._gossip.withdraw(record, trio.current_time())
-        writer.kv._store._keyspace.forget(record, 0)
+        lose_write(writer, "db/b")
         await trio.sleep(15)
         if source == "mesh":
             reader = await town.start(3)
@@ -160,6 +166,31 @@ async def test_a_start_does_not_wait_for_a_write_that_is_gone(source, tmp_path, 
             reader = await town.start(number, data_dir=tmp_path / str(number))
             await trio.sleep(0.1)
         assert read(reader) == (("db/a", "1"),)
+
+
+@pytest.mark.parametrize("expected", ["replaced", "hidden"])
+async def test_compare_and_set_waits_for_a_hidden_write(expected, autojump_clock):
+    async def swap(peer, key):
+        with suppress(Changed):
+            await peer.kv.put(key, "swapped", cas=stamps[expected][key])
+            swapped.add(key)
+
+    async with open_town() as town:
+        writer, *others = await town.start_many(3)
+        keys, swapped = [f"db/{number}" for number in range(9)], set()
+        stamps = {"replaced": {key: writer.kv.put(key, "1").stamp for key in keys}}
+        await trio.sleep(5)
+        with town.network.cut(["10.0.0.1"], ["10.0.0.2", "10.0.0.3"]):
+            written = writer.kv.put_all(dict.fromkeys([*keys, "db/lost"], "2"))
+            stamps["hidden"] = {item.key: item.stamp for item in written}
+            lose_write(writer, "db/lost")
+        await until(lambda: all(len(peer.kv.history(keys[0])) == 2 for peer in others), 5)
+        await trio.sleep(8)
+        assert {item.text for item in others[0].kv.items("db/")} == {"1"}
+        async with trio.open_nursery() as nursery:
+            for key in keys:
+                nursery.start_soon(swap, others[0], key)
+        assert swapped == (set(keys) if expected == "hidden" else set())
 
 
 async def test_the_work_of_a_join_is_linear_in_the_number_of_groups(autojump_clock):

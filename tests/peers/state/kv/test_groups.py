@@ -7,16 +7,16 @@ from virtual.seeds import trial_seeds
 from virtual.store_bench import START, StoreBench, records_of
 
 from gossamer.gossip import encode
-from gossamer.peers.model import KV_BATCH, KV_KEY_BYTES
+from gossamer.peers.model import KV_BATCH, KV_KEY_BYTES, Changed
 from gossamer.peers.state.kv._chunks import chunk_key, split_into_chunks
 
 DAY = 24 * 3600
 
 
-def records_of_group(values):
+def records_of_group(values, **options):
     """Return the records of a `put_all`, as its writer publishes them."""
     writer = StoreBench()
-    writer.kv.put_all(values, now=writer.now)
+    writer.kv.put_all(values, now=writer.now, **options)
     return dict(writer.part.records)
 
 
@@ -97,16 +97,46 @@ def test_a_group_does_not_wait_for_a_deletion_that_may_be_forgotten():
     assert store.values == {"a": b"2"}
 
 
-def test_the_longest_keys_fit_into_a_group():
+@pytest.mark.parametrize("age", [0, 3])
+def test_a_deletion_does_not_wait_for_a_value_of_its_group_that_has_expired(age):
+    store, records = StoreBench(), records_of_group({"a": "2", "b": None}, ttl=2)
+    store.receive("b", records_of("b", START - 1))
+    store.run(age)
+    store.receive("b", without("a", records))
+    store.run(max(0, 2.01 - age))
+    assert store.values == {}
+
+
+def test_hidden_writes_that_push_a_deletion_out_of_the_history_revive_no_conflict():
+    writer, store = StoreBench(), StoreBench("bc")
+    store.receive("c", records_of("a", START - 9, b"lost", by="c"))
+    for peer in writer, store:
+        peer.receive("b", records_of("a", START - 8, None))
+    for _ in range(10):
+        writer.kv.put_all({"a": "1", "b": "1"}, now=writer.now)
+    store.receive("b", without("b", writer.part.records))
+    assert store.values == {}
+
+
+def test_a_write_with_the_stamp_of_a_value_fails_if_a_hidden_one_has_replaced_it():
+    store = StoreBench()
+    store.receive("b", records_of("a", START - 1))
+    store.receive("b", without("b", records_of_group({"a": "2", "b": "2"})))
+    with pytest.raises(Changed):
+        store.put("a", "3", stamp=store.kv.get("a").stamp)
+
+
+@pytest.mark.parametrize("order", [list, reversed])
+def test_a_group_of_the_longest_keys_arrives(order):
     values = {f"{number:0{KV_KEY_BYTES}}": b"1" for number in range(KV_BATCH)}
     store = StoreBench()
-    store.receive("b", records_of_group(values))
+    store.receive("b", dict(order(records_of_group(values).items())))
     assert store.values == values
 
 
 @pytest.mark.parametrize(
     "content",
-    [b"b\n115816896921600000", encode([2, "b", {"b": 1}]), encode([1, "b", ["b"]]), b"\xff"],
+    [b"b\n115816896921", encode([2, "b", {"b": 1}, None]), encode([1, "b", ["b"], "1"]), b"\xff"],
     ids=["of 0.17.0", "a later form", "no mapping", "damaged"],
 )
 def test_a_marker_without_a_readable_list_shows_its_writes(content):
@@ -118,7 +148,7 @@ def test_a_marker_without_a_readable_list_shows_its_writes(content):
 def test_a_recorded_marker_is_read_for_ever():
     store = StoreBench()
     store.receive(
-        "b", with_marker(bytes.fromhex("83016162a261611b018c0b803200000061621b018c0b8032000000"))
+        "b", with_marker(bytes.fromhex("84016162a261611b018c0b803200000061621b018c0b8032000000f6"))
     )
     assert store.values == {}
     store.receive("b", records_of("b", START))

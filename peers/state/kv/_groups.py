@@ -71,7 +71,7 @@ class PartialGroups:
         self._clock = clock
         self._readiness = registry.readiness
         # Both are by the digest of a hidden group's marker.
-        self._stamps = keyspace.hidden_groups
+        self._hidden = keyspace.hidden_groups
         self._due: Deadlines[str] = Deadlines()
         # Each group waits for one key at a time. By key: the markers, in a dict as an ordered set.
         self._waiting: dict[str, dict[str, None]] = {}
@@ -85,16 +85,16 @@ class PartialGroups:
     def expect(self, write: Write, now: float) -> None:
         """Hide the group of a write that is about to be added, if it is the group's first."""
         marker = write.marker
-        if not marker or marker in self._stamps:
+        if not marker or marker in self._hidden:
             return
         stamps, kept_ms = _read_marker(self._keyspace.chunks[marker])
-        kept_for = (write.made_ms + kept_ms - self._clock.time(now)) / 1000
-        wait = min(WAIT, kept_for) if self._readiness.is_ready else WAIT
+        remaining_seconds = (write.made_ms + kept_ms - self._clock.time(now)) / 1000
+        wait = min(WAIT, remaining_seconds) if self._readiness.is_ready else WAIT
         # If the store has a write of the group, its wait has already ended.
         known_writes = (known for key in stamps for known in self._keyspace.history(key))
         if wait <= 0 or any(known.marker == marker for known in known_writes):
             return
-        self._stamps[marker] = stamps
+        self._hidden[marker] = stamps
         self._due.set(marker, now + wait)
         self._show(self._find_complete([marker]), now)
 
@@ -110,12 +110,12 @@ class PartialGroups:
 
     def end_wait(self, marker: str, now: float) -> None:
         """Show a group as it is, if it is hidden."""
-        if marker in self._stamps:
+        if marker in self._hidden:
             self._show([marker], now)
 
     def end_all_waits(self, now: float) -> None:
         """Show all groups as they are, since no further writes are expected."""
-        self._show(list(self._stamps), now)
+        self._show(list(self._hidden), now)
 
     def tick(self, now: float) -> None:
         """End the waits that are due."""
@@ -129,10 +129,10 @@ class PartialGroups:
         while markers:
             keys: dict[str, int] = {}
             for marker in markers:
-                keys |= self._stamps.pop(marker)
+                keys |= self._hidden.pop(marker)
                 self._due.discard(marker)
             waiting = [marker for key in keys for marker in self._waiting.pop(key, ())]
-            markers = self._find_complete(marker for marker in waiting if marker in self._stamps)
+            markers = self._find_complete(marker for marker in waiting if marker in self._hidden)
             changed |= keys
         with self._keyspace.together():
             for key in changed:
@@ -150,7 +150,7 @@ class PartialGroups:
 
     def _missing_key(self, marker: str) -> str | None:
         # The last one first: writes mostly arrive in order, so the group is checked only twice.
-        for key, stamp in reversed(self._stamps[marker].items()):
+        for key, stamp in reversed(self._hidden[marker].items()):
             history = self._keyspace.history(key)
             if not history or history[0].stamp < stamp:
                 return key

@@ -306,7 +306,7 @@ class KeyValueStore:
         return ""
 
     def is_behind(self, key: str, latest: str, now: float) -> bool:
-        """Whether readers lack a key's write `latest`, or one that waits for its group."""
+        """Whether the write with the id `latest` is missing, or the key's latest one is hidden."""
         is_pending = self._keyspace.is_pending(self._keyspace.spellings(key)[0])
         return is_pending or self.latest(key, now) < latest
 

@@ -163,7 +163,7 @@ def reload(peer: PeerAt, as_json: bool) -> None:
     \b
     Exit code 0   everything is applied, except what warnings name
     Exit code 1   a change needs a restart
-    Exit code 2   a file is invalid; its previous content stays in use
+    Exit code 2   a file is invalid or does not respond; its previous content stays in use
     """
     try:
         result = PeerClient(peer, timeout=_RELOAD_TIMEOUT).ask(routes.RELOAD)

@@ -73,6 +73,13 @@ class World:
     def start(self, request="tea", **arguments):
         return self.stub.start(self.kind, request, **arguments)
 
+    def start_expiring(self, timeout, **arguments):
+        """Start a call that gets no response."""
+        if self.is_async and self.kind.startswith("stream"):
+            # grpcio cancels a call whose deadline passes while it closes the stream of requests.
+            return getattr(self.stub, self.kind)(timeout=timeout, **arguments)
+        return self.start(f"hold {timeout}", timeout=timeout, **arguments)
+
     async def response(self, call):
         return await response_of(call, self.kind)
 
@@ -203,14 +210,14 @@ async def deadlines(world):
     assert 100 - LIMIT < float(await world.call("deadline", timeout=100)) <= 101
     assert float(await world.call("deadline", timeout=None)) > 1e6
     for timeout in 0.02, 0, -1:
-        error = await world.error(world.start(f"hold {timeout}", timeout=timeout))
+        error = await world.error(world.start_expiring(timeout))
         assert error.code() is StatusCode.DEADLINE_EXCEEDED
 
 
 @program()
 async def waiting_in_vain(world):
     world.open()
-    error = await world.error(world.start(timeout=0.02, wait_for_ready=True))
+    error = await world.error(world.start_expiring(0.02, wait_for_ready=True))
     assert error.code() is StatusCode.DEADLINE_EXCEEDED
 
 

@@ -246,6 +246,8 @@ class MeshClock:
         self._doubted = max(0, self._doubted - 1)
         if before is not None:
             self._explain_move(name, clock - before, was_set, when)
+        elif self.jumps.accused_ms < inf and clock > self._mesh + _STEP:
+            self._settles_at = when + _SETTLING  # only the known clocks can confirm a pause
         self.jumps.note_reading(name, wall_ms)
         if was_set is not None and self.time(when) >= self.jumps.accused_ms:
             self.jumps.accused_ms = inf

@@ -53,6 +53,7 @@ REGRESSIONS = {
     "two returning disks wait for each other": (63209, "sleep outage boot sleep", ""),
     "an earlier edit beats a repeated registration": (63360, "restart reseed", ""),
     "a deregistration ends an override in a cut": (74178, "partial reseed", "--subjects plain-2"),
+    "the first clock after a pause is a new one": (180121, "rolling kill freeze loss", ""),
 }
 
 

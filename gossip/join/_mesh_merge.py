@@ -9,8 +9,8 @@ A member that was cut off at that time catches up, because each peer also contac
 now and then.
 These exchanges carry nothing else.
 
-Peers of web servers (_siblings.py) that wait for a seed found no mesh with each other, and so
-remain newcomers. Otherwise a lone seed would refuse them, or would take an id that its earlier
+Peers of web servers (_siblings.py) that wait for a seed do not start a mesh with each other, and
+so remain newcomers. Otherwise a lone seed would refuse them, or would take an id that its earlier
 members do not accept.
 """
 

@@ -138,7 +138,7 @@ class Readiness:
             return False  # the usual case
         if self._backlog.since == inf:
             self._is_behind = False
-            # The own part comes first.
+            # This peer's part is read first, so wait for that of another peer.
             if self._has_disk and not self.from_disk and self._view.has_others:
                 self.before_ready(now)
                 self.from_disk = True

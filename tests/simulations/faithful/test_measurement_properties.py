@@ -99,15 +99,16 @@ def test_no_change_is_open_in_a_converged_mesh(seed):
     assert report.convergence.outcomes.open == 0 < report.convergence.outcomes.superseded
 
 
-def under(fault, seed):
-    return simulate_text(f"{MESH}{CALLS}event = [{{ at = 3, {fault} }}]", seed=seed)
+def under(fault, seed, **changes):
+    return simulate_text(f"{MESH}{CALLS}event = [{{ at = 3, {fault} }}]", seed=seed, **changes)
 
 
 @pytest.mark.parametrize("seed", sampled(range(3), in_ci=[0]))
 def test_almost_total_loss_reads_like_a_partition(seed):
     """Changes, calls and the verdict are the same as with each peer alone."""
-    lossy = under('disturb = "all", loss = 0.999', seed)
-    cut = under('cut = ["p0", "p1", "p2", "p3", "p4"]', seed)
+    same_changes = {"workload.probes": 0}  # probes depend on the sides of a fault
+    lossy = under('disturb = "all", loss = 0.999', seed, **same_changes)
+    cut = under('cut = ["p0", "p1", "p2", "p3", "p4"]', seed, **same_changes)
 
     assert lossy.converged is cut.converged is False
     assert lossy.convergence.outcomes == cut.convergence.outcomes

@@ -112,6 +112,7 @@ def _describe(site: SimulatedSite, host: SimulatedHost, subject: str) -> str:
             parts.append(
                 f"{owner}{'' if view.is_here(owner) else ' (away)'}:"
                 f" {dict(record.metadata)['v']}@{record.stamp:x}"
+                f" {record.standing_at(owner).name}"
                 f" {record.status}@{record.report_stamp:x}"
                 f" {record.override and record.override.reason}@{record.override_stamp:x}"
             )

@@ -54,6 +54,7 @@ REGRESSIONS = {
     "an earlier edit beats a repeated registration": (63360, "restart reseed", ""),
     "a deregistration ends an override in a cut": (74178, "partial reseed", "--subjects plain-2"),
     "the first clock after a pause is a new one": (180121, "rolling kill freeze loss", ""),
+    "an owner stops just after its standby's lease ends": (183027, "partial rolling", ""),
 }
 
 

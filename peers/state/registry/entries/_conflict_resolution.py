@@ -44,7 +44,7 @@ class Exclusion(Enum):
     PROCESS_ENDED = auto()
     """It is an edit of another peer's instance, and that instance or the editor is gone."""
     AMBIGUOUS = auto()
-    """Its service may have moved to another address; see ownership/_address_contests.py."""
+    """It is the standby of a service at another address; see ownership/_address_contests.py."""
     OTHER_HOST = auto()
     """Its address is valid only on its owner's host."""
     SYNCING = auto()
@@ -103,7 +103,7 @@ def exclusion(
     is_here = owners[name].status is OwnerStatus.HERE
     if record.lives_with and not (is_here and entry.has_owner(process)):
         return Exclusion.PROCESS_ENDED
-    if (standing := record.standing_at(name)) and (standing is Standing.STANDBY or not is_here):
+    if record.standing_at(name) is Standing.STANDBY:
         return Exclusion.AMBIGUOUS
     if not owners[name].offers_here(record):
         return Exclusion.OTHER_HOST

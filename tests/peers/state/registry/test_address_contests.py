@@ -249,6 +249,22 @@ def test_the_end_of_a_standby_costs_one_registration_at_most(mesh, is_deregister
     assert new.refusals == refusals
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("gracefully", [True, False])
+@pytest.mark.parametrize("standby_ends", ["its peer stops", "its peer dies", "its lease expires"])
+def test_a_service_stays_listed_if_its_peer_ends_soon_after_its_standby(standby_ends, gracefully):
+    for delay in range(0, 2 * TTL, INTERVAL):
+        mesh = InstantMesh("a", "b", "c", "d")
+        old, new = Service(mesh, OLD, "a", "a"), Service(mesh, NEW, "b", "b")
+        run(mesh, INTERVAL, old, new)
+        if standby_ends != "its lease expires":
+            stop(mesh, "a", gracefully=standby_ends == "its peer stops")
+        run(mesh, delay, new)
+        mesh.run(2)
+        stop(mesh, "b", gracefully=gracefully)
+        assert run(mesh, 2 * TTL, new) == {NEW}, delay
+
+
 def test_a_takeover_refuses_heartbeats_for_one_interval(mesh):
     old, new = Service(mesh, OLD, "a", "a"), Service(mesh, NEW, "b", "b")
     run(mesh, INTERVAL, old, new)

@@ -98,12 +98,7 @@ def test_of_permanent_copies_without_a_live_owner_the_newest_wins(peer, field):
     assert peer.shown("owner", "verified") == ("a", False)
 
 
-def test_an_outdated_lease_ends_with_its_owner(peer):
-    peer.put("a", record(ttl_ms=30_000, outdated_by="a"))
-    peer.fail("a")
-    assert peer.shown("owner") is None
-
-
+@pytest.mark.parametrize("outdated_by", ["", "a"])
 @pytest.mark.parametrize(
     ("end", "renewed_at", "seconds"),
     [
@@ -115,9 +110,10 @@ def test_an_outdated_lease_ends_with_its_owner(peer):
     ],
 )
 def test_a_lease_outlives_its_owner_by_one_ttl_after_the_last_possible_heartbeat(
-    peer, end, renewed_at, seconds
+    peer, end, renewed_at, seconds, outdated_by
 ):
-    peer.put("a", record(ttl_ms=30_000, renewed=renewed_at and ms(renewed_at)))
+    renewed = renewed_at and ms(renewed_at)
+    peer.put("a", record(ttl_ms=30_000, renewed=renewed, outdated_by=outdated_by))
     getattr(peer, end)("a")
     assert_lasts(peer, seconds, "verified", before=False)
 

@@ -138,7 +138,7 @@ class MeshClock:
         return now < self._moved_at + _RECENTLY
 
     def is_settling(self, now: float) -> bool:
-        """Whether any clock was just set, so that the others may follow."""
+        """Whether a clock was just set, or hints at a pause, so that the others are needed."""
         return now < self._settles_at
 
     def time(self, now: float) -> int:

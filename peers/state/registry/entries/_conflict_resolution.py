@@ -43,8 +43,8 @@ class Exclusion(Enum):
     TOMBSTONED = auto()
     PROCESS_ENDED = auto()
     """It is an edit of another peer's instance, and that instance or the editor is gone."""
-    AMBIGUOUS = auto()
-    """It is the standby of a service at another address; see ownership/_address_contests.py."""
+    STANDBY = auto()
+    """A newer service at another address has its id; see ownership/_address_contests.py."""
     OTHER_HOST = auto()
     """Its address is valid only on its owner's host."""
     SYNCING = auto()
@@ -103,13 +103,16 @@ def exclusion(
     is_here = owners[name].status is OwnerStatus.HERE
     if record.lives_with and not (is_here and entry.has_owner(process)):
         return Exclusion.PROCESS_ENDED
-    if record.standing_at(name) is Standing.STANDBY:
-        return Exclusion.AMBIGUOUS
+    standing = record.standing_at(name)
+    if standing is Standing.STANDBY:
+        return Exclusion.STANDBY
     if not owners[name].offers_here(record):
         return Exclusion.OTHER_HOST
     if name in remembered.syncing:
         return Exclusion.SYNCING
-    if now >= shown_until(owners[process], record) and process not in remembered.preserved:
+    # No heartbeat renews an outdated lease, so it expires behind a partition too.
+    is_preserved = process in remembered.preserved and standing is Standing.CURRENT
+    if now >= shown_until(owners[process], record) and not is_preserved:
         return Exclusion.OWNER_GONE
     return None
 

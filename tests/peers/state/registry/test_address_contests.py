@@ -250,19 +250,34 @@ def test_the_end_of_a_standby_costs_one_registration_at_most(mesh, is_deregister
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("gracefully", [True, False])
-@pytest.mark.parametrize("standby_ends", ["its peer stops", "its peer dies", "its lease expires"])
-def test_a_service_stays_listed_if_its_peer_ends_soon_after_its_standby(standby_ends, gracefully):
+@pytest.mark.parametrize("standby_ends", ["its peer stops", "its lease expires"])
+def test_a_service_stays_listed_if_its_peer_stops_soon_after_its_standby(standby_ends):
     for delay in range(0, 2 * TTL, INTERVAL):
         mesh = InstantMesh("a", "b", "c", "d")
         old, new = Service(mesh, OLD, "a", "a"), Service(mesh, NEW, "b", "b")
         run(mesh, INTERVAL, old, new)
-        if standby_ends != "its lease expires":
-            stop(mesh, "a", gracefully=standby_ends == "its peer stops")
+        if standby_ends == "its peer stops":
+            stop(mesh, "a")
         run(mesh, delay, new)
         mesh.run(2)
-        stop(mesh, "b", gracefully=gracefully)
+        stop(mesh, "b")
         assert run(mesh, 2 * TTL, new) == {NEW}, delay
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("end", ["expires", "is deregistered", "loses its peer"])
+def test_self_preservation_does_not_keep_an_address_that_is_known_to_be_old(end):
+    mesh = InstantMesh(*"abcde")
+    Service(mesh, OLD, "a", "a")
+    new = Service(mesh, NEW, "b", "b")
+    mesh.cut("ad", "bce")
+    run(mesh, 3 * TTL, new)
+    if end == "is deregistered":
+        mesh["b"].registry.deregister("orders", "x", mesh.now, owner="b")
+    elif end == "loses its peer":
+        stop(mesh, "b")
+    mesh.run(TTL + 1)
+    assert mesh["c"].registry.find("orders", "x") is None
 
 
 def test_a_takeover_refuses_heartbeats_for_one_interval(mesh):

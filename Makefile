@@ -276,7 +276,7 @@ explore: $(VENV)/.installed-test
 		$${PEERS:+--peers $$PEERS} $${APART:+--apart $$APART} $${KINDS:+--kinds $$KINDS} \
 		$${ALL:+--all} $${SHORT:+--short} $${PAIRS:+--pairs} $${TRACE:+--trace "$$TRACE"} $${SAVE:+--save "$$SAVE"}
 
-# Nothing else may run on the machine meanwhile. It takes about a quarter of an hour.
+# Nothing else may run on the machine meanwhile. It takes about 25 minutes.
 bench: $(VENV)/.installed
 	@$(BIN)/python -m benchmarks budget $${AGAINST:+--against "$$AGAINST"} $${ONLY:+--only $$ONLY} \
 		$${TRIALS:+--trials "$$TRIALS"} $${ALL:+--all} $${SHORT:+--short}

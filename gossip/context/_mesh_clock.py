@@ -138,7 +138,7 @@ class MeshClock:
         return now < self._moved_at + _RECENTLY
 
     def is_settling(self, now: float) -> bool:
-        """Whether a clock was just set, or hints at a pause, so that the others are needed."""
+        """Whether this peer collects clocks more often, after a step or a possible pause."""
         return now < self._settles_at
 
     def time(self, now: float) -> int:

@@ -86,7 +86,7 @@ def deregister(
     \b
     gossamer deregister orders orders-1 --drain 10
 
-    If two peers own this id and you call one of them, it removes its own instance.
+    If two services share this id, it may remove both; use --owner to choose one.
     """
     answer = _ask(
         peer, partial(routes.deregister, owner=owner, drain=drain), service, id, stamp=stamp

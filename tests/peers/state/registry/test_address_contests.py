@@ -219,6 +219,21 @@ def test_a_standby_whose_peer_has_stopped_still_takes_over(mesh):
     assert shown(mesh) == {OLD}
 
 
+@pytest.mark.parametrize("ttl", [None, TTL])
+@pytest.mark.parametrize(
+    ("at", "owner", "remaining"),
+    [("a", None, NEW), ("b", None, None), ("c", None, None), ("b", "b", OLD), ("c", "a", NEW)],
+)
+def test_which_of_two_services_a_deregistration_ends(mesh, ttl, at, owner, remaining):
+    for name, address in ("a", OLD), ("b", NEW):
+        wanted = Registration(service="orders", id="x", address=address, port=80, ttl=ttl)
+        mesh[name].registry.register(wanted, mesh.now)
+        mesh.spread()
+    mesh[at].registry.deregister("orders", "x", mesh.now, owner=owner)
+    mesh.spread()
+    assert shown(mesh) == {remaining}
+
+
 @pytest.mark.parametrize("at", "ac")
 def test_a_standby_that_lookups_hide_can_be_deregistered(mesh, at):
     old, new = Service(mesh, OLD, "a", "a"), Service(mesh, NEW, "b", "b")

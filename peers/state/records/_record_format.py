@@ -118,11 +118,11 @@ Place = tuple[str, int]
 
 
 class Standing(IntEnum):
-    """The role of a leased record whose id was registered at another address later."""
+    """The role of a leased record whose id was also registered at another address."""
 
     CURRENT = 0
     OUTDATED = 1
-    """Heartbeats may be those of the later process, so they do not renew it."""
+    """Heartbeats may be those of the other process, so they do not renew it."""
     STANDBY = 2
     """Its process ran beside the later one. Heartbeats renew it, but lookups do not show it."""
 

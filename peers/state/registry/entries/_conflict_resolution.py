@@ -32,7 +32,7 @@ class Remembered(NamedTuple):
     syncing: Container[str] = ()
     """They are back from a partition, and their changes have not arrived yet."""
     preserved: Container[str] = ()
-    """They were lost in what may be a partition, so self-preservation keeps their records."""
+    """They may be behind a partition, so self-preservation keeps their `CURRENT` records."""
 
 
 class Exclusion(Enum):

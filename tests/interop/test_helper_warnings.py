@@ -47,6 +47,30 @@ app = Flask(__name__)
 register(app, config, "orders", port=port, linger=60)
 app.get("/")(lambda: str(os.getpid()))
 """
+_BLOCKS_SIGINT = """
+import ctypes, signal, time
+from flask import Flask
+from gossamer.contrib.flask import register
+app = Flask(__name__)
+register(app, config, "orders", port=port, linger=0)
+get_handler = ctypes.pythonapi.PyOS_getsig
+
+def wait_until(condition):
+    while not condition():
+        time.sleep(0.01)
+
+def is_delayed():
+    return get_handler(signal.SIGINT) != get_handler(signal.SIGTERM)
+
+@app.get("/")
+def index():
+    wait_until(is_delayed)
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
+    yield "blocked"
+    wait_until(lambda: not is_delayed() and signal.sigpending())
+    yield ", then pending"
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})
+"""
 _RUN = """
 if __name__ == "__main__":
     import uvicorn
@@ -137,3 +161,15 @@ def test_the_router_of_uwsgi_gets_a_warning_and_its_port_closes_at_once(tmp_path
         server.wait(40)
         assert log().count("use --http-socket") == 1
         eventually(lambda: not peer.lookup("orders"), 10)
+
+
+@pytest.mark.parametrize("options", ["", "--lazy-apps"])
+def test_only_the_main_thread_runs_the_exit_handler_of_uwsgi(tmp_path, options):
+    """A signal is blocked while its handler runs; the request prolongs that moment."""
+    command = f"{_UWSGI} --http-socket 127.0.0.1:PORT {options}"
+    with serving(tmp_path, _BLOCKS_SIGINT, command) as (peer, server, _):
+        (instance,) = peer.wait_for("orders", timeout=60)
+        with urlopen(instance.url(path="/"), timeout=60) as response:
+            server.terminate()
+            assert response.read() == b"blocked, then pending"
+        server.wait(40)

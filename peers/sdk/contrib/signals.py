@@ -140,6 +140,7 @@ class _Gate:
         self._loop = -1
         # Puts a handler in C back.
         self._restore: Callable[[], object] | None = None
+        self._main_thread_id = 0
 
     @property
     def is_armed(self) -> bool:
@@ -172,6 +173,9 @@ class _Gate:
         signal.signal(number, _ignore)
         pythons = get(number)
         put(number, before)
+        # Under gevent, `threading` would return the id of a greenlet.
+        get_id = ctypes.PYFUNCTYPE(ctypes.c_ulong)(("PyThread_get_thread_ident", ctypes.pythonapi))
+        self._main_thread_id = get_id()
         self._intercept()
 
         def replace() -> None:
@@ -266,7 +270,8 @@ class _Gate:
                 continue
             if handler is _ignore and self._restore is not None:
                 self._restore()
-                os.kill(os.getpid(), found[0])
+                # uWSGI's handler finalizes Python, which deadlocks in any other thread.
+                signal.pthread_kill(self._main_thread_id, found[0])
             else:
                 with suppress(OSError):  # the loop has ended
                     os.write(self._loop, found)

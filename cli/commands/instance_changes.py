@@ -86,7 +86,7 @@ def deregister(
     \b
     gossamer deregister orders orders-1 --drain 10
 
-    If two services share this id, it may remove both; use --owner to choose one.
+    If two peers own an instance with this id, both may be removed; use --owner to choose one.
     """
     answer = _ask(
         peer, partial(routes.deregister, owner=owner, drain=drain), service, id, stamp=stamp

@@ -59,7 +59,7 @@ def wait_until(condition):
     while not condition():
         time.sleep(0.01)
 
-def is_delayed():
+def is_delayed():  # uWSGI itself has one handler for both
     return get_handler(signal.SIGINT) != get_handler(signal.SIGTERM)
 
 @app.get("/")

@@ -270,7 +270,7 @@ class _Gate:
                 continue
             if handler is _ignore and self._restore is not None:
                 self._restore()
-                # uWSGI's handler finalizes Python, which deadlocks in any other thread.
+                # uWSGI's handler finalizes Python, which can deadlock outside the main thread.
                 signal.pthread_kill(self._main_thread_id, found[0])
             else:
                 with suppress(OSError):  # the loop has ended

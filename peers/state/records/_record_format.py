@@ -124,7 +124,7 @@ class Standing(IntEnum):
     OUTDATED = 1
     """Heartbeats may be those of the other process, so they do not renew it."""
     STANDBY = 2
-    """Its process ran beside the later one. Heartbeats renew it, but lookups do not show it."""
+    """Its process ran beside a newer one. Heartbeats renew it, but lookups do not show it."""
 
 
 @frozen

@@ -202,6 +202,7 @@ TABLE = {
     "a GET crashes": fault("GET", "crash-once", {ALL: (200, 2)}),
     "a GET hangs": fault("GET", "hang", {HAPROXY: (504, 4), NGINX: (504, 2)}, edits=SHORT_TIMEOUTS),
     "a redirect": row(redirect_target, {ALL: "GATEWAY/items/"}),
+    "payments without a slash": row(status, {("nginx-edge",): 301}, path="/payments"),
     "a form": row(submit_form, {ALL: (200, "book")}),
     "any Host": row(
         received, {ALL: ["shop.test:81"]}, names=["host"], headers={"Host": "shop.test:81"}

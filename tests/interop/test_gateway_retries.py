@@ -12,6 +12,8 @@ from real.needed import only_all
 from real.processes import eventually
 from vendors.gateway_programs import LIMIT, Site
 
+psutil = pytest.importorskip("psutil")
+
 HEADERS = {"Host": "shop.test:81", "Authorization": f"Basic {b64encode(b'shop:secret').decode()}"}
 TARGET = "a%2Fb?c=%20"
 # Too large for nginx's buffer, so a retry reads it from a file.
@@ -28,23 +30,26 @@ class Handler(BaseHTTPRequestHandler):
         service = self.server.service
         body = self.rfile.read(int(self.headers["Content-Length"]))
         service.received.append((self.command, self.path, self.headers["Host"], body))
-        if len(service.received) <= service.crashes:
-            service.add_instance()
-            return
-        self.send_response(201)
-        self.end_headers()
+        match next(service.changes, None):
+            case "add":
+                service.add_instance()
+            case "remove":
+                service.remove_instance(self.server)
+            case None:
+                self.send_response(201)
+                self.end_headers()
 
     def do_POST(self):
         self.do_PUT()
 
 
 class Service:
-    """Instances behind nginx. The first `crashes` attempts change DNS, and get no response."""
+    """Instances behind nginx. An attempt that makes one of the `changes` gets no response."""
 
     def __init__(self, name, site, stack):
         self._name, self._site, self._stack = name, site, stack
         self.path = f"/{name}/{TARGET}"
-        self.instances, self.received, self.crashes = [], [], 0
+        self.instances, self.received, self.changes = [], [], iter(())
 
     def add_instance(self):
         """Return once nginx uses the new instance."""
@@ -56,19 +61,25 @@ class Service:
         self._site.peers[0].register(self._name, str(port), address="127.0.0.1", port=port)
         eventually(lambda: self._responding_port() == str(port), LIMIT, pause=0.1)
 
-    def deregister_all(self):
-        for server in self.instances:
-            path = f"/v1/services/{self._name}/instances/{server.server_port}"
-            self._site.peers[0].ask("DELETE", path)
-        eventually(lambda: self._responding_port() is None, LIMIT, pause=0.1)
+    def remove_instance(self, server):
+        """Return once a whole round of requests has skipped the instance."""
+        port = str(server.server_port)
+        self._site.peers[0].ask("DELETE", f"/v1/services/{self._name}/instances/{port}")
+        probes = range(2 * len(self.instances))
+        eventually(lambda: all(self._responding_port() != port for _ in probes), LIMIT, pause=0.3)
 
     def silence(self, server):
         """With a full backlog, the kernel ignores connections, as a host without power does."""
         server.shutdown()
         server.socket.listen(0)
-        filler = self._stack.enter_context(socket.socket())
-        filler.setblocking(False)
-        filler.connect_ex(server.server_address)
+        self._stack.enter_context(socket.create_connection(server.server_address, LIMIT))
+
+    def has_pending_connection(self):
+        addresses = {server.server_address for server in self.instances}
+        return any(
+            connection.status == psutil.CONN_SYN_SENT and connection.raddr in addresses
+            for connection in psutil.net_connections("tcp4")
+        )
 
     def send(self, method, body=None, timeout=LIMIT):
         connection = HTTPConnection("127.0.0.1", self._site.port, timeout)
@@ -94,8 +105,12 @@ def service(request, peers, tmp_path):
     peer = peers.start("peer", "--dns", "127.0.0.1:0")
     with ExitStack() as stack:
         site = Site(tmp_path, [peer, peer], stack)
-        # The test decides when an attempt ends.
-        site.edits = {"proxy_connect_timeout 1s": "proxy_connect_timeout 60s"}
+        proxy_pass = f"proxy_pass http://{name};"
+        site.edits = {
+            # The test decides when an attempt ends.
+            "proxy_connect_timeout 1s": "proxy_connect_timeout 60s",
+            proxy_pass: f"{proxy_pass} add_header X-Edited yes;",
+        }
         site.open_gateway(kind)
         service = Service(name, site, stack)
         service.add_instance()
@@ -104,16 +119,18 @@ def service(request, peers, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("method", "crashes", "status", "attempts"),
+    ("method", "changes", "status", "attempts"),
     [
-        ("POST", 1, 502, 1),
-        pytest.param("PUT", 1, 201, 2, marks=only_all),
-        pytest.param("PUT", 2, 201, 3, marks=only_all),
-        pytest.param("PUT", 3, 502, 3, marks=only_all),
+        ("POST", "add", 502, 1),
+        ("PUT", "remove", 201, 2),
+        pytest.param("POST", "remove", 502, 1, marks=only_all),
+        pytest.param("PUT", "add", 201, 2, marks=only_all),
+        pytest.param("PUT", "add remove", 201, 3, marks=only_all),
+        pytest.param("PUT", "add add add", 502, 3, marks=only_all),
     ],
 )
-def test_instances_crash_after_a_change(service, method, crashes, status, attempts):
-    service.crashes = crashes
+def test_instances_crash_after_a_change(service, method, changes, status, attempts):
+    service.changes = iter(changes.split())
     with service.send(method, BODY) as connection:
         assert connection.getresponse().status == status
     assert service.received == [(method, service.path, HEADERS["Host"], BODY)] * attempts
@@ -124,15 +141,19 @@ def test_a_post_that_waits_for_a_silent_host_reaches_another(service):
     for server in silent:
         service.silence(server)
     with service.send("POST", BODY) as connection:
+        eventually(service.has_pending_connection, LIMIT)
         service.add_instance()
         for server in silent:
             server.server_close()
-        assert connection.getresponse().status == 201
+        response = connection.getresponse()
+        assert response.status == 201
+        assert response.headers["X-Edited"] == "yes", "a retry keeps the user's settings"
     assert service.received == [("POST", service.path, HEADERS["Host"], BODY)]
 
 
 def test_a_service_without_instances_gets_502(service):
     """A loop of retries would end with 500."""
-    service.deregister_all()
+    for server in service.instances:
+        service.remove_instance(server)
     with service.send("GET") as connection:
         assert connection.getresponse().status == 502

@@ -7,12 +7,11 @@ from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+import psutil
 import pytest
 from real.needed import only_all
 from real.processes import eventually
 from vendors.gateway_programs import LIMIT, Site
-
-psutil = pytest.importorskip("psutil")
 
 HEADERS = {"Host": "shop.test:81", "Authorization": f"Basic {b64encode(b'shop:secret').decode()}"}
 TARGET = "a%2Fb?c=%20"

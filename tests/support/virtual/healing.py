@@ -1,13 +1,10 @@
 """Heals a partition of simulated cores, some of which may run a release with slow anti-entropy."""
 
-from importlib import import_module
-from random import Random
 from typing import NamedTuple
 
-from releases.versions import importable_version
+from releases.mixed_mesh import MixedMesh
 
-from gossamer.simulations import Bandwidth, Costs, Loss, Mesh
-from gossamer.simulations.mesh import host_address
+from gossamer.simulations import Bandwidth, Costs, Loss
 
 RELEASE = "3008464a"
 RECORD_BYTES = 150
@@ -27,28 +24,9 @@ class Conditions(NamedTuple):
     older_share: float = 0.0
 
 
-class MixedMesh(Mesh):
-    """A mesh in which some peers run the code of the release."""
-
+class HealingMesh(MixedMesh):
     def __init__(self, seed, older_share):
-        super().__init__(seed, trace=False, keep_history=False)
-        self.rng, self._older_share = Random(seed), older_share
-
-    def add(self, name=None, *, zone, **_):
-        number = len(self)
-        is_older = number % 10 < 10 * self._older_share
-        package = importable_version(RELEASE) if is_older else "gossamer"
-        config = import_module(f"{package}.gossip").GossipConfig
-        peer = import_module(f"{package}.simulations.mesh").SimulatedPeer(
-            self,
-            config.profile("lan", name=f"p{number}", zone=zone),
-            host_address(number),
-            Random(self.rng.getrandbits(64)),
-            skew=0.0,
-        )
-        self.peers[peer.name] = peer
-        peer.start()
-        return peer
+        super().__init__(seed, RELEASE, older_share)
 
     def publish(self, peer, keys):
         for key in keys:
@@ -67,7 +45,7 @@ class MixedMesh(Mesh):
 
 def partitioned_mesh(conditions, seed):
     """Return a mesh and its two zones, which are cut apart and have made changes."""
-    mesh = MixedMesh(seed, conditions.older_share)
+    mesh = HealingMesh(seed, conditions.older_share)
     half, per_peer = conditions.peers // 2, max(1, conditions.records // conditions.peers)
     peers = mesh.settle(conditions.peers, zone_of=lambda number: "ab"[number // half])
     for peer in peers:

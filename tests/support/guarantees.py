@@ -35,6 +35,7 @@ GUARDS = {
     "Every peer responds, and connected peers agree": (
         _ORDERS,
         "mesh/test_cuts.py::test_ten_seconds",
+        "mesh/test_busy.py::test_no_connected_peer_lacks_a_change_for_long[8]",
         "mesh/test_machine.py::TestMeshMachine",
         "mesh/test_churn.py::test_what_is_kept_does_not_grow_with_who_has_gone",
         "real/test_namespaces.py::test_a_partition_heals_by_itself",

@@ -197,3 +197,30 @@ def test_a_mass_return_adds_comparisons_for_a_short_time() -> None:
         return len(bench.sent(Ping))
 
     assert 5 <= pings(8) - pings(7) <= 13
+
+
+def test_a_flood_postpones_only_a_sync_that_is_not_overdue() -> None:
+    bench = Bench()
+    bench.meet("a", "b")
+    bench.inside.prober.stop()
+    _settled(bench)
+    began = bench.now
+    for number in range(500):
+        bench.core.publish("k", b"%d" % number, bench.now)
+        bench.run(0.01)
+        if _compared(bench, OTHER_ROOT):
+            break
+    assert bench.inside.broadcaster.is_flooded(bench.now)
+    assert bench.now - began == pytest.approx(4.0, abs=0.02)
+
+
+def test_a_sync_that_could_not_begin_stays_due() -> None:
+    bench = Bench()
+    bench.meet("a", "b")
+    bench.now += 5
+    bench.context.signals.part_wanted("b", "a", bench.now)
+    [fetch] = bench.calls("fetch")
+    bench.context.digest.changed_at = bench.now
+    assert not _compared(bench, OTHER_ROOT)
+    fetch.fail("refused", bench.now)
+    assert _compared(bench, OTHER_ROOT)

@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-LAST_RELEASE = "04f9cde6"
+LAST_RELEASE = "fc73d974"
 
 
 class Failure(Exception):

@@ -13,9 +13,12 @@ from real.ports import free_address
 from real.processes import GOSSAMER, RunningPeer, eventually, everywhere
 from releases.versions import earlier_version
 
+from gossamer import __version__
+
 pytestmark = [pytest.mark.processes, pytest.mark.long]
 
 _RELEASES = {
+    "fc73d974": "0.18.0",
     "04f9cde6": "0.17.0",
     "c275ffa4": "0.16.0",
     "4ceb4eca": "0.15.0",
@@ -123,7 +126,6 @@ def test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback(commit, tmp_
             client.stop.set()
             writing.result()
             everywhere([*peers.values()], lambda peer: not client.differences(peer), _SOON)
-            assert {peer.info()["release"] == _RELEASES[commit] for peer in peers.values()} == {
-                program is old
-            }
+            release = _RELEASES[commit] if program is old else __version__
+            assert {peer.info()["release"] for peer in peers.values()} == {release}
         assert set(client.expected.values()) == {"UP", "OUT_OF_SERVICE", "set", None}

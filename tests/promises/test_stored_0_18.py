@@ -1,0 +1,77 @@
+"""This version opens the data directories, snapshot and sweep of 0.18.0, with its commit markers.
+
+Peer `a` wrote the keys in `db/` with one `put_all`. Peer `b` wrote those in `flags/` with another,
+which had a TTL, and `a` then replaced `flags/old`. Their files were copied while they ran, just
+after `a` gave the responses in `answers.json`.
+"""
+
+import csv
+import json
+import shutil
+import sqlite3
+from contextlib import closing
+
+import pytest
+from releases.stored import assert_same_keys, open_recorded_peers, unpack
+from virtual.backups import merge
+from virtual.scripted_core import ms
+from virtual.store_bench import StoreBench
+
+from gossamer.simulations.sweep import make_plan, tabulate
+
+pytestmark = pytest.mark.long
+
+_ADDRESSES = {"a": "127.0.0.1:7940", "b": "127.0.0.2:7940"}
+
+
+@pytest.fixture
+def recorded(tmp_path):
+    return unpack("fc73d974", tmp_path)
+
+
+def _restart(name, directory, recorded):
+    settings = {name: {"bind": _ADDRESSES[name]}}
+    return open_recorded_peers(directory, settings, at=recorded["written_at"] + 1)
+
+
+@pytest.mark.parametrize("name", "ab")
+async def test_each_disk_has_all_groups(name, recorded, tmp_path, autojump_clock):
+    async with _restart(name, tmp_path, recorded) as (peer,):
+        await peer.joined()
+        assert_same_keys(peer, recorded)
+
+
+async def test_the_snapshot_merges_without_force(recorded, tmp_path, autojump_clock):
+    shutil.rmtree(tmp_path / "a")
+    async with _restart("a", tmp_path, recorded) as (peer,):
+        await peer.joined()
+        merge(peer, tmp_path / "a.snap")
+        assert_same_keys(peer, recorded)
+
+
+@pytest.mark.parametrize(
+    ("writer", "last", "others"),
+    [("a", "db/host", {"db/port", "db/größe"}), ("b", "flags/old", {"flags/new"})],
+)
+def test_a_stored_marker_hides_its_group_until_the_last_write(
+    writer, last, others, recorded, tmp_path
+):
+    with closing(sqlite3.connect(tmp_path / "a/registry.db")) as disk:
+        records = dict(disk.execute("SELECT key, value FROM records WHERE owner = ?", [writer]))
+    store = StoreBench(writer)
+    store.core.clock.stepped = int(recorded["written_at"] * 1000) - ms(store.now)
+    store.receive(writer, {key: data for key, data in records.items() if not key.endswith(last)})
+    assert not others & store.values.keys()
+    store.receive(writer, records)
+    assert {last, *others} <= store.values.keys()
+
+
+def test_a_stored_run_gives_the_measures_of_its_csv(recorded, tmp_path):
+    stored = json.loads((tmp_path / "sweep/runs.jsonl").read_text().splitlines()[1])
+    [columns] = csv.DictReader((tmp_path / "sweep/runs.csv").read_text().splitlines())
+    plan = make_plan(str(tmp_path / "cut.toml"), {}, seeds=1)
+
+    [row] = tabulate(plan, {plan.runs[0].fingerprint: stored["result"]}).rows
+
+    assert 100 * row.measures["slow_calls"].mean == pytest.approx(float(columns["slow_calls_pct"]))
+    assert row.measures["false_deaths"].mean == float(columns["false_deaths"])

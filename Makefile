@@ -25,7 +25,7 @@ make docs      build the documentation site in build/docs
 make references  regenerate the reference pages for commands, settings, routes and Python
 make public    record the public names, commands and settings in tests/promises/public.txt
 make manifests regenerate deploy/kubernetes from the Helm chart
-make samples   regenerate the simulator's output in the README and the Start pages
+make samples   regenerate the simulator's output in the manual, and the stories' transcripts
 make pictures  take the dashboard screenshots (ALL=FOLDER: every view)
 
 More tests:
@@ -106,6 +106,7 @@ helm:
 
 samples: $(VENV)/.installed
 	@$(BIN)/python tests/support/simulator_samples.py
+	@PYTHONPATH=tests/support $(BIN)/python -m stories
 
 # A new worker would repeat the test that crashed or hung.
 BY_FILE := --dist loadfile --no-loadscope-reorder --max-worker-restart 0

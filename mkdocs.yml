@@ -1,6 +1,6 @@
 # The documentation as a website: `make docs`.
 site_name: Gossamer
-site_description: A service registry with no server to run
+site_description: Service discovery with no server to run
 theme:
   name: material
   # The site loads nothing from other hosts, so it uses the reader's fonts.
@@ -106,6 +106,7 @@ nav:
       - Tested clients: reference/compatibility.md
   - Explanation:
       - How it works: explanation/how-it-works.md
+      - The rules by example: explanation/rules-by-example.md
       - Failure model: explanation/failure-model.md
       - Threat model: explanation/threat-model.md
       - Measurements: explanation/measurements.md

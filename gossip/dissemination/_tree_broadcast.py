@@ -20,6 +20,8 @@ In a mesh with zones, all of this stays inside the zone for the changes of recor
 carry them to the other zones (_gateways.py).
 This needs `Capability.ZONE_TREE` at all members, and `MemberFlags.PATH_FAULT` at none.
 Updates about members ignore zones: they are rare, and a refutation must take every path.
+
+Example: docs/explanation/rules-by-example.md#a-registration-spreads
 """
 
 from bisect import bisect_left

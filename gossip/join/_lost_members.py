@@ -6,6 +6,8 @@
 
 Neither applies while the recent deaths are a mass loss by themselves: that may be a new partition.
 Giving up ends `loss` at all peers of the side. It changes no votes, and healing continues.
+
+Example: docs/explanation/rules-by-example.md#the-end-of-loss
 """
 
 from math import inf

@@ -28,6 +28,8 @@ Silence can also be the prober's own fault: see `LocalHealth` and `Isolation`.
 A probe out of turn never counts against the prober.
 It counts against its target only if the target's host has answered, if many members are missing, or
 if the target's zone has a suspect, and is silent as a whole.
+
+Example: docs/explanation/rules-by-example.md#a-crash-and-a-silent-host
 """
 
 from collections.abc import Iterator

@@ -13,6 +13,8 @@ with a quorum changes who they are:
   evidence, or a learner has its port. No partition between hosts looks like that.
 
 Member lists say who does not vote, so a joining peer counts as its mesh does.
+
+Example: docs/explanation/rules-by-example.md#compare-and-set
 """
 
 from collections import Counter

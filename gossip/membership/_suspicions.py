@@ -14,6 +14,8 @@ The minimum also applies once all members that are not suspects themselves have 
 
 A peer that is isolated, or has lost its name, declares no member dead: it extends each suspicion by
 one probe interval at a time.
+
+Example: docs/explanation/rules-by-example.md#a-suspicion
 """
 
 from collections.abc import Callable, Sequence

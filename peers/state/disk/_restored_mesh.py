@@ -13,6 +13,8 @@ As in self-preservation, instances end when another member has taken their owner
 
 The records of many owners end in slices, one in each turn. For the registry, this peer has joined
 only with the last slice: until then, lookups may show instances that the mesh no longer has.
+
+Example: docs/explanation/rules-by-example.md#a-restart-from-disk
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence

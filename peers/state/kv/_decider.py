@@ -18,6 +18,8 @@ These items are frozen; a later version adds items behind them.
   arrives even later has an earlier stamp, and so loses.
 - A write has the id of its request, and every peer remembers the last ids. A repeated request gets
   the first write, also from another decider.
+
+Example: docs/explanation/rules-by-example.md#compare-and-set
 """
 
 from collections.abc import Callable

@@ -12,6 +12,8 @@ their commit marker. So the marker lists them:
   `WAIT`, or when the peer becomes ready. A ready peer does not wait for writes that may have
   expired or been forgotten by now.
 - Markers from before 0.18.0 list nothing, and older peers do not read the list.
+
+Example: docs/explanation/rules-by-example.md#keys-that-arrive-in-pieces
 """
 
 from collections.abc import Iterable, Mapping

@@ -18,6 +18,8 @@ An ended key is forgotten in steps, which depend only on the writes and the time
 Earlier writes are dropped a day after the deletion, and the deletion itself after two days.
 Conflicts go in between, so early that no departed peer's state has them when the deletion goes.
 So a peer that was away for less than two days cannot revive a deleted key.
+
+Example: docs/explanation/rules-by-example.md#a-partition-heals
 """
 
 from collections.abc import Iterable

@@ -11,6 +11,9 @@ register (Shapiro and others, 2011), except that a live owner counts before a la
 Status and override are registers of their own: see `Entry.report` and `Entry.decision`.
 
 All functions are pure, and no result depends on the order in which records arrived.
+
+Example: docs/explanation/rules-by-example.md#the-same-address
+Example: docs/explanation/rules-by-example.md#another-address
 """
 
 from collections.abc import Container, Mapping, Sequence

@@ -2,6 +2,8 @@
 
 `_self_preservation.py` decides which lost owners keep their instances in lookups;
 `PreservedInstances` counts these instances.
+
+Example: docs/explanation/rules-by-example.md#the-end-of-loss
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence

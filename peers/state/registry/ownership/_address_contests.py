@@ -20,6 +20,8 @@ renewing the earlier record, and the service registers again, which states its a
 Only the older process can become a standby, so two processes cannot take the id in turn forever.
 A process is as old as the first of its registrations whose leases followed without a gap; a
 standby whose lease has expired keeps its age until the newer process has registered again.
+
+Example: docs/explanation/rules-by-example.md#two-leases
 """
 
 from collections.abc import Iterator

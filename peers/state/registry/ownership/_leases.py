@@ -20,6 +20,8 @@ So an instance keeps its owner, whichever peers its heartbeats reach.
 
 Until this peer has joined, the owner that it knows may be a former one. So it sends each heartbeat
 to the members that it has met, and once more to the owner when it has joined.
+
+Example: docs/explanation/rules-by-example.md#a-heartbeat
 """
 
 from hashlib import blake2b

@@ -13,6 +13,8 @@ The holder is the owner that is here and has had its copy for the longest time. 
 - Other copies, as after a partition or a restart, take the holder's results, and are withdrawn.
   A peer at which the instance was registered again keeps its copy: it has acknowledged that.
 - A removal stays for two days (`ANY_PEER`). `_old_disk.py` decides about older disks.
+
+Example: docs/explanation/rules-by-example.md#a-takeover
 """
 
 from collections.abc import Callable, Mapping

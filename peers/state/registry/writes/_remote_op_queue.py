@@ -15,6 +15,8 @@ When the partition heals, that owner must not revive an instance that was deregi
 
 Peers keep the part of a writer that is gone for only an hour. So another peer copies the pending
 remote ops into its own part, with their stamps and their age.
+
+Example: docs/explanation/rules-by-example.md#a-deregistration
 """
 
 from collections.abc import Callable, Iterable, Iterator

@@ -3,8 +3,10 @@
 A command has a process group of its own, which is ended if the caller is cancelled.
 Its output is always read, since a full pipe would stop it, and the caller keeps what it needs.
 A run is over when the command ends, also if its children keep the pipes open.
+If these may go on, a `cat` takes over each such pipe, since a write without a reader kills them.
 """
 
+import logging
 import os
 import signal
 from collections.abc import Callable, Mapping, Sequence
@@ -13,12 +15,16 @@ from subprocess import DEVNULL, PIPE, STDOUT
 
 import trio
 
+_log = logging.getLogger("gossamer")
+
 # In seconds: after the end of the command, its children may keep the output open for this long.
 _DRAIN_TIMEOUT = 0.1
 # In bytes: the most that a pipe holds, and the least that counts as a flood.
 _PIPE, _FLOOD = 1 << 20, 4096
 # In seconds: the pause in reading a flood, and between looks at a group that is ending.
 _PAUSE = 0.01
+# The shell exits at once, so `cat` is not our child. It would give `cat &` an empty input.
+_DISCARD = ("/bin/sh", "-c", "exec 3<&0; cat <&3 &")
 
 Reader = Callable[[bytes], None]
 
@@ -38,7 +44,8 @@ async def run_command(
 
     `output` and `errors` get the pieces that it writes; without `errors`, `output` gets both.
     With `grace`, its group gets SIGTERM this many seconds before SIGKILL.
-    With `leaves_children`, these go on if the command ends by itself.
+    With `leaves_children`, these go on if the command ends by itself, even after this process has
+    exited; their further output is discarded.
     """
     process = await trio.lowlevel.open_process(
         list(command),
@@ -63,9 +70,13 @@ async def run_command(
                 status = await process.wait()
                 nursery.cancel_scope.deadline = trio.current_time() + _DRAIN_TIMEOUT
         finally:
-            if status is None or not leaves_children:
-                with trio.CancelScope(shield=True):
+            with trio.CancelScope(shield=True):
+                if status is None or not leaves_children:
                     await _end(process, grace)
+                # Also after `_end`, which spares a daemon that has left the group.
+                for stream in (process.stdout, process.stderr):
+                    if leaves_children and isinstance(stream, trio.lowlevel.FdStream):
+                        await _discard_rest(stream.fileno(), environment)
     assert status is not None
     return status
 
@@ -87,6 +98,28 @@ async def _read(stream: trio.lowlevel.FdStream, reader: Reader) -> None:
         with suppress(BlockingIOError):
             reader(os.read(stream.fileno(), _PIPE))
         raise
+
+
+async def _discard_rest(pipe: int, environment: Mapping[str, str]) -> None:
+    """Start a reader for a pipe that still has writers; it exits when the last one closes it."""
+    with suppress(BlockingIOError):
+        if not os.read(pipe, _PIPE):
+            return
+    os.set_blocking(pipe, True)
+    try:
+        await trio.run_process(
+            _DISCARD,
+            stdin=pipe,
+            stdout=DEVNULL,
+            stderr=DEVNULL,
+            check=False,
+            start_new_session=True,
+            env=environment,
+            cwd="/",
+        )
+    except OSError as error:
+        # The command has run, so this is not its failure.
+        _log.warning("a command has left a child whose output cannot be read: %s", error)
 
 
 async def _end(process: trio.Process, grace: float) -> None:

@@ -8,7 +8,8 @@
 - A handler of members or of a service waits in the queue at most once, and gets all that has
   changed until it starts. It pauses between runs, so a burst of changes starts few processes.
 - A query leaves the queue when its asker stops waiting. A command that has started goes on, since
-  it may be halfway through a change.
+  it may be halfway through a change. So does one whose response is too long; the asker learns that
+  at once.
 - A peer on which strangers could start commands does not start.
 """
 
@@ -56,6 +57,7 @@ _SETTLE, _PAUSE, _GRACE = 0.1, 1.0, 1.0
 # In seconds.
 _MAX_RETRY_DELAY = 60.0
 _SHELL = "/bin/sh"
+_TOO_LONG = f"its response is longer than {QUERY_BYTES} bytes"
 # Without timestamps and check output, whose changes must not start a handler.
 _JSON_FIELDS = ("id", "address", "port", "zone", "weight", "tags", "metadata", "region")
 _CHANGES = ("joined", "moved", "suspected", "died", "left", "returned", "forgotten")
@@ -133,9 +135,19 @@ class _Run:
     """Returns the input when it is the run's turn; None if there is nothing to do."""
     sender: str
     done: trio.Event
+    """Set when the run ends, or earlier if its response is too long."""
     broadcast: Broadcast | None = None
     answer: bytes = b""
     fault: str | None = None
+
+    @property
+    def is_too_long(self) -> bool:
+        return len(self.answer) > QUERY_BYTES
+
+    def keep_answer(self, piece: bytes) -> None:
+        self.answer += piece[: QUERY_BYTES + 1 - len(self.answer)]
+        if self.is_too_long:
+            self.done.set()
 
 
 class _Queue(deque[_Run]):
@@ -214,6 +226,8 @@ class Handlers:
             if run in self._queue_of[handler]:
                 self._queue_of[handler].remove(run)
                 self._miss(handler, 1, "the sender stopped waiting while other handlers ran")
+        if run.is_too_long:
+            raise LoggedFailure(_TOO_LONG)
         if run.fault is not None:
             raise LoggedFailure(run.fault)
         return run.answer
@@ -338,11 +352,6 @@ class Handlers:
         errors = b""
         scope = trio.move_on_after(limit)
 
-        def keep_answer(piece: bytes) -> None:
-            run.answer += piece
-            if len(run.answer) > QUERY_BYTES:
-                scope.cancel()
-
         def keep_errors(piece: bytes) -> None:
             nonlocal errors
             errors = (errors + piece)[-_SHOWN:]
@@ -353,7 +362,7 @@ class Handlers:
                 status = await run_command(
                     [_SHELL, "-c", handler.command],
                     self._environment | facts,
-                    keep_answer if handler.kind == "query" else None,
+                    run.keep_answer if handler.kind == "query" else None,
                     keep_errors,
                     given=given,
                     directory=self._directory if os.access(self._directory, os.X_OK) else None,
@@ -363,13 +372,13 @@ class Handlers:
                 run.fault = describe_status(status) if status else None
         except OSError as error:
             run.fault = f"it cannot start ({error.strerror})"
-        if len(run.answer) > QUERY_BYTES:
-            run.fault = f"its response is longer than {QUERY_BYTES} bytes"
-        elif scope.cancelled_caught:
+        if scope.cancelled_caught:
             run.fault = f"it timed out after {limit:g} s"
         if run.fault is not None:
             said = f": {_last_words(errors)}" if errors.strip() else ""
             self._warn(handler, run.fault, f"has failed: {run.fault}{said}")
+        elif run.is_too_long:
+            self._warn(handler, _TOO_LONG, f"has succeeded, but {_TOO_LONG}")
 
 
 def _environment(peer: Peer) -> dict[str, str]:

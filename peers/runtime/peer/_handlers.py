@@ -3,7 +3,8 @@
 - A command is the user's own text, run by `sh`. What comes from the mesh is only on its standard
   input and in variables.
 - All handlers share one queue, and run one at a time; with `on_parallel` each has its own. A full
-  queue drops its oldest broadcast; the next run of that handler is told.
+  queue drops the oldest run of the handler that has the most, so a later run is left to be told.
+- A handler is told how many events it has missed, until one of its runs succeeds.
 - A handler of a service describes a state, so it is retried with backoff until it succeeds.
 - A handler of members or of a service waits in the queue at most once, and gets all that has
   changed until it starts. It pauses between runs, so a burst of changes starts few processes.
@@ -47,6 +48,7 @@ from gossamer.peers.system.process.commands import describe_status, run_command
 from ._peer import Peer
 from ._queries import LoggedFailure
 
+# The most broadcasts and queries in a queue; other handlers wait there once at most.
 QUEUE_LIMIT = 1024
 # The most changes of members that wait for one handler.
 CHANGE_LIMIT = 16_384
@@ -150,21 +152,33 @@ class _Run:
             self.done.set()
 
 
-class _Queue(deque[_Run]):
+class _Queue:
     """The runs that wait for one worker."""
 
     def __init__(self) -> None:
-        super().__init__()
+        self.runs = deque[_Run]()
+        self._droppable = Counter[Handler]()
         self._worker = trio.lowlevel.ParkingLot()
 
-    def put(self, run: _Run) -> None:
-        self.append(run)
+    def put(self, run: _Run) -> _Run | None:
+        """Append a run; return the one that was dropped for it, if any."""
+        self.runs.append(run)
+        self._droppable[run.handler] += bool(run.sender)
         self._worker.unpark()
+        if self._droppable.total() <= QUEUE_LIMIT:
+            return None
+        [(busiest, _)] = self._droppable.most_common(1)
+        return self.remove(next(each for each in self.runs if each.handler == busiest))
 
     async def get(self) -> _Run:
-        while not self:
+        while not self.runs:
             await self._worker.park()
-        return self.popleft()
+        return self.remove(self.runs[0])
+
+    def remove(self, run: _Run) -> _Run:
+        self.runs.remove(run)
+        self._droppable[run.handler] -= bool(run.sender)
+        return run
 
 
 class Handlers:
@@ -223,7 +237,7 @@ class Handlers:
         try:
             await run.done.wait()
         finally:
-            if run in self._queue_of[handler]:
+            if run in self._queue_of[handler].runs:
                 self._queue_of[handler].remove(run)
                 self._miss(handler, 1, "the sender stopped waiting while other handlers ran")
         if run.is_too_long:
@@ -302,15 +316,11 @@ class Handlers:
         sender: str = "",
         broadcast: Broadcast | None = None,
     ) -> _Run:
-        queue = self._queue_of[handler]
-        if len(queue) >= QUEUE_LIMIT:
-            # There is one, since the other kinds are fewer than the limit.
-            oldest = next(run for run in queue if run.sender)
-            queue.remove(oldest)
-            oldest.fault = f"{QUEUE_LIMIT} handler runs are waiting"
-            oldest.done.set()
-            self._miss(oldest.handler, 1, oldest.fault)
-        queue.put(run := _Run(handler, read, sender, trio.Event(), broadcast))
+        run = _Run(handler, read, sender, trio.Event(), broadcast)
+        if dropped := self._queue_of[handler].put(run):
+            dropped.fault = f"{QUEUE_LIMIT} handler runs are waiting"
+            dropped.done.set()
+            self._miss(dropped.handler, 1, dropped.fault)
         return run
 
     def _miss(self, handler: Handler, count: int, why: str) -> None:
@@ -329,7 +339,7 @@ class Handlers:
                     await self._run(run, given)
             except trio.Cancelled:
                 self._warn(run.handler, "interrupted", "was interrupted: the peer is stopping")
-                for handler, count in Counter(waiting.handler for waiting in queue).items():
+                for handler, count in Counter(each.handler for each in queue.runs).items():
                     self._warn(
                         handler, "dropped", f"drops waiting runs ({count}): the peer is stopping"
                     )
@@ -339,12 +349,13 @@ class Handlers:
 
     async def _run(self, run: _Run, given: bytes) -> None:
         handler, limit = run.handler, self._peer.config.on_timeout
+        missed = self._missed.pop(handler, 0)
         facts = {
             "GOSSAMER_EVENT": handler.kind,
             "GOSSAMER_EVENT_NAME": handler.name,
             "GOSSAMER_EVENT_SENDER": _escape(run.sender),
             "GOSSAMER_EVENT_SELF": self._peer.name,
-            "GOSSAMER_EVENT_MISSED": str(self._missed.pop(handler, 0)),
+            "GOSSAMER_EVENT_MISSED": str(missed),
         }
         if run.broadcast is not None:
             facts["GOSSAMER_EVENT_ID"] = run.broadcast.id
@@ -375,6 +386,7 @@ class Handlers:
         if scope.cancelled_caught:
             run.fault = f"it timed out after {limit:g} s"
         if run.fault is not None:
+            self._missed[handler] += missed  # it may not have reloaded its state
             said = f": {_last_words(errors)}" if errors.strip() else ""
             self._warn(handler, run.fault, f"has failed: {run.fault}{said}")
         elif run.is_too_long:

@@ -5,9 +5,12 @@
 - All handlers share one queue, and run one at a time; with `on_parallel` each has its own. A full
   queue drops the oldest run of the handler that has the most, so a later run is left to be told.
 - A handler is told how many events it has missed, until one of its runs succeeds.
-- A handler of a service describes a state, so it is retried with backoff until it succeeds.
-- A handler of members or of a service waits in the queue at most once, and gets all that has
-  changed until it starts. It pauses between runs, so a burst of changes starts few processes.
+- A handler of `missed` runs after each notice of missed broadcasts, and each dropped broadcast.
+  No other handler runs for a notice: it has no name, so a missed `flush` would start `reboot`.
+- A handler of a service or of `missed` restores a state, so it is retried with backoff until it
+  succeeds.
+- These, and a handler of members, wait in the queue at most once. They pause between runs, so a
+  burst of changes starts few processes. Members and instances are read when the run starts.
 - A query leaves the queue when its asker stops waiting. A command that has started goes on, since
   it may be halfway through a change. So does one whose response is too long; the asker learns that
   at once.
@@ -54,7 +57,7 @@ QUEUE_LIMIT = 1024
 CHANGE_LIMIT = 16_384
 # In bytes: the end of standard error that the log shows.
 _SHOWN = 500
-# In seconds: before and after a run for members or a service, and from SIGTERM to SIGKILL.
+# In seconds: before and after a debounced run, and from SIGTERM to SIGKILL.
 _SETTLE, _PAUSE, _GRACE = 0.1, 1.0, 1.0
 # In seconds.
 _MAX_RETRY_DELAY = 60.0
@@ -190,6 +193,9 @@ class Handlers:
         self._queues = [_Queue() for _ in range(len(self._all) if peer.config.on_parallel else 1)]
         self._queue_of = dict(zip(self._all, cycle(self._queues)))
         self._missed = Counter[Handler]()
+        # All broadcasts that were missed or dropped, and the tasks that wait for more.
+        self._lost = 0
+        self._more_lost = trio.lowlevel.ParkingLot()
         self._environment = _environment(peer)
         # A program that embeds the peer may change its directory later.
         self._directory = ""
@@ -209,11 +215,13 @@ class Handlers:
 
             for queue in self._queues:
                 keep(partial(self._work, queue))
-            if any(each.kind == "broadcast" for each in self._all):
+            if any(each.kind in ("broadcast", "missed") for each in self._all):
                 keep(partial(self._follow_broadcasts, peer.broadcasts(since="")))
             for handler in self._all:
                 if handler.kind == "query":
                     peer.answer(handler.name, partial(self._answer, handler))
+                elif handler.kind == "missed":
+                    keep(partial(self._follow_lost, handler))
                 elif handler.kind == "member":
                     keep(partial(self._follow_members, handler))
                 elif handler.kind == "service":
@@ -226,11 +234,33 @@ class Handlers:
         # One watch for all names keeps their order.
         handlers = [each for each in self._all if each.kind == "broadcast"]
         async for found in watch:
+            if found.missed:
+                self._lose(found.missed)
             for handler in handlers:
                 if found.missed:
                     self._miss(handler, found.missed, "they did not reach this peer in time")
                 if found.name == handler.name:
                     self._submit(handler, partial(bytes, found.payload), found.sender, found)
+
+    def _lose(self, count: int) -> None:
+        self._lost += count
+        self._more_lost.unpark_all()
+
+    async def _follow_lost(self, handler: Handler) -> None:
+        counted, backoff = 0, Backoff(_PAUSE, _MAX_RETRY_DELAY)
+        while self._peer.is_running:
+            with trio.move_on_after(backoff.last or inf):
+                while counted == self._lost:
+                    await self._more_lost.park()
+            await trio.sleep(_SETTLE)
+            # A later loss needs another run: older broadcasts may wait behind this one, and would
+            # undo what it has reloaded.
+            self._missed[handler] += self._lost - counted
+            counted = self._lost
+            if await self._run_and_pause(handler, bytes):
+                backoff.reset()
+            else:
+                backoff.next_delay()
 
     async def _answer(self, handler: Handler, query: Query) -> bytes:
         run = self._submit(handler, lambda: query.payload, query.sender)
@@ -302,6 +332,9 @@ class Handlers:
     async def _run_debounced(self, handler: Handler, read: Callable[[], bytes | None]) -> bool:
         """Run a handler between two pauses; return False if it failed."""
         await trio.sleep(_SETTLE)
+        return await self._run_and_pause(handler, read)
+
+    async def _run_and_pause(self, handler: Handler, read: Callable[[], bytes | None]) -> bool:
         run = self._submit(handler, read)
         await run.done.wait()
         await trio.sleep(_PAUSE)
@@ -321,6 +354,8 @@ class Handlers:
             dropped.fault = f"{QUEUE_LIMIT} handler runs are waiting"
             dropped.done.set()
             self._miss(dropped.handler, 1, dropped.fault)
+            if dropped.broadcast is not None:
+                self._lose(1)
         return run
 
     def _miss(self, handler: Handler, count: int, why: str) -> None:

@@ -177,8 +177,8 @@ class PeerConfig:
     """Other regions can call instances directly, without a `region_address`."""
 
     on: Sequence[str] = ()
-    """Shell handlers as `EVENT=COMMAND`, or "off". Events: `broadcast:NAME`, `query:NAME`,
-    `member`, `service:NAME`. Needs `key_file`, or gossip on loopback."""
+    """Shell handlers as `EVENT=COMMAND`, or "off". Events: `broadcast:NAME`, `missed`,
+    `query:NAME`, `member`, `service:NAME`. Needs `key_file`, or gossip on loopback."""
 
     on_timeout: float = 30.0
     """Handler timeout, in seconds."""

@@ -10,10 +10,15 @@ from gossamer.peers.model.broadcasts import check_broadcast_name
 from gossamer.peers.model.queries import check_answered_name
 
 HANDLER_LIMIT = 256
-_FORMS = "broadcast:NAME=COMMAND, query:NAME=COMMAND, member=COMMAND or service:NAME=COMMAND"
-_HANDLER = re.compile(r"\s*(?:(broadcast|query|service):([^=]+)|(member))=(.*\S.*)", re.DOTALL)
+_FORMS = (
+    "broadcast:NAME=COMMAND, missed=COMMAND, query:NAME=COMMAND, member=COMMAND or"
+    " service:NAME=COMMAND"
+)
+_HANDLER = re.compile(r"(?s)\s*(?:(broadcast|query|service):([^=]+)|(member|missed))=(.*\S.*)")
+# A count is no command: `echo n=1,missed=$GOSSAMER_EVENT_MISSED` stays one handler.
+_MISSED = r'missed=(?!"?(?:\d+\b|\$\{?GOSSAMER_EVENT_MISSED))'
 # In a variable, a handler ends with its line, or at a comma before the next one, but not in quotes.
-_END = r"\n|,\s*(?=(?:broadcast|query|service):[^=\s]+=|member=)"
+_END = rf"\n|,\s*(?=(?:broadcast|query|service):[^=\s]+=|member=|{_MISSED})"
 _ITEM = re.compile(rf"""(?s)((?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|(?!{_END}).)+)(?:{_END})?""")
 
 
@@ -22,7 +27,7 @@ class Handler(NamedTuple):
 
     kind: str
     name: str
-    """Empty for the kind `member`."""
+    """Empty for the kinds `member` and `missed`."""
     command: str
 
     @property

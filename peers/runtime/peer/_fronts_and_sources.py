@@ -49,6 +49,14 @@ def _access(peer: Peer, *, token_parameter: str = "") -> "Authenticator":
     return security.access.with_token_parameter(token_parameter)
 
 
+def time_to_be_found(peer: Peer) -> float:
+    """Return for how many more seconds a peer without seeds expects that a mesh may find it.
+
+    It counts as joined from its start, so after a restart it seems to know that nothing exists.
+    """
+    return 0.0 if peer.config.join else max(0.0, peer.config.bootstrap_wait - peer._life.uptime)
+
+
 def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
     """Return HTTP with all its mounts; `demo` adds one for which the dashboard has buttons."""
     from gossamer.peers.fronts.dashboard import DashboardMount
@@ -78,7 +86,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
             access.guard_keys(peer.kv),
             lambda service, changed, region: peer._subscribe(service or None, region, changed),
             peer.kv._subscribe,
-            lambda: not peer.config.join and peer._life.uptime < peer.config.bootstrap_wait,
+            lambda: time_to_be_found(peer) > 0,
             lambda: peer._registry.maintenances[peer.name] is not None,
             lambda: all(name == peer.name for name in peer._gossip.members),
         ),

@@ -48,6 +48,7 @@ from gossamer.peers.runtime.settings.handlers import Handler, read_handlers
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process.commands import describe_status, run_command
 
+from ._fronts_and_sources import time_to_be_found
 from ._peer import Peer
 from ._queries import LoggedFailure
 
@@ -301,13 +302,23 @@ class Handlers:
                     lines.append(_line(event.member, event.address, event.change))
                     changed.set()
 
-    async def _follow_service(self, handler: Handler) -> None:
-        # Before that, the service would seem to have no instances.
+    async def _await_first_lookup(self, service: str) -> None:
+        """Wait while a service may only seem to have no instances."""
         while not self._peer.condition().joined:
             with suppress(GossamerError):
                 await self._peer.joined()
                 break
             await trio.sleep(_PAUSE)
+        with (
+            trio.move_on_after(time_to_be_found(self._peer)),
+            self._peer.watch(service, region=FAILOVER) as watch,
+        ):
+            async for instances in watch:
+                if instances:
+                    break
+
+    async def _follow_service(self, handler: Handler) -> None:
+        await self._await_first_lookup(handler.name)
         last: bytes | None = None
 
         def read() -> bytes | None:

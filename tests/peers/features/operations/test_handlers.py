@@ -125,7 +125,7 @@ async def test_a_query_is_not_run_after_its_asker_has_stopped_waiting(caplog):
 
 
 async def test_a_service_gets_its_present_instances_in_one_run():
-    async with peer_with("service:web=cat >> out; echo . >> out") as peer:
+    async with peer_with("service:web=cat >> out; echo . >> out", bootstrap_wait=0.05) as peer:
         await has("out", b".\n")
         peer.register("web", id="w2", address="10.0.0.2", port=81)
         peer.register("web", id="w1", address="10.0.0.1", port=80, metadata={"v": "1\t2\n"})
